@@ -9,9 +9,9 @@ use std::{
 
 /// The current folder, or its copy in a version that `gate` or `fix` reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Root(Option<Arc<Path>>);
+pub(crate) struct BaseFolder(Option<Arc<Path>>);
 
-impl Root {
+impl BaseFolder {
     /// The current folder of the process. It also serves for paths that are absolute.
     pub(crate) const CURRENT: &'static Self = &Self(None);
 
@@ -41,11 +41,11 @@ impl Root {
 
 pub(crate) trait Under {
     /// The path to give to the operating system. It is not for reports, or for comparing versions.
-    fn under(&self, root: &Root) -> PathBuf;
+    fn under(&self, root: &BaseFolder) -> PathBuf;
 }
 
 impl Under for Path {
-    fn under(&self, root: &Root) -> PathBuf {
+    fn under(&self, root: &BaseFolder) -> PathBuf {
         match &root.0 {
             // The empty path names no file, in any folder.
             Some(folder) if !self.as_os_str().is_empty() => folder.join(self),
@@ -62,7 +62,7 @@ mod tests {
     fn a_path_means_under_a_root_what_it_would_mean_in_that_folder() -> io::Result<()> {
         let folder = tempfile::tempdir()?;
         fs::write(folder.path().join("a"), "")?;
-        let root = Root::at(folder.path());
+        let root = BaseFolder::at(folder.path());
         assert_eq!(
             ["a", ".", "/", "", "Cargo.toml"].map(|path| Path::new(path).under(&root).exists()),
             [true, true, true, false, false]

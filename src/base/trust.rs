@@ -3,7 +3,7 @@
 //! `gate` compares a change with its base version. While the base is read, the paths, URLs, scripts
 //! and environment variables that it uses are recorded. The change may then use only those.
 
-use crate::base::root::Root;
+use crate::base::root::BaseFolder;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::{
@@ -35,7 +35,7 @@ const TOOL_VARIABLE_PREFIXES: [&str; 7] =
 pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-change";
 
 /// The variables of a child process.
-pub(crate) type Environment = Vec<(OsString, OsString)>;
+pub(crate) type ChildEnvironment = Vec<(OsString, OsString)>;
 
 /// The paths, scripts and variables that one version of the repository may use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -72,33 +72,35 @@ pub(crate) struct Confinement {
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     confinement: Option<Arc<Mutex<Confinement>>>,
-    root: Root,
+    root: BaseFolder,
 }
 
 impl Trust {
     /// Returns the limits set by the parent process: none, unless that is a `gate`. Only commands
     /// and public functions call this.
     pub(crate) fn inherited() -> Self {
-        Self::of_variable(env::var_os(VARIABLE))
+        Self::from_variable(env::var_os(VARIABLE))
     }
 
     /// A value that cannot be read admits nothing.
-    fn of_variable(value: Option<OsString>) -> Self {
-        let Some(json) = value else { return Self { confinement: None, root: Root::default() } };
+    fn from_variable(value: Option<OsString>) -> Self {
+        let Some(json) = value else {
+            return Self { confinement: None, root: BaseFolder::default() };
+        };
         let nothing = |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
         Self::confined(serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(nothing))
     }
 
     pub(crate) fn confined(confinement: Confinement) -> Self {
-        Self { confinement: Some(Arc::new(Mutex::new(confinement))), root: Root::default() }
+        Self { confinement: Some(Arc::new(Mutex::new(confinement))), root: BaseFolder::default() }
     }
 
     /// Returns a clone that resolves relative paths against this folder.
     pub(crate) fn rooted_at(&self, folder: &Path) -> Self {
-        Self { root: Root::at(folder), ..self.clone() }
+        Self { root: BaseFolder::at(folder), ..self.clone() }
     }
 
-    pub(crate) fn root(&self) -> &Root {
+    pub(crate) fn root(&self) -> &BaseFolder {
         &self.root
     }
 
@@ -234,18 +236,18 @@ impl Trust {
     }
 
     /// The variables of a child process, which is then confined too; `None` if it may have all.
-    pub(crate) fn environment(&self) -> Option<Environment> {
+    pub(crate) fn environment(&self) -> Option<ChildEnvironment> {
         self.with(|confinement| confinement.environment())
     }
 
     /// The variables for Docker Compose. They are fewer, because a Compose file can read them all.
-    pub(crate) fn compose_environment(&self) -> Option<Environment> {
+    pub(crate) fn compose_environment(&self) -> Option<ChildEnvironment> {
         self.with(|confinement| confinement.select(|name| name == "DOCKER_CONFIG"))
     }
 }
 
 /// The absolute path, with links followed as far as it exists.
-fn resolved(path: &Path, root: &Root) -> PathBuf {
+fn resolved(path: &Path, root: &BaseFolder) -> PathBuf {
     let mut whole = root.folder().unwrap_or_default();
     for part in path.components() {
         match part {
@@ -283,14 +285,14 @@ impl Confinement {
     }
 
     /// Returns the variables of this process that are harmless, recorded for Compose or wanted.
-    fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Environment {
+    fn select(&self, is_wanted: impl Fn(&str) -> bool) -> ChildEnvironment {
         let is_passed = |name: &str| {
             HARMLESS.contains(&name) || self.compose_variables.contains(name) || is_wanted(name)
         };
         env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed)).collect()
     }
 
-    fn environment(&self) -> Environment {
+    fn environment(&self) -> ChildEnvironment {
         let is_tool_variable = |name: &str| {
             TOOL_VARIABLES.contains(&name.to_uppercase().as_str())
                 || TOOL_VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -308,7 +310,7 @@ mod tests {
 
     fn of_folder(top: &Path, is_base: bool) -> Trust {
         Trust::confined(Confinement {
-            top: resolved(top, Root::CURRENT),
+            top: resolved(top, BaseFolder::CURRENT),
             is_base,
             ..Confinement::default()
         })
@@ -324,7 +326,7 @@ mod tests {
         change.admit_as(&base);
         let variable =
             change.environment().unwrap().into_iter().rfind(|(name, _)| name == VARIABLE);
-        for trust in [Trust::of_variable(variable.map(|(_, value)| value)), change] {
+        for trust in [Trust::from_variable(variable.map(|(_, value)| value)), change] {
             assert_eq!(
                 [&new, &used, &old, &other].map(|path| trust.admits_path(path)),
                 [true, true, false, false]
@@ -336,6 +338,6 @@ mod tests {
 
     #[test]
     fn a_confinement_that_cannot_be_read_admits_nothing() {
-        assert!(!Trust::of_variable(Some("{".into())).admits_path(Path::new(".")));
+        assert!(!Trust::from_variable(Some("{".into())).admits_path(Path::new(".")));
     }
 }

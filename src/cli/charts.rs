@@ -1,7 +1,7 @@
 //! The flags for Helm charts.
 
 use super::headings;
-use crate::{manifest::GivenSecrets, scenario::selection::Charts};
+use crate::{manifest::GivenSecrets, scenario::selection::ChartSettings};
 use clap::Args;
 
 #[derive(Clone, Debug, Args)]
@@ -39,10 +39,10 @@ pub(super) struct ChartFlags {
 }
 
 impl ChartFlags {
-    pub(super) fn charts(&self) -> Charts {
+    pub(super) fn charts(&self) -> ChartSettings {
         let Self { set, chart_version, release_name, release_namespace, releases, secrets } =
             self.clone();
-        Charts {
+        ChartSettings {
             set,
             chart_version,
             release_name,

@@ -1,28 +1,31 @@
 //! `check` and `explain`: what the rules predict from the manifests, without starting anything.
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     charts::ChartFlags,
     headings,
     list::{inventory, runtime},
     output::{print, print_error},
-    report_file::{ReportFile, among},
+    report_file::{ReportFile, report_parser},
 };
 use crate::{
-    base::{redact::Redactor, root::Root},
+    base::{redact::Redactor, root::BaseFolder},
     config_file::Config,
     manifest::{
-        Index, ManifestError, ManifestSet, Object, Releases, Roles, Untested,
-        applications::{Applications, Usage},
-        compose::{Development, Names, is_for_development},
-        inventory::{Deployment, Inventory, Kind, OnBuildError, installers},
-        normal, partly_unknown,
+        ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles, Untested,
+        applications::{ApplicationAnalysis, RedisUsage},
+        compose::{ComposeNames, Development, is_for_development},
+        describe_partly_unknown,
+        inventory::{CandidateKind, DiscoveredDeployment, Inventory, OnBuildError, installers},
+        normalize_path,
         roles::Redis,
-        unknowable,
+        unanalyzable_servers,
     },
-    report::{Listed, PREDICTED_FORMATS, Predicted, Style, command_line, evidence::Excerpts},
+    report::{
+        ListedDeployment, PREDICTED_FORMATS, Predicted, Style, command_line, evidence::Excerpts,
+    },
     rules,
-    scenario::selection::{near, problem_of},
+    scenario::selection::{manifest_problem, similar_names},
     verdicts::{
         Exit, Reported,
         finding::{Basis, Finding, Severity},
@@ -49,7 +52,7 @@ Examples:
 
   # Check one deployment
   redis-conformance check path/to/k8s")]
-pub(super) struct Check {
+pub(super) struct CheckArgs {
     /// Manifests, as for `verify`. Compose files that are given together are merged, and so are
     /// manifests that need each other.
     #[arg(value_name = "PATH", default_value = ".")]
@@ -74,7 +77,7 @@ pub(super) struct Check {
 
     /// Also write a report to a file, such as sarif=check.sarif. Formats: text, json, junit, html,
     /// github, gitlab, sarif. Can be repeated.
-    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(PREDICTED_FORMATS, "sarif=check.sarif"))]
+    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = report_parser(PREDICTED_FORMATS, "sarif=check.sarif"))]
     reports: Vec<ReportFile<Predicted>>,
 
     /// Format of the report on standard output.
@@ -86,8 +89,8 @@ pub(super) struct Check {
     verbose: bool,
 }
 
-impl Check {
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+impl CheckArgs {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = Config { all_findings: self.all_findings, ..arguments.config()? };
         self.reports.iter().try_for_each(ReportFile::check)?;
         let inventory =
@@ -127,7 +130,7 @@ impl Check {
 }
 
 /// Returns the report of `check` for these deployments, with its default flags.
-pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, Problem> {
+pub(super) fn predict(inventory: Inventory, config: &Config) -> Result<Predicted, CommandError> {
     Checker { config, quotes_hints: false, predicted: Predicted::default(), readers: Vec::new() }
         .check_all(inventory)
 }
@@ -140,22 +143,22 @@ struct Checker<'c> {
     /// The report so far.
     predicted: Predicted,
     /// The loaded deployments, kept so that the advised fixes can be tried on them at the end.
-    readers: Vec<rules::Reader>,
+    readers: Vec<rules::TrialDeployment>,
 }
 
 impl Checker<'_> {
-    fn check_all(mut self, inventory: Inventory) -> Result<Predicted, Problem> {
+    fn check_all(mut self, inventory: Inventory) -> Result<Predicted, CommandError> {
         self.predicted.without_redis = inventory.without_redis;
         self.predicted.remarks = inventory.remarks;
 
         let has_kubernetes_redis = inventory
             .deployments
             .iter()
-            .any(|deployment| deployment.candidate.kind != Kind::Compose);
+            .any(|deployment| deployment.candidate.kind != CandidateKind::Compose);
         let compose_folders: BTreeSet<PathBuf> = inventory
             .deployments
             .iter()
-            .filter(|deployment| deployment.candidate.kind == Kind::Compose)
+            .filter(|deployment| deployment.candidate.kind == CandidateKind::Compose)
             .map(|deployment| folder_of(deployment.candidate.path()))
             .collect();
 
@@ -201,16 +204,16 @@ impl Checker<'_> {
         predicted
     }
 
-    fn check_deployment(&mut self, deployment: Deployment) -> Result<(), Problem> {
-        let mut listed = Listed::of(&deployment);
+    fn check_deployment(&mut self, deployment: DiscoveredDeployment) -> Result<(), CommandError> {
+        let mut listed = ListedDeployment::new(&deployment);
         let mut redactor = Redactor::default();
-        let Deployment { name: system, candidate, loaded, roles, same, .. } = deployment;
-        let names = loaded.as_ref().map(|(set, _)| Names::of(set)).unwrap_or_default();
-        let is_development_overlay = candidate.kind != Kind::Compose
+        let DiscoveredDeployment { name: system, candidate, loaded, roles, same, .. } = deployment;
+        let names = loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
+        let is_development_overlay = candidate.kind != CandidateKind::Compose
             && same
                 .iter()
                 .chain([&candidate])
-                .all(|overlay| is_for_development(overlay.path(), Root::CURRENT));
+                .all(|overlay| is_for_development(overlay.path(), BaseFolder::CURRENT));
 
         let findings = match loaded {
             Ok((set, releases)) => {
@@ -226,14 +229,14 @@ impl Checker<'_> {
             Err(error) if is_reported_as_finding(&error) => {
                 vec![rules::failed_start(candidate.name(), error.to_string(), Some(error.place()))]
             }
-            Err(error) => return Err(problem_of(error)),
+            Err(error) => return Err(manifest_problem(error)),
         };
 
         self.predicted.deployments.push(listed);
         let origin = FindingsOrigin {
             system: &system,
             path: candidate.path(),
-            is_compose: candidate.kind == Kind::Compose,
+            is_compose: candidate.kind == CandidateKind::Compose,
             names,
         };
         self.add_findings(findings, &origin, &redactor);
@@ -245,39 +248,40 @@ impl Checker<'_> {
     fn apply_rules(
         &mut self,
         deployment: LoadedDeployment,
-        listed: &mut Listed,
+        listed: &mut ListedDeployment,
         redactor: &mut Redactor,
-    ) -> Result<Vec<Finding>, Problem> {
+    ) -> Result<Vec<Finding>, CommandError> {
         let LoadedDeployment { system, set, releases, roles, is_development_overlay } = deployment;
         let config = self.config;
-        let usage = |applications: &Applications, redis: &Redis| {
+        let usage = |applications: &ApplicationAnalysis, redis: &Redis| {
             redis_usage(config, applications, redis, is_development_overlay)
         };
 
         // A second thread collects the secrets while the rules run.
-        let index = Index::of(&set);
+        let index = ObjectIndex::new(&set);
         let (applications, (mut findings, outlooks)) = thread::scope(|scope| {
             scope.spawn(|| {
-                *redactor = Redactor::of(index.relevant(&roles).map(|object| &object.json));
-                redactor.objects(&set.compose_inputs(Root::CURRENT));
+                *redactor =
+                    Redactor::from_objects(index.relevant(&roles).map(|object| &object.json));
+                redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
                 set.teach_names(redactor);
-                releases.teach_secrets(redactor);
+                releases.register_secrets(redactor);
             });
-            let applications = Applications::of(&index, &roles);
+            let applications = ApplicationAnalysis::analyze(&index, &roles);
             let predicted = rules::predict(&index, &roles, |redis| usage(&applications, redis));
             (applications, predicted)
         });
-        applications.teach_secrets(redactor);
+        applications.register_secrets(redactor);
 
         // For a Helm release, a finding points at the values that fix it.
         if !releases.is_empty() {
             let runtime = runtime()?;
             for finding in &mut findings {
-                let Some(redis) = rules::concerned(&roles, finding).next() else {
+                let Some(redis) = rules::concerned_redis(&roles, finding).next() else {
                     continue;
                 };
                 let usage = usage(&applications, redis);
-                let facts = rules::Facts::new(&index, &roles, redis, &usage);
+                let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
                 let place_in_values =
                     runtime.block_on(rules::advise_values(&facts, &releases, finding, redactor));
                 finding.move_to(place_in_values);
@@ -291,15 +295,15 @@ impl Checker<'_> {
             .collect();
         listed.describe_applications(&index, &roles, &applications, config, redactor);
 
-        let unknowable = unknowable(&index, &roles);
+        let unknowable = unanalyzable_servers(&index, &roles);
         findings.extend(releases.untested.iter().chain(&unknowable).map(not_tested_finding));
-        let partly_unknown = partly_unknown(&index, &roles);
+        let partly_unknown = describe_partly_unknown(&index, &roles);
         listed.unknown.splice(..0, partly_unknown.iter().map(|sentence| redactor.text(sentence)));
         for (place, words) in &set.remarks {
             self.predicted.remarks.push(redactor.text(&format!("{place}: {words}")));
         }
 
-        self.readers.push(rules::Reader {
+        self.readers.push(rules::TrialDeployment {
             name: system,
             set: set.into(),
             roles,
@@ -312,13 +316,13 @@ impl Checker<'_> {
 
     /// Reports the Redis clients in a set of manifests that has no Redis.
     fn check_clients(&mut self, set: &ManifestSet, paths: &[PathBuf]) {
-        let index = Index::of(set);
-        let mut applications = Applications::without_redis(&index);
-        if !is_compose(set) && !rules::without_redis(&index, &applications).is_empty() {
+        let index = ObjectIndex::new(set);
+        let mut applications = ApplicationAnalysis::without_redis(&index);
+        if !is_compose(set) && !rules::check_without_redis(&index, &applications).is_empty() {
             self.allow_for_installers(&mut applications, paths);
         }
 
-        let mut findings = rules::without_redis(&index, &applications);
+        let mut findings = rules::check_without_redis(&index, &applications);
         let Some(first_place) = findings.iter().find_map(|finding| finding.place.clone()) else {
             return;
         };
@@ -328,24 +332,24 @@ impl Checker<'_> {
             }
         }
 
-        let redactor = Redactor::of(set.objects.iter().map(|object| &object.json));
-        redactor.objects(&set.compose_inputs(Root::CURRENT));
+        let redactor = Redactor::from_objects(set.objects.iter().map(|object| &object.json));
+        redactor.objects(&set.compose_inputs(BaseFolder::CURRENT));
         set.teach_names(&redactor);
-        applications.teach_secrets(&redactor);
+        applications.register_secrets(&redactor);
 
         let origin = FindingsOrigin {
             system: &first_place.file.display().to_string(),
             path: &first_place.file,
             is_compose: is_compose(set),
-            names: Names::of(set),
+            names: ComposeNames::for_set(set),
         };
         self.add_findings(findings, &origin, &redactor);
     }
 
     /// Drops the connections that may go to a Redis which an installer below `paths` creates, and
     /// adds a remark for each installer.
-    fn allow_for_installers(&mut self, applications: &mut Applications, paths: &[PathBuf]) {
-        for installer in installers::below(paths) {
+    fn allow_for_installers(&mut self, applications: &mut ApplicationAnalysis, paths: &[PathBuf]) {
+        for installer in installers::find_below(paths) {
             applications.connections.retain(|connection| {
                 let host = connection.address.split(':').next().unwrap_or_default();
                 !installer.may_serve(host)
@@ -408,7 +412,7 @@ struct FindingsOrigin<'o> {
     system: &'o str,
     path: &'o Path,
     is_compose: bool,
-    names: Names,
+    names: ComposeNames,
 }
 
 fn is_compose(set: &ManifestSet) -> bool {
@@ -416,7 +420,7 @@ fn is_compose(set: &ManifestSet) -> bool {
 }
 
 fn folder_of(file: &Path) -> PathBuf {
-    normal(&file.with_file_name(""))
+    normalize_path(&file.with_file_name(""))
 }
 
 /// Whether a load error becomes a finding. Any other error ends the command.
@@ -430,10 +434,10 @@ fn is_reported_as_finding(error: &ManifestError) -> bool {
 /// Returns how the applications use a Redis, and marks the use as development where that applies.
 fn redis_usage(
     config: &Config,
-    applications: &Applications,
+    applications: &ApplicationAnalysis,
     redis: &Redis,
     is_development_overlay: bool,
-) -> Usage {
+) -> RedisUsage {
     let mut usage = config.usage(applications, redis);
     if is_development_overlay
         && usage.hides_findings
@@ -459,7 +463,7 @@ pub(super) struct Explain {
 }
 
 impl Explain {
-    pub(super) fn run(&self) -> Result<(), Problem> {
+    pub(super) fn run(&self) -> Result<(), CommandError> {
         let Some(id) = &self.id else {
             print_error("`redis-conformance explain ID` explains one of these rules.");
             return print(&(rules::ids().join("\n") + "\n"));
@@ -472,11 +476,14 @@ impl Explain {
     }
 }
 
-fn unknown_rule(id: &str) -> Problem {
-    let similar = near(id, rules::ids());
+fn unknown_rule(id: &str) -> CommandError {
+    let similar = similar_names(id, rules::ids());
     if similar.is_empty() {
-        Problem::usage(format!("there is no rule {id}; `redis-conformance explain` lists all"))
+        CommandError::usage(format!("there is no rule {id}; `redis-conformance explain` lists all"))
     } else {
-        Problem::usage(format!("there is no rule {id}; did you mean {}?", similar.join(" or ")))
+        CommandError::usage(format!(
+            "there is no rule {id}; did you mean {}?",
+            similar.join(" or ")
+        ))
     }
 }

@@ -1,6 +1,6 @@
 //! `clean`: repairs and removes what killed runs left, and says what it did.
 
-use super::{Problem, output::print};
+use super::{CommandError, output::print};
 use crate::{targets::local::node, verdicts::Exit};
 
 /// One line of the report: something that was cleaned up, or could not be.
@@ -9,7 +9,7 @@ struct CleanupLine {
     succeeded: bool,
 }
 
-pub(super) fn run() -> Result<Exit, Problem> {
+pub(super) fn run() -> Result<Exit, CommandError> {
     let mut lines = repair_clusters()?;
     #[cfg(feature = "docker")]
     lines.extend(remove_containers()?);
@@ -25,7 +25,7 @@ pub(super) fn run() -> Result<Exit, Problem> {
 }
 
 /// Removes the files that killed runs on the local target left.
-fn remove_stale_nodes() -> Result<Vec<CleanupLine>, Problem> {
+fn remove_stale_nodes() -> Result<Vec<CleanupLine>, CommandError> {
     let stale = node::list_stale();
     if stale.is_empty() {
         return Ok(Vec::new());
@@ -42,7 +42,7 @@ fn remove_stale_nodes() -> Result<Vec<CleanupLine>, Problem> {
 }
 
 #[cfg(feature = "docker")]
-fn remove_containers() -> Result<Vec<CleanupLine>, Problem> {
+fn remove_containers() -> Result<Vec<CleanupLine>, CommandError> {
     let removed = crate::targets::docker::sweep().map_err(anyhow::Error::from)?;
     let lines = removed
         .into_iter()
@@ -51,7 +51,7 @@ fn remove_containers() -> Result<Vec<CleanupLine>, Problem> {
 }
 
 #[cfg(feature = "kube")]
-fn repair_clusters() -> Result<Vec<CleanupLine>, Problem> {
+fn repair_clusters() -> Result<Vec<CleanupLine>, CommandError> {
     use crate::targets::kube::repair_all;
     use anyhow::Context as _;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -74,6 +74,6 @@ fn repair_clusters() -> Result<Vec<CleanupLine>, Problem> {
 }
 
 #[cfg(not(feature = "kube"))]
-fn repair_clusters() -> Result<Vec<CleanupLine>, Problem> {
+fn repair_clusters() -> Result<Vec<CleanupLine>, CommandError> {
     Ok(Vec::new())
 }

@@ -1,6 +1,6 @@
 //! Shell completions and the man page, made from the arguments themselves.
 
-use super::{Arguments, Problem, output::print};
+use super::{CliArguments, CommandError, output::print};
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
@@ -21,11 +21,11 @@ pub(super) struct Completions {
 }
 
 impl Completions {
-    pub(super) fn run(&self) -> Result<(), Problem> {
+    pub(super) fn run(&self) -> Result<(), CommandError> {
         let mut text = Vec::new();
         clap_complete::generate(
             self.shell,
-            &mut Arguments::command(),
+            &mut CliArguments::command(),
             env!("CARGO_PKG_NAME"),
             &mut text,
         );
@@ -34,9 +34,9 @@ impl Completions {
 }
 
 /// Prints the man page.
-pub(super) fn manual() -> Result<(), Problem> {
+pub(super) fn manual() -> Result<(), CommandError> {
     let mut text = Vec::new();
-    clap_mangen::Man::new(Arguments::command())
+    clap_mangen::Man::new(CliArguments::command())
         .render(&mut text)
         .context("the man page cannot be made")?;
     print(&String::from_utf8_lossy(&text))

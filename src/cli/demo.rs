@@ -1,22 +1,22 @@
 //! `demo`: shows guarantees being tested, one after the other, to people who do not read YAML.
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     progress::on_thread,
-    report_file::{ReportFile, among},
-    session::Session,
-    what::What,
+    report_file::{ReportFile, report_parser},
+    session::RunSession,
+    what::SelectionArgs,
 };
 use crate::{
     base::wait::{at_most, pause},
     config_file::Systems,
     report::{
-        Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, Run, Style, Tour, first_large,
-        nearby, shell_words, show,
+        Event, Extras, FORMATS, HTML, Narrator, Purpose, Recording, RunReport, Style, Tour,
+        capitalize, nearby, shell_words, show,
     },
-    scenario::{case::Case, run::Keeping, unmeasured::Asked},
+    scenario::{case::Case, run::ScenarioKeeper, unmeasured::RunRequirements},
     systems::BUILT_INS,
-    targets::image::{WITHOUT, is_without_registries},
+    targets::image::{WITHOUT_REGISTRY_VARIABLE, is_without_registries},
     verdicts::{Exit, ScenarioResult},
 };
 use anyhow::Context as _;
@@ -81,7 +81,7 @@ Examples:
   redis-conformance demo path/to/k8s --record demo.svg")]
 pub(super) struct Demo {
     #[command(flatten)]
-    what: What,
+    selection_args: SelectionArgs,
 
     /// Run five guarantees of the example systems at once, and show the results in one screen.
     #[arg(long, conflicts_with_all = ["names", "manifests", "guarantees", "pause"])]
@@ -99,8 +99,8 @@ pub(super) struct Demo {
 
     /// Also write a report to a file, such as html=report.html. Can be repeated. The evidence
     /// folder always gets report.html.
-    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(FORMATS, "html=report.html"))]
-    reports: Vec<ReportFile<Run>>,
+    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = report_parser(FORMATS, "html=report.html"))]
+    reports: Vec<ReportFile<RunReport>>,
 }
 
 /// Gives the presenter time to read a guarantee.
@@ -186,19 +186,19 @@ fn pick_untagged_scenes(cases: Vec<Case>) -> Vec<Case> {
 
 impl Demo {
     /// Returns the selection flags. With `--tour`, they name the systems of the tour.
-    pub(super) fn what(&self) -> What {
+    pub(super) fn selection_args(&self) -> SelectionArgs {
         if !self.tour {
-            return self.what.clone();
+            return self.selection_args.clone();
         }
 
         let mut systems: Vec<String> = tour().map(|stop| stop.system.to_owned()).collect();
         systems.dedup();
-        self.what.with_names(systems)
+        self.selection_args.with_names(systems)
     }
 
     /// Checks the selection and the output files before anything starts.
-    pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
-        self.what().selection().names(&arguments.config()?)?;
+    pub(super) fn check(&self, arguments: &CliArguments) -> Result<(), CommandError> {
+        self.selection_args().selection().names(&arguments.config()?)?;
         for path in &self.record {
             let opened = File::options().create(true).append(true).open(path);
             opened
@@ -214,7 +214,7 @@ impl Demo {
     }
 
     /// Runs the demo. On the local target, this is called inside the node.
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let style = Style::of(&io::stdout(), arguments.color);
         let (recording_sender, recording_receiver) = channel();
         let is_tour = self.tour;
@@ -226,13 +226,14 @@ impl Demo {
             })
         };
 
-        let what = self.what();
+        let what = self.selection_args();
         let mut config = arguments.config()?;
         // The tour shows the built-in systems, whatever the user's are called.
         if self.tour {
             config.systems = Systems::default();
         }
-        let mut session = Session::open(&what, &config, display, false, Keeping::default())?;
+        let mut session =
+            RunSession::open(&what, &config, display, false, ScenarioKeeper::default())?;
         let selection_remarks = session.remarks();
         let origins = session.origins(&what);
 
@@ -255,7 +256,7 @@ impl Demo {
         let recorded = recording_receiver
             .recv()
             .context("the recording is lost")
-            .map_err(Problem::from)
+            .map_err(CommandError::from)
             .and_then(|recording| self.save_recording(&recording));
         session.close()?;
         page?;
@@ -265,16 +266,19 @@ impl Demo {
 
     /// Builds the data for the reports, limited to the guarantees that were shown.
     fn summarize(
-        session: &Session,
-        what: &What,
-        arguments: &Arguments,
+        session: &RunSession,
+        what: &SelectionArgs,
+        arguments: &CliArguments,
         scenarios: Vec<ScenarioResult>,
-    ) -> Run {
+    ) -> RunReport {
         let verdict = session.verdict(scenarios);
         let mut run =
             session.run(what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
-        run.unmeasured =
-            session.wait_for(Asked::default().why_unmeasured(&session.subjects, &[], &run.verdict));
+        run.unmeasured = session.wait_for(RunRequirements::default().why_unmeasured(
+            &session.subjects,
+            &[],
+            &run.verdict,
+        ));
         run.limited_by = run
             .verdict
             .guarantees()
@@ -287,8 +291,8 @@ impl Demo {
     /// Returns the text that ends the demo. `page` is the HTML report, if it could be written.
     fn closing_remarks(
         &self,
-        session: &Session,
-        run: &Run,
+        session: &RunSession,
+        run: &RunReport,
         selection_remarks: BTreeSet<String>,
         page: Option<&Path>,
     ) -> String {
@@ -297,13 +301,13 @@ impl Demo {
 
         let mut remarks = vec![format!("This was {}.", run.platform())];
         remarks.extend(
-            session.provider().remarks().iter().map(|remark| format!("{}.", first_large(remark))),
+            session.provider().remarks().iter().map(|remark| format!("{}.", capitalize(remark))),
         );
         remarks.extend(session.failed_pulls());
         if !self.tour {
             remarks.extend(selection_remarks);
         }
-        remarks.push(format!("{}.\n{page}", first_large(&run.exit().reason)));
+        remarks.push(format!("{}.\n{page}", capitalize(&run.exit().reason)));
         remarks.join("\n")
     }
 
@@ -323,7 +327,7 @@ impl Demo {
         ]);
         // `cargo run` sets this variable in a checkout, and the user's shell does not.
         if is_without_registries() {
-            demo.insert(0, format!("{WITHOUT}=1"));
+            demo.insert(0, format!("{WITHOUT_REGISTRY_VARIABLE}=1"));
         }
 
         let verify = wrap_command(&verify, width);
@@ -336,30 +340,30 @@ impl Demo {
 
     /// Appends the flags that chose this run's target, and quotes each word for a shell.
     fn quoted_command(&self, words: &[&str]) -> Vec<String> {
-        let target_flags = self.what.place.chosen_by();
+        let target_flags = self.selection_args.place.to_arguments();
         let words = words.iter().copied().chain(target_flags.iter().map(String::as_str));
         words.map(|word| shell_words(iter::once(word))).collect()
     }
 
-    fn run_tour(session: &mut Session) -> Result<Vec<ScenarioResult>, Problem> {
+    fn run_tour(session: &mut RunSession) -> Result<Vec<ScenarioResult>, CommandError> {
         let mut cases = Vec::new();
         for TourStop { system, guarantee: id, .. } in tour() {
             let candidates = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
             // `false` sorts first, so a tagged scenario wins.
             let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
                 session.finish();
-                return Err(Problem::usage(format!(
+                return Err(CommandError::usage(format!(
                     "--tour needs {id}, which features/{system} lacks; restore it"
                 )));
             };
             cases.push(case);
         }
-        Ok(session.try_cases(Purpose::Verify, &cases))
+        Ok(session.run_cases(Purpose::Verify, &cases))
     }
 
     /// Runs one scenario after the other, with time to read each guarantee.
-    fn run_scenes(&self, session: &mut Session, style: &Style) -> Vec<ScenarioResult> {
-        session.take_time(PAUSE_BEFORE_FAULT);
+    fn run_scenes(&self, session: &mut RunSession, style: &Style) -> Vec<ScenarioResult> {
+        session.set_pause_before_fault(PAUSE_BEFORE_FAULT);
         let scenes = self.scenes(session);
 
         let default_seconds = if style.live { READING_SECONDS } else { 0 };
@@ -379,15 +383,15 @@ impl Demo {
             if session.interrupted() {
                 break;
             }
-            scenarios.extend(session.try_cases(Purpose::Verify, std::slice::from_ref(case)));
+            scenarios.extend(session.run_cases(Purpose::Verify, std::slice::from_ref(case)));
         }
         scenarios
     }
 
     /// Returns the scenarios to show, in the order of the documents.
-    fn scenes(&self, session: &Session) -> Vec<Case> {
+    fn scenes(&self, session: &RunSession) -> Vec<Case> {
         let cases = Case::of(&session.subjects.all, 1, |guarantee, _| {
-            self.what.selection().takes(guarantee)
+            self.selection_args.selection().includes_guarantee(guarantee)
         });
         let cases = session.wait_for(Case::known_to_compose(cases));
 
@@ -400,18 +404,18 @@ impl Demo {
     /// Writes the reports of `--report`, and the HTML page in `folder`. Returns the page's path.
     fn write_reports(
         &self,
-        run: &Run,
+        run: &RunReport,
         extras: Extras<'_>,
         folder: &Path,
-    ) -> Result<PathBuf, Problem> {
-        let page = ReportFile::of(&HTML, folder.join("report.html"));
+    ) -> Result<PathBuf, CommandError> {
+        let page = ReportFile::new(&HTML, folder.join("report.html"));
         for report in self.reports.iter().chain([&page]) {
             report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
         }
         Ok(page.path)
     }
 
-    fn save_recording(&self, recording: &Recording<io::Stdout>) -> Result<(), Problem> {
+    fn save_recording(&self, recording: &Recording<io::Stdout>) -> Result<(), CommandError> {
         for path in &self.record {
             let is_picture = path.extension().is_some_and(|extension| extension == "svg");
             let text = if is_picture { recording.picture() } else { recording.moments() };

@@ -1,6 +1,6 @@
 //! `--document`: the Markdown files in which the systems of a run state their guarantees.
 
-use super::{Problem, headings, session::Session};
+use super::{CommandError, headings, session::RunSession};
 use crate::{
     config_file::Config,
     plan::spec::{Coverage, Markdown},
@@ -21,18 +21,22 @@ pub(super) struct DocumentFlags {
 }
 
 /// The Markdown documents, by the name of their system.
-pub(super) type Documents = BTreeMap<String, Vec<Markdown>>;
+pub(super) type DocumentsBySystem = BTreeMap<String, Vec<Markdown>>;
 
 impl DocumentFlags {
     /// Reads the documents of the systems among `names`. The flag replaces those of the config
     /// file.
-    pub(super) fn read(&self, config: &Config, names: &[String]) -> Result<Documents, Problem> {
+    pub(super) fn read(
+        &self,
+        config: &Config,
+        names: &[String],
+    ) -> Result<DocumentsBySystem, CommandError> {
         let is_system = |name: &String| {
             config.systems.own.contains_key(name) || config.built_ins.find(name).is_some()
         };
         let mut files = config.systems.documents.clone();
         if let Some(name) = files.keys().find(|name| !is_system(name)) {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "systems.{name} in the config file is not built in; add `features` and `manifests`"
             )));
         }
@@ -40,14 +44,14 @@ impl DocumentFlags {
         if !self.files.is_empty() {
             let systems: Vec<&String> = names.iter().filter(|name| is_system(name)).collect();
             let [name] = systems[..] else {
-                return Err(Problem::usage(
+                return Err(CommandError::usage(
                     "--document needs exactly one system: `verify SYSTEM --document FILE`",
                 ));
             };
             files.insert(name.clone(), self.files.clone());
         }
 
-        let mut documents = Documents::new();
+        let mut documents = DocumentsBySystem::new();
         for (name, paths) in files {
             if names.contains(&name) && !paths.is_empty() {
                 documents.insert(name, read_files(&paths)?);
@@ -63,25 +67,25 @@ impl DocumentFlags {
 }
 
 /// Reads each file once, in the order of the paths. `./a.md` and `a.md` are the same file.
-fn read_files(paths: &[PathBuf]) -> Result<Vec<Markdown>, Problem> {
+fn read_files(paths: &[PathBuf]) -> Result<Vec<Markdown>, CommandError> {
     let paths: BTreeSet<PathBuf> =
         paths.iter().map(|path| path.strip_prefix(".").unwrap_or(path).to_owned()).collect();
     let documents: anyhow::Result<Vec<Markdown>> =
         paths.iter().map(|path| Markdown::read(path)).collect();
-    documents.map_err(|error| Problem::usage(format!("{error:#}")))
+    documents.map_err(|error| CommandError::usage(format!("{error:#}")))
 }
 
 /// Matches the documents of each system with its guarantees. Systems without documents are left
 /// out.
-pub(super) fn coverage(session: &Session, mut documents: Documents) -> Vec<Coverage> {
+pub(super) fn coverage(session: &RunSession, mut documents: DocumentsBySystem) -> Vec<Coverage> {
     let systems = session.subjects.all.iter().map(|subject| &subject.system);
     systems
-        .filter_map(|system| Some(Coverage::of(system, documents.remove(&system.name)?)))
+        .filter_map(|system| Some(Coverage::new(system, documents.remove(&system.name)?)))
         .collect()
 }
 
 /// Removes the secrets that the run has met: a document may quote a password of the manifests.
-pub(super) fn redact(session: &Session, coverage: &mut [Coverage]) {
+pub(super) fn redact(session: &RunSession, coverage: &mut [Coverage]) {
     for document in coverage.iter_mut().flat_map(|coverage| &mut coverage.documents) {
         for section in &mut document.sections {
             section.heading = session.redactor().source(&section.heading);

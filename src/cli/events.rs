@@ -1,6 +1,6 @@
 //! The events that a command line names.
 
-use crate::{scenario::selection::Choice, verdicts::survival::Event};
+use crate::{scenario::selection::EventChoice, verdicts::survival::Event};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 fn names() -> impl Iterator<Item = PossibleValue> {
@@ -34,10 +34,10 @@ pub(super) fn long_help() -> String {
 }
 
 /// Returns the parser for the name of an event or of a group.
-pub(super) fn choice() -> impl TypedValueParser<Value = Choice> {
+pub(super) fn choice() -> impl TypedValueParser<Value = EventChoice> {
     PossibleValuesParser::new(names_and_groups()).try_map(|name| match name.as_str() {
-        "default" => Ok(Choice::Default),
-        "all" => Ok(Choice::All),
-        name => name.parse().map(Choice::One),
+        "default" => Ok(EventChoice::Default),
+        "all" => Ok(EventChoice::All),
+        name => name.parse().map(EventChoice::One),
     })
 }

@@ -1,17 +1,17 @@
 //! The flags and reports of `fix`.
 
 use super::{
-    Arguments, Problem, events, headings,
+    CliArguments, CommandError, events, headings,
     output::{print, print_error},
     progress::cancelled_by_signals,
-    what::What,
+    what::SelectionArgs,
     whole_report,
 };
 use crate::{
-    compare::fix::Request,
+    compare::fix::FixRequest,
     config_file::Config,
     report::{FIXED_FORMATS, Style, WholeReport},
-    scenario::selection::Choice,
+    scenario::selection::EventChoice,
     verdicts::{Exit, survival::Event},
 };
 use anyhow::Context as _;
@@ -29,14 +29,14 @@ Examples:
 
   # Make Redis survive a kill, and write the changes that are safe for existing data
   redis-conformance fix path/to/k8s --require container-killed --write")]
-pub(super) struct Fix {
+pub(super) struct FixArgs {
     #[command(flatten)]
-    pub(super) what: What,
+    pub(super) what: SelectionArgs,
 
     /// Try only this event, as with `verify`. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice(), hide_possible_values = true)]
     #[arg(help_heading = headings::SELECTION)]
-    events: Vec<Choice>,
+    events: Vec<EventChoice>,
 
     /// Also fix the losses at this event that the manifests accept. Can be repeated.
     #[arg(long = "require", value_name = "EVENT", value_delimiter = ',', value_parser = events::event(), hide_possible_values = true)]
@@ -55,8 +55,8 @@ pub(super) struct Fix {
     format: String,
 }
 
-impl Fix {
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+impl FixArgs {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -64,9 +64,9 @@ impl Fix {
         let (events, _receiver) = tokio::sync::mpsc::unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
 
-        let request = Request {
+        let request = FixRequest {
             // The systems of the config file are no default: fix needs a path.
-            what: self.what.or_here(&Config::default()).selection(),
+            selection: self.what.or_current_folder(&Config::default()).selection(),
             config: arguments.config()?,
             config_file: arguments.config.as_deref(),
             events: &self.events,
@@ -80,7 +80,7 @@ impl Fix {
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
         }
-        if let Some(whole) = WholeReport::of_fix(&fixed) {
+        if let Some(whole) = WholeReport::for_fix(&fixed) {
             whole_report::save_in_new_folder(&whole, &self.what);
         }
 

@@ -1,19 +1,19 @@
 //! The flags and reports of `gate`.
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     applications::ApplicationFlags,
     events, headings, limits,
     output::{print, print_error},
     progress::cancelled_by_signals,
-    report_file::{ReportFile, among},
-    what::What,
+    report_file::{ReportFile, report_parser},
+    what::SelectionArgs,
     whole_report,
 };
 use crate::{
-    compare::{gate, gate::Request},
+    compare::{gate, gate::GateRequest},
     report::{CHANGE_FORMATS, Compared, Style, WholeReport, command_line},
-    scenario::selection::{Choice, Selection},
+    scenario::selection::{EventChoice, Selection},
     systems::BUILT_INS,
     verdicts::{Ending, Exit},
 };
@@ -44,12 +44,12 @@ pub(super) struct Gate {
     staged: bool,
 
     #[command(flatten)]
-    pub(super) what: What,
+    pub(super) what: SelectionArgs,
 
     /// Compare only this event, such as pod-deleted. Can be repeated.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
     #[arg(help_heading = headings::SELECTION)]
-    events: Vec<Choice>,
+    events: Vec<EventChoice>,
 
     #[command(flatten)]
     applications: ApplicationFlags,
@@ -74,7 +74,7 @@ pub(super) struct Gate {
 
     /// Also write a report to a file, such as markdown=comment.md. Formats: text, json, junit,
     /// markdown, github, gitlab, sarif. Can be repeated.
-    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(CHANGE_FORMATS, "markdown=comment.md"))]
+    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = report_parser(CHANGE_FORMATS, "markdown=comment.md"))]
     reports: Vec<ReportFile<Compared>>,
 
     /// Format of the report on standard output.
@@ -83,7 +83,7 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let here = env::current_dir().context("the current folder cannot be read")?;
         self.reports.iter().try_for_each(ReportFile::check)?;
 
@@ -111,7 +111,7 @@ impl Gate {
         {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
-        if has_results && let Some(whole) = WholeReport::of_gate(&compared) {
+        if has_results && let Some(whole) = WholeReport::for_gate(&compared) {
             whole_report::save_in_new_folder(&whole, &self.what);
         }
 
@@ -123,10 +123,10 @@ impl Gate {
 
     fn compare(
         &self,
-        arguments: &Arguments,
+        arguments: &CliArguments,
         here: &Path,
         compared: &mut Compared,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         let runtime = Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -134,12 +134,12 @@ impl Gate {
         let (events, _receiver) = unbounded_channel();
         let cancel = cancelled_by_signals(&runtime, &events)?;
 
-        let request = Request {
-            what: self.selection(),
+        let request = GateRequest {
+            selection: self.selection(),
             config: arguments.config.clone(),
             built_ins: BUILT_INS,
             events: &self.events,
-            here,
+            current_folder: here,
             base: &self.base,
             staged: self.staged,
             fail_fast: self.fail_fast,
@@ -157,9 +157,9 @@ impl Gate {
     }
 
     /// The command that makes the same comparison.
-    fn command(&self, arguments: &Arguments) -> String {
+    fn command(&self, arguments: &CliArguments) -> String {
         let selection = self.selection();
-        let options = selection.options_with(arguments.config.as_deref(), true);
+        let options = selection.verify_arguments_with(arguments.config.as_deref(), true);
         let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
         let switches = [
             ("--strict", self.strict),

@@ -13,7 +13,7 @@ use std::{env, process::ExitCode};
 
 /// Runs the internal command that this process was started for. Returns `None` if there is none.
 /// Call it before anything else.
-pub(super) fn played() -> Option<ExitCode> {
+pub(super) fn run_internal_command() -> Option<ExitCode> {
     if agent::is_called() {
         return Some(agent::main());
     }
@@ -26,7 +26,7 @@ pub(super) fn played() -> Option<ExitCode> {
         return Some(kubectl::main());
     }
 
-    example_server::played(BUILT_INS.servers())
+    example_server::run_if_invoked_as_server(BUILT_INS.servers())
         .or_else(|| node::dispatch(super::main_in_node))
         .or_else(identify)
 }

@@ -1,7 +1,7 @@
 //! `image`: writes an image archive made of this machine's programs, for clusters that cannot pull
 //! the real image.
 
-use super::{Arguments, Problem, output::print};
+use super::{CliArguments, CommandError, output::print};
 use crate::{
     systems::BUILT_INS,
     targets::image::{Programs, archive},
@@ -22,7 +22,7 @@ Examples:
 
   # Create the image for client pods, to push it to your registry
   redis-conformance image redis-conformance-client --output client.tar")]
-pub(super) struct Image {
+pub(super) struct ImageArgs {
     /// Image name as in the manifests, such as redis:7-alpine, or redis-conformance-client for
     /// client pods.
     #[arg(value_name = "REFERENCE")]
@@ -38,11 +38,11 @@ pub(super) struct Image {
     tools: Option<PathBuf>,
 }
 
-impl Image {
+impl ImageArgs {
     /// Writes the archive, and says how it is loaded.
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let programs = Programs::new(BUILT_INS, &arguments.config()?.images);
-        let image = programs.image(&self.reference).map_err(|unsupported| Problem {
+        let image = programs.image(&self.reference).map_err(|unsupported| CommandError {
             exit: Exit::Undecided,
             error: anyhow::Error::from(unsupported),
         })?;

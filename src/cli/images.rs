@@ -1,9 +1,9 @@
 //! `images`: lists, pulls and removes the images of the cache.
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     output::{print, print_error},
-    progress::{cancelled_by_signals, send, shown},
+    progress::{cancelled_by_signals, send, show_progress},
     target::with_registries,
 };
 use crate::{
@@ -49,13 +49,13 @@ Examples:
   # Remove all images that no run uses
   redis-conformance images rm --all"
 )]
-pub(super) struct Images {
+pub(super) struct ImagesArgs {
     #[command(subcommand)]
-    pub(super) action: Action,
+    pub(super) action: ImagesAction,
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Action {
+pub(super) enum ImagesAction {
     /// List the images in the cache, those used last first.
     Ls,
     /// Pull images, or newer versions of them, into the cache.
@@ -85,26 +85,26 @@ pub(super) enum Action {
     },
 }
 
-impl Images {
+impl ImagesArgs {
     /// Runs inside the node, because the image files belong to its users.
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         match &self.action {
-            Action::Ls => list(arguments),
-            Action::Pull { names } => pull(names, arguments),
-            Action::Load { archive } => load(archive),
-            Action::Rm { images, all } => remove(images, *all),
+            ImagesAction::Ls => list(arguments),
+            ImagesAction::Pull { names } => pull(names, arguments),
+            ImagesAction::Load { archive } => load(archive),
+            ImagesAction::Rm { images, all } => remove(images, *all),
         }
     }
 }
 
-fn open_store() -> Result<Store, Problem> {
+fn open_store() -> Result<Store, CommandError> {
     Ok(cache()
         .and_then(|folder| Store::open(&folder))
         .context("the folder for images cannot be used")?)
 }
 
 /// Shows what is in the cache.
-pub(super) fn list(arguments: &Arguments) -> Result<Exit, Problem> {
+pub(super) fn list(arguments: &CliArguments) -> Result<Exit, CommandError> {
     let limit = arguments.config()?.registries.cache_limit;
     let cached = open_store()?.list().context("the folder for images cannot be read")?;
 
@@ -138,9 +138,9 @@ fn image_count(images: usize) -> String {
     if images == 1 { "1 image".to_owned() } else { format!("{images} images") }
 }
 
-fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
+fn pull(names: &[String], arguments: &CliArguments) -> Result<Exit, CommandError> {
     if is_without_registries() {
-        return Err(Problem::usage(
+        return Err(CommandError::usage(
             "REDIS_CONFORMANCE_WITHOUT_REGISTRY is set, so no image may be pulled",
         ));
     }
@@ -152,7 +152,7 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
     let (events, receiver) = unbounded_channel();
     let config = arguments.config()?;
     let programs = with_registries(&config, events.clone())?;
-    let progress = shown(&runtime, receiver, arguments.color)?;
+    let progress = show_progress(&runtime, receiver, arguments.color)?;
     let cancel = cancelled_by_signals(&runtime, &events)?;
 
     let pulled = runtime.block_on(cancel.run_until_cancelled(pull_all(names, &config, &programs)));
@@ -174,7 +174,7 @@ fn pull(names: &[String], arguments: &Arguments) -> Result<Exit, Problem> {
 type FetchOutcome = Option<Result<String, String>>;
 
 /// Prints the outcome for each image. Images that failed for the same reason share one error.
-fn report_pulls(outcomes: BTreeMap<String, FetchOutcome>) -> Result<Exit, Problem> {
+fn report_pulls(outcomes: BTreeMap<String, FetchOutcome>) -> Result<Exit, CommandError> {
     let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (image, outcome) in outcomes {
         match outcome {
@@ -197,7 +197,7 @@ async fn pull_all(
     names: &[String],
     config: &Config,
     programs: &Programs,
-) -> Result<BTreeMap<String, FetchOutcome>, Problem> {
+) -> Result<BTreeMap<String, FetchOutcome>, CommandError> {
     let mut images = BTreeSet::new();
     for name in names {
         images.extend(images_for(name, config).await?);
@@ -208,20 +208,20 @@ async fn pull_all(
 }
 
 /// Returns the images that a test of a system or a path needs. Any other name is that of an image.
-async fn images_for(name: &str, config: &Config) -> Result<Vec<String>, Problem> {
+async fn images_for(name: &str, config: &Config) -> Result<Vec<String>, CommandError> {
     let path = Path::new(name);
     let is_system = config.systems.own.contains_key(name) || config.built_ins.find(name).is_some();
     if !is_system && !path.exists() {
         let is_path = name.starts_with(['.', '/'])
             || path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
         return if is_path {
-            Err(Problem::usage(format!("{name} does not exist")))
+            Err(CommandError::usage(format!("{name} does not exist")))
         } else {
             Ok(vec![name.to_owned()])
         };
     }
 
-    let needed = Selection::of_name(name, Trust::inherited()).images(config).await?;
+    let needed = Selection::for_name(name, Trust::inherited()).images(config).await?;
     match needed.unreadable.into_iter().next() {
         Some(error) => Err(anyhow::Error::new(error).into()),
         None => Ok(needed.images.into_keys().chain(needed.rarely_needed).collect()),
@@ -229,7 +229,7 @@ async fn images_for(name: &str, config: &Config) -> Result<Vec<String>, Problem>
 }
 
 /// Takes the images of an archive into the cache.
-fn load(archive: &Path) -> Result<Exit, Problem> {
+fn load(archive: &Path) -> Result<Exit, CommandError> {
     let store = open_store()?;
     let loaded = if archive == Path::new("-") {
         store.load(io::stdin().lock())
@@ -244,7 +244,7 @@ fn load(archive: &Path) -> Result<Exit, Problem> {
 }
 
 /// Removes these images, or all.
-fn remove(images: &[String], all: bool) -> Result<Exit, Problem> {
+fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
     let store = open_store()?;
     let unusable = "the folder for images cannot be changed";
     let mut lines = Vec::new();

@@ -2,27 +2,27 @@
 //! needs and the files that it reads and writes.
 
 use super::{
-    Arguments, Command, Problem,
+    CliArguments, CliCommand, CommandError,
     own_code::forward,
-    progress::{send, shown},
+    progress::{send, show_progress},
     target::{check_docker_host, supplier},
-    what::{EVIDENCE, What},
+    what::{EVIDENCE, SelectionArgs},
 };
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     config_file,
     config_file::Config,
     manifest::{self, compose::BuiltImage},
     report::{ColorWhen, Event, Style},
     scenario::{
-        protocol::Request,
+        protocol::RunRequest,
         selection::{Selection, home},
         steps::own::rust_steps,
     },
     targets::{
         docker,
         docker::{ContainerCommand, NodeImage},
-        image::{Programs, is_without_registries, supply::Delivery},
+        image::{Programs, is_without_registries, supply::ImageDelivery},
         image_store::Pull,
     },
     verdicts::Exit,
@@ -36,12 +36,15 @@ use std::{
 use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 
 /// Runs the command of this process in Docker.
-pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Problem> {
+pub(super) fn run(
+    arguments: &CliArguments,
+    what: &SelectionArgs,
+) -> Result<ExitCode, CommandError> {
     check_docker_host()?;
     let config = arguments.config()?;
     let selection = &what.selection();
     let verify = match &arguments.command {
-        Command::Verify(verify) => Some(verify),
+        CliCommand::Verify(verify) => Some(verify),
         _ => None,
     };
 
@@ -58,18 +61,18 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
     container_command.arguments.extend(env::args_os().skip(1));
 
     let delivery = if is_without_registries() {
-        Delivery::default()
+        ImageDelivery::default()
     } else {
         get_images(&config, selection, arguments.color)?
     };
-    container_command.images = delivery.of_docker;
+    container_command.images = delivery.docker_images;
     container_command.reads.extend(delivery.files);
 
     if selection.reads_standard_input() {
         container_command.input =
             manifest::standard_input().context("standard input cannot be read")?;
     }
-    let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(Request::Serve)));
+    let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(RunRequest::Serve)));
     if !is_fixture || what.evidence != Path::new(EVIDENCE) {
         fetch_evidence(&mut container_command, what)?;
     }
@@ -85,9 +88,9 @@ pub(super) fn run(arguments: &Arguments, what: &What) -> Result<ExitCode, Proble
 
     let is_cargo_test = matches!(verify, Some(verify) if verify.is_cargo_test());
     let image = if is_cargo_test || !rust_steps().is_empty() {
-        NodeImage::OfTestProgram
+        NodeImage::PerTestRun
     } else {
-        NodeImage::OfVersion
+        NodeImage::PerVersion
     };
     let conversation = if is_fixture { Some(forward::conversation()?) } else { None };
     let code = docker::run_in(image, &container_command, &delivery.environment, conversation)
@@ -104,10 +107,10 @@ fn must_force_color(color: ColorWhen) -> bool {
 
 /// Returns the reports and recordings that the command writes to regular files. Others, such as
 /// `/dev/stdout`, come with the container's output.
-fn output_files(command: &Command) -> Vec<PathBuf> {
+fn output_files(command: &CliCommand) -> Vec<PathBuf> {
     let mut files = match command {
-        Command::Verify(verify) => verify.report_files(),
-        Command::Demo(demo) => demo.files(),
+        CliCommand::Verify(verify) => verify.report_files(),
+        CliCommand::Demo(demo) => demo.files(),
         _ => Vec::new(),
     };
     files.retain(|path| path.is_file());
@@ -115,7 +118,10 @@ fn output_files(command: &Command) -> Vec<PathBuf> {
 }
 
 /// Lets the evidence come back from the container.
-fn fetch_evidence(container_command: &mut ContainerCommand, what: &What) -> anyhow::Result<()> {
+fn fetch_evidence(
+    container_command: &mut ContainerCommand,
+    what: &SelectionArgs,
+) -> anyhow::Result<()> {
     let evidence = &what.evidence_root()?;
     if *evidence != what.evidence {
         let words = &mut container_command.arguments;
@@ -140,7 +146,7 @@ fn get_images(
     config: &Config,
     selection: &Selection,
     color: ColorWhen,
-) -> Result<Delivery, Problem> {
+) -> Result<ImageDelivery, CommandError> {
     docker::check().map_err(anyhow::Error::from)?;
     let runtime = Builder::new_multi_thread()
         .enable_all()
@@ -150,7 +156,7 @@ fn get_images(
         Ok(needed) => needed,
         Err(problem) => {
             tracing::debug!(problem = problem.describe(), "no image goes along");
-            return Ok(Delivery::default());
+            return Ok(ImageDelivery::default());
         }
     };
 
@@ -163,7 +169,7 @@ fn get_images(
         .collect();
 
     let (events, receiver) = unbounded_channel();
-    let progress = shown(&runtime, receiver, color)?;
+    let progress = show_progress(&runtime, receiver, color)?;
     let delivery = runtime.block_on(supplier(config, events.clone()).deliver(images));
     send(&events, Event::RunFinished);
     if progress.join().is_err() {
@@ -173,19 +179,19 @@ fn get_images(
     // These are not pulled ahead, and go along if Docker has them.
     let mut delivery = delivery?;
     delivery
-        .of_docker
+        .docker_images
         .extend(needed.rarely_needed.into_iter().map(|image| as_in_docker(image, Pull::Never).0));
     Ok(delivery)
 }
 
 /// An image that Compose has built has another name in Docker, and no registry has it.
 fn as_in_docker(image: String, policy: Pull) -> (String, Pull) {
-    BuiltImage::of(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
+    BuiltImage::from_reference(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
 }
 
 /// The files and folders that the command reads.
 fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selection) -> Vec<PathBuf> {
-    let mut paths = selection.reads(config);
+    let mut paths = selection.input_paths(config);
     if let Some(file) = config_flag {
         paths.push(file.to_path_buf());
     } else if Path::new(config_file::FILE).is_file() {
@@ -195,7 +201,7 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
     let root = config.root();
     for (name, source) in &config.systems.sources {
         let variants = selection.with_variants(name, config);
-        paths.extend(variants.iter().flat_map(|variant| variant.reads(config)));
+        paths.extend(variants.iter().flat_map(|variant| variant.input_paths(config)));
         // The config file is read in the container too, and needs the manifests that `--manifests`
         // replaces.
         paths.extend(source.manifests.iter().filter(|path| path.exists()).cloned());
@@ -213,8 +219,8 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
     paths.extend(config.limits.keys().cloned());
     paths.extend(config.registries.authorities.iter().cloned());
     paths.extend(config.clients.iter().flat_map(config_file::login::ClientConfig::files).cloned());
-    if home::is_checkout(Root::CURRENT) {
-        paths.extend(home::CHECKOUT.map(PathBuf::from));
+    if home::is_checkout(BaseFolder::CURRENT) {
+        paths.extend(home::CHECKOUT_ENTRIES.map(PathBuf::from));
     }
     paths
 }

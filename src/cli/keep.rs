@@ -1,11 +1,11 @@
 //! `--keep`: failed scenarios stay up until the user has inspected them. This changes neither the
 //! outcomes nor the exit code.
 
-use super::{output::print_error, session::Session};
+use super::{output::print_error, session::RunSession};
 use crate::{
     manifest::LoadOptions,
-    report::{Stay, Staying, Style, Way, staying_text},
-    scenario::{run::Kept, runbook::Front},
+    report::{InspectableScenario, InspectionCommand, KeptScenarios, Style, staying_text},
+    scenario::{run::KeptScenario, runbook::Front},
     targets::{ContainerRef, local::node},
 };
 use futures::future::join_all;
@@ -13,12 +13,12 @@ use std::{env, path::Path, sync::Arc};
 
 /// The maximum number of scenarios that stay up. Each has a cluster or namespaces of its own, and a
 /// user inspects only one at a time.
-pub(super) const MOST: usize = 4;
+pub(super) const MAX_KEPT_SCENARIOS: usize = 4;
 
 /// Shows what stays up and how to look at it, waits until the user ends it, and takes it down.
 ///
 /// If the run was interrupted, everything is removed at once.
-pub(super) fn hold(session: &Session, style: &Style) {
+pub(super) fn hold(session: &RunSession, style: &Style) {
     let (mut kept, let_go) = session.kept();
     if session.interrupted() {
         return session.wait_for(take_down(kept));
@@ -26,10 +26,10 @@ pub(super) fn hold(session: &Session, style: &Style) {
 
     let nothing_is_kept = kept.is_empty();
     let (scenarios, fronts) = session.wait_for(open_access(&mut kept, &session.options));
-    let staying = Staying {
+    let staying = KeptScenarios {
         scenarios,
         let_go,
-        most: MOST,
+        most: MAX_KEPT_SCENARIOS,
         process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()),
     };
     print_error(staying_text(&staying, style).trim_end());
@@ -51,22 +51,25 @@ pub(super) fn hold(session: &Session, style: &Style) {
 
 /// Returns the commands for inspecting each kept scenario, and the kubectl front ends that must
 /// stay open for these commands to work.
-async fn open_access(kept: &mut [Kept], options: &LoadOptions) -> (Vec<Stay>, Vec<Front>) {
+async fn open_access(
+    kept: &mut [KeptScenario],
+    options: &LoadOptions,
+) -> (Vec<InspectableScenario>, Vec<Front>) {
     let mut scenarios = Vec::new();
     let mut fronts = Vec::new();
     for scenario in kept {
         let ways = inspection_commands(scenario, options, &mut fronts).await;
-        scenarios.push(Stay { result: scenario.result.clone(), ways });
+        scenarios.push(InspectableScenario { result: scenario.result.clone(), ways });
     }
     (scenarios, fronts)
 }
 
 /// Returns the commands for one scenario, and adds its kubectl front end to `fronts`.
 async fn inspection_commands(
-    scenario: &mut Kept,
+    scenario: &mut KeptScenario,
     options: &LoadOptions,
     fronts: &mut Vec<Front>,
-) -> Vec<Way> {
+) -> Vec<InspectionCommand> {
     let Some((target, redis)) = scenario.look().await else {
         return Vec::new();
     };
@@ -77,12 +80,14 @@ async fn inspection_commands(
             ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
             fronts.push(front);
         }
-        Err(error) => ways.push(Way { shows: "kubectl", command: Err(with_causes(error)) }),
+        Err(error) => {
+            ways.push(InspectionCommand { shows: "kubectl", command: Err(with_causes(error)) })
+        }
     }
 
     if let Some(redis) = &redis {
         let command = target.shell(redis).await.map_err(with_causes);
-        ways.push(Way { shows: "a shell there, as root", command });
+        ways.push(InspectionCommand { shows: "a shell there, as root", command });
     }
     ways
 }
@@ -92,9 +97,12 @@ fn with_causes(error: impl Into<anyhow::Error>) -> String {
     format!("{error:#}")
 }
 
-fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<Way> {
+fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<InspectionCommand> {
     let kubectl = quoted(&kubectl.display().to_string());
-    let way = |shows, words: String| Way { shows, command: Ok(format!("{kubectl} {words}")) };
+    let way = |shows, words: String| InspectionCommand {
+        shows,
+        command: Ok(format!("{kubectl} {words}")),
+    };
     let mut ways = vec![way("all pods", "get pods -A".into())];
     if let Some(ContainerRef { namespace, pod, container }) = redis {
         ways.push(way(
@@ -120,8 +128,8 @@ fn quoted(path: &str) -> String {
     }
 }
 
-async fn take_down(kept: Vec<Kept>) {
-    let results = join_all(kept.into_iter().map(Kept::down)).await;
+async fn take_down(kept: Vec<KeptScenario>) {
+    let results = join_all(kept.into_iter().map(KeptScenario::down)).await;
     for failure in results.into_iter().filter_map(Result::err) {
         // The kernel removes what is left when the node ends.
         print_error(&format!("a kept scenario could not be removed: {failure}"));

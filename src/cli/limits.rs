@@ -1,11 +1,11 @@
 //! The limits of `verify`, from its flags and from the config file.
 
-use super::{Problem, headings, session::Session};
+use super::{CommandError, headings, session::RunSession};
 use crate::{
     base::time::duration,
     config_file::{Config, PathLimits},
-    report::Run,
-    verdicts::{Limits, survival::Event},
+    report::RunReport,
+    verdicts::{SurvivalLimits, survival::Event},
 };
 use clap::Args;
 use std::{path::Path, time::Duration};
@@ -26,11 +26,11 @@ pub(super) struct LimitFlags {
 }
 
 /// Rejects unknown events in the config file.
-pub(super) fn check(config: &Config) -> Result<(), Problem> {
+pub(super) fn check(config: &Config) -> Result<(), CommandError> {
     for (path, limits) in &config.limits {
         for name in &limits.require {
             if let Err(known) = name.parse::<Event>() {
-                return Err(Problem::usage(format!(
+                return Err(CommandError::usage(format!(
                     "config file: limits.{}.require: unknown event {name:?}; {known}",
                     path.display()
                 )));
@@ -71,14 +71,14 @@ impl LimitFlags {
 
     /// Returns the limits for one Redis, including those of the workloads that it is tested for. A
     /// flag overrides the config file, where the strictest entry wins.
-    pub(super) fn of(
+    pub(super) fn for_redis(
         &self,
         system: &str,
         redis: &str,
-        session: &Session,
+        session: &RunSession,
         config: &Config,
         selected: &dyn Fn(Event) -> bool,
-    ) -> Limits {
+    ) -> SurvivalLimits {
         let entries = if self.no_config_limits {
             Vec::new()
         } else {
@@ -89,7 +89,7 @@ impl LimitFlags {
         let is_required = |event: Event| required.iter().any(|name| *name == event.name());
         let configured_outage = entries.iter().filter_map(|limits| limits.max_outage).min();
         let configured_loss = entries.iter().filter_map(|limits| limits.max_loss).min();
-        Limits {
+        SurvivalLimits {
             require: Event::ALL
                 .iter()
                 .copied()
@@ -104,12 +104,13 @@ impl LimitFlags {
     /// `selected`.
     pub(super) fn enforce(
         &self,
-        run: &mut Run,
-        session: &Session,
+        run: &mut RunReport,
+        session: &RunSession,
         config: &Config,
         selected: impl Fn(Event) -> bool,
     ) {
-        run.verdict.enforce(|system, redis| self.of(system, redis, session, config, &selected));
+        run.verdict
+            .enforce(|system, redis| self.for_redis(system, redis, session, config, &selected));
 
         for (flag, limit) in self.given() {
             run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
@@ -125,12 +126,12 @@ impl LimitFlags {
 fn config_entries<'c>(
     system: &str,
     redis: &str,
-    session: &Session,
+    session: &RunSession,
     config: &'c Config,
 ) -> Vec<&'c PathLimits> {
     let subject = session.subjects.all.iter().find(|subject| subject.system.name == system);
     let sets = subject.and_then(|subject| subject.sets.get());
-    let mut workloads = sets.map(|sets| sets.workloads_behind(redis)).unwrap_or_default();
+    let mut workloads = sets.map(|sets| sets.represented_workloads(redis)).unwrap_or_default();
     workloads.push(redis.to_owned());
 
     let mut entries = Vec::new();
@@ -144,7 +145,7 @@ fn config_entries<'c>(
 
 /// Whether the tested manifests, or the file with the workload of this Redis, are at or below
 /// `path`.
-fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
+fn covers(path: &Path, session: &RunSession, system: &str, redis: &str) -> bool {
     for (subject, manifests) in session.subjects.all.iter().zip(&session.manifests) {
         if subject.system.name != system {
             continue;
@@ -153,7 +154,7 @@ fn covers(path: &Path, session: &Session, system: &str, redis: &str) -> bool {
         if is_below(&subject.system.manifests, path) {
             return true;
         }
-        if let Some(equal_overlays) = session.subjects.same.get(system)
+        if let Some(equal_overlays) = session.subjects.equivalent_overlays.get(system)
             && equal_overlays.iter().any(|overlay| is_below(overlay.path(), path))
         {
             return true;

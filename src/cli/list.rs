@@ -1,6 +1,6 @@
 //! `list`: the deployments with a Redis below a path.
 
-use super::{Arguments, Problem, charts::ChartFlags, headings, output::print};
+use super::{CliArguments, CommandError, charts::ChartFlags, headings, output::print};
 use crate::{
     base::trust::Trust,
     config_file::Config,
@@ -8,8 +8,8 @@ use crate::{
         LoadOptions, STANDARD_INPUT,
         inventory::{Inventory, OnBuildError},
     },
-    report::{LIST_FORMATS, Listing, Style},
-    scenario::selection::problem_of,
+    report::{DeploymentList, LIST_FORMATS, Style},
+    scenario::selection::manifest_problem,
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -44,7 +44,7 @@ pub(super) struct List {
 }
 
 impl List {
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let inventory = inventory(
             &self.paths,
             &self.values,
@@ -59,7 +59,7 @@ impl List {
         }
         chart_arguments.extend(self.charts.charts().arguments(true));
 
-        let listing = Listing::of(&inventory, &chart_arguments);
+        let listing = DeploymentList::new(&inventory, &chart_arguments);
         for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&listing, &Style::of(&io::stdout(), arguments.color)))?;
         }
@@ -74,14 +74,16 @@ pub(super) fn inventory(
     charts: &ChartFlags,
     config: &Config,
     on_error: OnBuildError,
-) -> Result<Inventory, Problem> {
+) -> Result<Inventory, CommandError> {
     let options =
         LoadOptions::new(charts.charts().options(values, &[], config), Trust::inherited());
     let paths: Vec<PathBuf> = paths
         .iter()
         .map(|path| if path.as_os_str() == "-" { STANDARD_INPUT.into() } else { path.clone() })
         .collect();
-    runtime()?.block_on(Box::pin(Inventory::load(&paths, on_error, &options))).map_err(problem_of)
+    runtime()?
+        .block_on(Box::pin(Inventory::load(&paths, on_error, &options)))
+        .map_err(manifest_problem)
 }
 
 /// Starts a single-threaded Tokio runtime.

@@ -45,12 +45,12 @@ mod whole_report;
 mod without_pods;
 
 use crate::{
-    base::{build, open_files, root::Root},
+    base::{build, open_files, root::BaseFolder},
     config_file::Config,
     report::{ColorWhen, Style},
     scenario::{
-        problem::Problem,
-        protocol::{Message, Request},
+        problem::CommandError,
+        protocol::{RunMessage, RunRequest},
     },
     systems::BUILT_INS,
     targets::local::node,
@@ -66,14 +66,14 @@ use tracing_subscriber::{
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
-use what::What;
+use what::SelectionArgs;
 
 /// Run Kubernetes manifests with real Redis, break things on purpose and report what survives.
 #[derive(Debug, Parser)]
 #[command(name = "redis-conformance", version = build::VERSION, after_help = after_help(), disable_help_subcommand = true, max_term_width = 120)]
-struct Arguments {
+struct CliArguments {
     #[command(subcommand)]
-    command: Command,
+    command: CliCommand,
 
     /// Use colour: auto, always or never. Auto obeys NO_COLOR.
     #[arg(
@@ -93,23 +93,23 @@ struct Arguments {
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
-    Verify(Box<verify::Verify>),
+enum CliCommand {
+    Verify(Box<verify::VerifyArgs>),
     Gate(gate::Gate),
-    Fix(fix::Fix),
-    Check(check::Check),
+    Fix(fix::FixArgs),
+    Check(check::CheckArgs),
     List(list::List),
     Init(init::Init),
     Explain(check::Explain),
     Demo(demo::Demo),
     Mutate(mutate::Mutate),
-    Steps(steps::Steps),
-    Schema(schema::Schema),
+    Steps(steps::StepsArgs),
+    Schema(schema::SchemaArgs),
     /// Check what this machine can run, and show how to install what is missing.
     #[command(after_help = "Exits with 3 if `verify` cannot run on this machine.")]
     Doctor,
-    Image(image::Image),
-    Images(images::Images),
+    Image(image::ImageArgs),
+    Images(images::ImagesArgs),
     /// Clean up after a killed run and restart stopped nodes.
     #[command(after_help = "Other runs clean up after themselves. Exits with 3 if something \
                             could not be cleaned up.")]
@@ -127,7 +127,7 @@ enum Command {
 #[must_use]
 pub fn main() -> ExitCode {
     // Internal subcommands run before any thread starts.
-    if let Some(code) = hidden::played() {
+    if let Some(code) = hidden::run_internal_command() {
         return code;
     }
     logging();
@@ -154,16 +154,16 @@ fn main_in_node(arguments: Vec<OsString>) -> ExitCode {
 
 /// Parses a command line. For an error, `--help` or `--version`, it prints the text and returns the
 /// exit code as `Err`.
-fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
+fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit> {
     let arguments: Vec<OsString> = arguments.collect();
-    Arguments::try_parse_from(&arguments).map_err(|error| {
+    CliArguments::try_parse_from(&arguments).map_err(|error| {
         // The request to serve was understood, so the mistake is in another argument, and the
         // fixture need not try another program.
-        if arguments.iter().any(|argument| Request::Serve.is_written_as(argument)) {
-            reply(&Message::Accepted);
+        if arguments.iter().any(|argument| RunRequest::Serve.is_written_as(argument)) {
+            reply(&RunMessage::Accepted);
         }
         // The caller may be another version of the program, which the reply lets it see.
-        if arguments.iter().any(|argument| Request::is_argument(argument)) {
+        if arguments.iter().any(|argument| RunRequest::is_argument(argument)) {
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
         // Clap returns help and version as errors too. A closed pipe is ignored.
@@ -177,38 +177,40 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Arguments, Exit> {
     })
 }
 
-impl Arguments {
+impl CliArguments {
     /// Runs the command. One that starts pods is only checked here, and then handed to its target.
     fn dispatch(&self) -> ExitCode {
         let style = Style::of(&io::stdout(), self.color);
         let outcome = match &self.command {
-            Command::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
-            Command::Verify(verify) => {
+            CliCommand::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
+            CliCommand::Verify(verify) => {
                 verify.check(self).and_then(|what| self.run_on_target(&what))
             }
-            Command::Mutate(mutate) => mutate
+            CliCommand::Mutate(mutate) => mutate
                 .check(self)
                 .and_then(|()| self.run_on_target(&mutate.what.or_everything(&self.config()?))),
-            Command::Demo(demo) => demo.check(self).and_then(|()| self.run_on_target(&demo.what())),
-            Command::Gate(gate) => gate.run(self).map(Into::into),
-            Command::Fix(fix) => fix.run(self).map(Into::into),
-            Command::Check(check) => check.run(self).map(Into::into),
-            Command::List(list) => list.run(self).map(Into::into),
-            Command::Init(init) => init.run(self).map(Into::into),
-            Command::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
-            Command::Image(image) => image.run(self).map(Into::into),
-            Command::Images(images::Images { action: images::Action::Ls }) => {
+            CliCommand::Demo(demo) => {
+                demo.check(self).and_then(|()| self.run_on_target(&demo.selection_args()))
+            }
+            CliCommand::Gate(gate) => gate.run(self).map(Into::into),
+            CliCommand::Fix(fix) => fix.run(self).map(Into::into),
+            CliCommand::Check(check) => check.run(self).map(Into::into),
+            CliCommand::List(list) => list.run(self).map(Into::into),
+            CliCommand::Init(init) => init.run(self).map(Into::into),
+            CliCommand::Explain(explain) => explain.run().map(|()| Exit::Conformant.into()),
+            CliCommand::Image(image) => image.run(self).map(Into::into),
+            CliCommand::Images(images::ImagesArgs { action: images::ImagesAction::Ls }) => {
                 images::list(self).map(Into::into)
             }
-            Command::Images(_) => self.config().and_then(|_| enter_node()),
-            Command::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
-            Command::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
-            Command::Doctor => doctor::run(self, &style).map(Into::into),
-            Command::Clean => clean::run().map(Into::into),
-            Command::Completions(completions) => {
+            CliCommand::Images(_) => self.config().and_then(|_| enter_node()),
+            CliCommand::Steps(steps) => steps.run(self, &style).map(|()| Exit::Conformant.into()),
+            CliCommand::Schema(schema) => schema.run().map(|()| Exit::Conformant.into()),
+            CliCommand::Doctor => doctor::run(self, &style).map(Into::into),
+            CliCommand::Clean => clean::run().map(Into::into),
+            CliCommand::Completions(completions) => {
                 completions.run().map(|()| Exit::Conformant.into())
             }
-            Command::Man => completions::manual().map(|()| Exit::Conformant.into()),
+            CliCommand::Man => completions::manual().map(|()| Exit::Conformant.into()),
         };
 
         match outcome {
@@ -224,7 +226,7 @@ impl Arguments {
 
     /// Executes the command where its target needs it: in Docker, in the node, or, for a cluster,
     /// in this process.
-    fn run_on_target(&self, what: &What) -> Result<ExitCode, Problem> {
+    fn run_on_target(&self, what: &SelectionArgs) -> Result<ExitCode, CommandError> {
         #[cfg(feature = "docker")]
         if what.place.is_in_docker() {
             return in_docker::run(self, what);
@@ -238,50 +240,50 @@ impl Arguments {
     /// Does the work of a command that [`Self::dispatch`] has checked.
     fn execute(&self) -> Exit {
         let outcome = match &self.command {
-            Command::Verify(verify) => verify.run(self),
-            Command::Mutate(mutate) => mutate.run(self),
-            Command::Demo(demo) => demo.run(self),
-            Command::Images(images) => images.run(self),
-            _ => Err(Problem::usage("only verify, mutate, demo and images run in the node")),
+            CliCommand::Verify(verify) => verify.run(self),
+            CliCommand::Mutate(mutate) => mutate.run(self),
+            CliCommand::Demo(demo) => demo.run(self),
+            CliCommand::Images(images) => images.run(self),
+            _ => Err(CommandError::usage("only verify, mutate, demo and images run in the node")),
         };
         outcome.unwrap_or_else(|problem| self.fail(&problem))
     }
 
     /// Reports the problem to the user, and to the calling program if there is one.
-    fn fail(&self, problem: &Problem) -> Exit {
-        if matches!(&self.command, Command::Verify(verify) if verify.request.is_some()) {
+    fn fail(&self, problem: &CommandError) -> Exit {
+        if matches!(&self.command, CliCommand::Verify(verify) if verify.request.is_some()) {
             reply_failed(&problem.causes());
         }
         describe(problem)
     }
 
-    fn config(&self) -> Result<Config, Problem> {
-        let mut config = Config::find(self.config.as_deref(), Root::CURRENT)
-            .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
-        if let Command::Verify(verify) = &self.command {
+    fn config(&self) -> Result<Config, CommandError> {
+        let mut config = Config::find(self.config.as_deref(), BaseFolder::CURRENT)
+            .map_err(|error| CommandError { exit: Exit::Usage, error: error.into() })?;
+        if let CliCommand::Verify(verify) = &self.command {
             verify.replace_features(&mut config);
         }
-        config.with_built_ins(BUILT_INS).map_err(Problem::usage)
+        config.with_built_ins(BUILT_INS).map_err(CommandError::usage)
     }
 }
 
 /// Starts the same command inside the node, and returns its exit code.
-fn enter_node() -> Result<ExitCode, Problem> {
+fn enter_node() -> Result<ExitCode, CommandError> {
     node::enter(env::args_os().skip(1).collect()).map_err(|error| anyhow::Error::from(error).into())
 }
 
 fn reply_failed(error: &str) {
-    reply(&Message::Failed(crate::report::inert(error)));
+    reply(&RunMessage::Failed(crate::report::escape_ci_commands(error)));
 }
 
-fn reply(message: &Message) {
+fn reply(message: &RunMessage) {
     if let Err(error) = message.send() {
         tracing::debug!(%error, "the caller has gone");
     }
 }
 
 /// Prints the problem, and returns its exit code.
-fn describe(problem: &Problem) -> Exit {
+fn describe(problem: &CommandError) -> Exit {
     print_error(&problem.describe());
     problem.exit
 }

@@ -5,31 +5,34 @@
 //! derived from its scenarios.
 
 use super::{
-    Arguments, Problem, headings,
+    CliArguments, CommandError, headings,
     output::{print, print_error},
     panics,
-    progress::shown,
-    session::Session,
-    what::What,
+    progress::show_progress,
+    session::RunSession,
+    what::SelectionArgs,
 };
 use crate::{
     config_file::Config,
     plan::{
         built_in::{BuiltIn, GenericMutants},
         mutants,
-        mutants::mistakes::{MISTAKES, Mistake},
+        mutants::mistakes::{GeneralMistake, MISTAKES},
     },
     report::{Style, mutation_run_json, mutation_run_text, nearby},
     scenario::{
         case::{Case, Subject},
-        run::{Challenge, Experiment, Experiments, Keeping, Targeted, Trial, add_other_findings},
-        selection::near,
+        run::{
+            Experiment, Experiments, MistakeExperiment, ScenarioKeeper, TargetedMutant, Trial,
+            add_other_findings,
+        },
+        selection::similar_names,
     },
-    survival::events::Needs,
+    survival::events::EventNeeds,
     systems::BUILT_INS,
     verdicts::{
         Exit,
-        mistakes::{MutationRun, Scope},
+        mistakes::{MutationRun, MutationScope},
     },
 };
 use clap::{Args, ValueEnum};
@@ -52,7 +55,7 @@ Examples:
   redis-conformance mutate")]
 pub(super) struct Mutate {
     #[command(flatten)]
-    pub(super) what: What,
+    pub(super) what: SelectionArgs,
 
     /// Try only the mutant with this name. Can be repeated.
     #[arg(long = "mutant", value_name = "NAME", help_heading = headings::SELECTION)]
@@ -84,7 +87,7 @@ enum TableFormat {
 
 impl Mutate {
     /// Checks the names of the systems and mutants before anything starts.
-    pub(super) fn check(&self, arguments: &Arguments) -> Result<(), Problem> {
+    pub(super) fn check(&self, arguments: &CliArguments) -> Result<(), CommandError> {
         let config = arguments.config()?;
         let selection = self.effective_selection(&config).selection();
         selection.check_applications()?;
@@ -95,7 +98,7 @@ impl Mutate {
             .partition(|name| config.systems.own.contains_key(name));
         let is_mixed = !own.is_empty() && !others.is_empty();
         if is_mixed && !selection.names_given().is_empty() {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{} is your own system and {} is not; mutate them in separate runs",
                 own[0], others[0]
             )));
@@ -111,7 +114,7 @@ impl Mutate {
         if !own.is_empty() {
             // `check_targeted_names` checks these once the manifests are read.
             let wanted = self.mutants.iter().map(String::as_str);
-            available.extend(wanted.filter(|name| Targeted::may_be_called(name)));
+            available.extend(wanted.filter(|name| TargetedMutant::may_be_called(name)));
         }
 
         for wanted in self.mutants.iter().map(String::as_str) {
@@ -125,7 +128,7 @@ impl Mutate {
 
     /// Returns the selection flags with their defaults filled in. A team's systems run the
     /// applications of the config file, as in `verify`.
-    fn effective_selection(&self, config: &Config) -> What {
+    fn effective_selection(&self, config: &Config) -> SelectionArgs {
         let mut what = self.what.or_everything(config);
         let has_only_own_systems =
             what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name));
@@ -143,15 +146,15 @@ impl Mutate {
     }
 
     /// Tries the mutants. On the local target, this is called inside the node.
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
         let what = self.effective_selection(&config);
-        let mut session = Session::open(
+        let mut session = RunSession::open(
             &what,
             &config,
-            |runtime, events| shown(runtime, events, arguments.color),
+            |runtime, events| show_progress(runtime, events, arguments.color),
             false,
-            Keeping::default(),
+            ScenarioKeeper::default(),
         )?;
         let notes = session.remarks();
         let evidence = nearby(session.folder());
@@ -180,10 +183,10 @@ impl Mutate {
     }
 
     /// The mutants of the built-in systems and of the generic features.
-    fn select_mutants(&self, session: &Session, config: &Config) -> Vec<Trial> {
+    fn select_mutants(&self, session: &RunSession, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
         let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
-            selection.takes(mutant.guarantee) && self.selects(mutant)
+            selection.includes_guarantee(mutant.guarantee) && self.selects(mutant)
         });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
         // A team's id may equal that of a built-in guarantee.
@@ -197,11 +200,12 @@ impl Mutate {
     }
 
     /// The general mistakes and the targeted ones, for each system of the config file.
-    fn select_mistakes(&self, session: &Session, config: &Config) -> Vec<Challenge> {
+    fn select_mistakes(&self, session: &RunSession, config: &Config) -> Vec<MistakeExperiment> {
         let selection = self.what.selection();
-        let mistakes: Vec<&Mistake> =
+        let mistakes: Vec<&GeneralMistake> =
             MISTAKES.iter().filter(|mistake| self.selects(&mistake.mutant)).collect();
-        let names_targeted_mutant = self.mutants.iter().any(|name| Targeted::may_be_called(name));
+        let names_targeted_mutant =
+            self.mutants.iter().any(|name| TargetedMutant::may_be_called(name));
         let has_mutants = !mistakes.is_empty() || names_targeted_mutant;
 
         let mut challenges = Vec::new();
@@ -211,7 +215,7 @@ impl Mutate {
             }
 
             let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
-                selection.takes(guarantee)
+                selection.includes_guarantee(guarantee)
             });
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
             if has_mutants && !cases.is_empty() {
@@ -224,42 +228,48 @@ impl Mutate {
     /// Combines the selected cases of one system with the mistakes and its targeted mutants.
     fn challenge_for(
         &self,
-        session: &Session,
+        session: &RunSession,
         subject: &Arc<Subject>,
         cases: Vec<Case>,
-        mistakes: &[&'static Mistake],
-    ) -> Challenge {
+        mistakes: &[&'static GeneralMistake],
+    ) -> MistakeExperiment {
         let is_target_in_use = self.what.place.target == "cluster";
         let cases = session.wait_for(Case::for_each_redis(cases));
         let Ok(set) = session.wait_for(subject.manifests()) else {
             // The baseline reports why the manifests cannot be built.
-            return Challenge::new(Arc::default(), cases, &[], Vec::new(), is_target_in_use);
+            return MistakeExperiment::new(
+                Arc::default(),
+                cases,
+                &[],
+                Vec::new(),
+                is_target_in_use,
+            );
         };
 
         // Targeted mutants are numbered among all cases, so that a selection changes no name.
         let all_cases = Case::of(std::slice::from_ref(subject), 1, |_, _| true);
         let all_cases = session.wait_for(Case::for_each_redis(all_cases));
-        let mut targeted = Targeted::of(&all_cases, &set);
+        let mut targeted = TargetedMutant::for_cases(&all_cases, &set);
         targeted.retain(|targeted| {
             cases.iter().any(|case| case.guarantee == targeted.original.guarantee)
                 && self.selects(targeted.mutant)
         });
-        Challenge::new(set, cases, mistakes, targeted, is_target_in_use)
+        MistakeExperiment::new(set, cases, mistakes, targeted, is_target_in_use)
     }
 
     /// The names of targeted mutants are known only once the manifests are read.
-    fn check_targeted_names(&self, challenges: &[Challenge]) -> Result<(), Problem> {
+    fn check_targeted_names(&self, challenges: &[MistakeExperiment]) -> Result<(), CommandError> {
         let known: Vec<&str> = challenges
             .iter()
-            .flat_map(Challenge::mutant_names)
+            .flat_map(MistakeExperiment::mutant_names)
             .chain(BUILT_INS.mutants().map(|mutant| mutant.name))
             .collect();
         let unknown = self
             .mutants
             .iter()
-            .find(|name| Targeted::may_be_called(name) && !known.contains(&name.as_str()));
+            .find(|name| TargetedMutant::may_be_called(name) && !known.contains(&name.as_str()));
         match unknown {
-            Some(name) => Err(Problem::usage(format!(
+            Some(name) => Err(CommandError::usage(format!(
                 "the selected guarantees have no mutant {name}; a run without --mutant lists \
                  theirs"
             ))),
@@ -269,9 +279,9 @@ impl Mutate {
 
     fn run_experiments(
         &self,
-        session: &Session,
+        session: &RunSession,
         trials: &[Trial],
-        challenges: &[Challenge],
+        challenges: &[MistakeExperiment],
     ) -> MutationRun {
         let mutant_experiments = trials.iter().map(|trial| trial as &dyn Experiment);
         let mistake_experiments = challenges.iter().map(|challenge| challenge as &dyn Experiment);
@@ -296,18 +306,18 @@ impl Mutate {
         run
     }
 
-    fn scope(&self) -> Scope {
+    fn scope(&self) -> MutationScope {
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
         let has_all_mutants = self.mutants.is_empty();
         match (has_all_guarantees, has_all_mutants) {
-            (false, true) => Scope::Guarantees,
-            (true, false) => Scope::Mistakes,
-            (false, false) => Scope::Selected,
-            (true, true) => Scope::Both,
+            (false, true) => MutationScope::Guarantees,
+            (true, false) => MutationScope::Mistakes,
+            (false, false) => MutationScope::Selected,
+            (true, true) => MutationScope::Both,
         }
     }
 
-    fn report(&self, run: &MutationRun, took: Duration, arguments: &Arguments) -> String {
+    fn report(&self, run: &MutationRun, took: Duration, arguments: &CliArguments) -> String {
         match self.format {
             TableFormat::Text => {
                 mutation_run_text(run, took, &Style::of(&io::stdout(), arguments.color))
@@ -320,20 +330,20 @@ impl Mutate {
 }
 
 /// Returns the error for a `--mutant` that is not among the `available` names.
-fn unknown_mutant(wanted: &str, available: &[&str]) -> Problem {
+fn unknown_mutant(wanted: &str, available: &[&str]) -> CommandError {
     if MISTAKES.iter().any(|mistake| mistake.mutant.name == wanted) {
-        return Problem::usage(format!(
+        return CommandError::usage(format!(
             "{wanted} is a mistake for a system of the config file; name one: mutate SYSTEM"
         ));
     }
 
-    let similar = near(wanted, available.iter().copied());
+    let similar = similar_names(wanted, available.iter().copied());
     let hint = if similar.is_empty() {
         available.join(", ")
     } else {
         format!("did you mean {}?", similar.join(" or "))
     };
-    Problem::usage(format!("there is no mutant {wanted}; {hint}"))
+    CommandError::usage(format!("there is no mutant {wanted}; {hint}"))
 }
 
 fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
@@ -342,7 +352,7 @@ fn is_exempt(config: &Config, system: &str, guarantee: &str) -> bool {
 
 /// Whether a mutant is worth trying on the manifests of its trial. Manifests that the user has
 /// named (`is_named`) get every mutant that can apply.
-fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool {
+fn fits_its_manifests(trial: &Trial, session: &RunSession, is_named: bool) -> bool {
     let case = &trial.baseline[0];
     // No application of the user's starts without --run-applications.
     if case.runs_applications() {
@@ -354,11 +364,19 @@ fn fits_its_manifests(trial: &Trial, session: &Session, is_named: bool) -> bool 
 
     let needs = case.tagged_event().map(|event| event.spec().needs);
     match (needs, &trial.mutant.change) {
-        (Some(Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore), _) => {
+        (
+            Some(
+                EventNeeds::Any
+                | EventNeeds::OldManifests
+                | EventNeeds::Request
+                | EventNeeds::Restore,
+            ),
+            _,
+        ) => {
             let mut limited = BUILT_INS
                 .systems()
                 .filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
-            is_named || limited.all(|system| system.manifests() != trial.system)
+            is_named || limited.all(|system| system.manifests_folder() != trial.system)
         }
         // The mutants of failover and of uses fit only some manifests.
         (_, mutants::Change::Objects(change)) if case.is_generic() => session

@@ -1,7 +1,7 @@
 //! Writes to standard output and error; a closed pipe is not an error.
 
-use super::Problem;
-use crate::report::inert;
+use super::CommandError;
+use crate::report::escape_ci_commands;
 use anyhow::Context as _;
 use std::io::{self, Write};
 
@@ -10,7 +10,7 @@ use std::io::{self, Write};
 /// # Errors
 /// When writing fails for any reason but a closed pipe: a report on a full disk must not look
 /// complete.
-pub(super) fn print(text: &str) -> Result<(), Problem> {
+pub(super) fn print(text: &str) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -23,7 +23,7 @@ pub(super) fn print(text: &str) -> Result<(), Problem> {
 /// Writes a line to standard error. A failure is ignored.
 pub(super) fn print_error(line: &str) {
     let mut out = io::stderr().lock();
-    if writeln!(out, "{}", inert(line)).is_err() {
+    if writeln!(out, "{}", escape_ci_commands(line)).is_err() {
         tracing::debug!("standard error is closed");
     }
 }

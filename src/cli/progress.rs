@@ -2,7 +2,7 @@
 
 use crate::{
     report::{ColorWhen, Event, Progress, Screen, Style, show},
-    scenario::protocol::Message,
+    scenario::protocol::RunMessage,
 };
 use anyhow::Context as _;
 use std::{
@@ -23,7 +23,7 @@ static INTERRUPT: LazyLock<CancellationToken> = LazyLock::new(CancellationToken:
 
 /// Shows events until the last one, on a thread of its own: a terminal that blocks must not stop
 /// the run.
-pub(super) fn shown(
+pub(super) fn show_progress(
     runtime: &Runtime,
     events: UnboundedReceiver<Event>,
     color: ColorWhen,
@@ -35,7 +35,7 @@ pub(super) fn shown(
 }
 
 /// Shows nothing, and tells the caller what a long run waits for.
-pub(super) fn waits_sent(
+pub(super) fn send_waits_to_caller(
     runtime: &Runtime,
     events: UnboundedReceiver<Event>,
 ) -> anyhow::Result<JoinHandle<()>> {
@@ -63,7 +63,7 @@ impl Screen for WaitReporter {
     }
 
     fn reminder(&self, now: Instant) -> Vec<String> {
-        self.0.reminder(now).into_iter().flat_map(|text| Message::Waiting(text).line()).collect()
+        self.0.reminder(now).into_iter().flat_map(|text| RunMessage::Waiting(text).line()).collect()
     }
 }
 

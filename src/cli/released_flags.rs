@@ -2,7 +2,7 @@
 
 use crate::{
     config_file::Use,
-    scenario::protocol::{Comparison, TestFilter},
+    scenario::protocol::{CompareOptions, TestFilter},
 };
 use clap::Args;
 use std::collections::BTreeMap;
@@ -33,13 +33,13 @@ pub(super) struct ReleasedFlags {
 }
 
 impl ReleasedFlags {
-    pub(super) fn comparison(&self) -> Comparison {
-        Comparison {
+    pub(super) fn comparison(&self) -> CompareOptions {
+        CompareOptions {
             uses: self.uses.clone(),
             unchanged: self.unchanged.clone(),
             releases: self.render.clone(),
             is_old_supplied: self.from_supplied,
-            ..Comparison::default()
+            ..CompareOptions::default()
         }
     }
 

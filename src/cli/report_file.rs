@@ -1,6 +1,6 @@
 //! `FORMAT=FILE`: where a report is written, and how.
 
-use super::Problem;
+use super::CommandError;
 use crate::report::{Format, Style};
 use anyhow::Context as _;
 use std::{
@@ -22,7 +22,7 @@ impl<T> Clone for ReportFile<T> {
 }
 
 impl<T> ReportFile<T> {
-    pub(super) fn of(format: &'static Format<T>, path: PathBuf) -> Self {
+    pub(super) fn new(format: &'static Format<T>, path: PathBuf) -> Self {
         Self { format, path }
     }
 
@@ -30,7 +30,7 @@ impl<T> ReportFile<T> {
     ///
     /// # Errors
     /// The file cannot be opened for writing.
-    pub(super) fn check(&self) -> Result<(), Problem> {
+    pub(super) fn check(&self) -> Result<(), CommandError> {
         let opened = File::options().create(true).append(true).open(&self.path);
         opened.with_context(|| format!("the report {} cannot be written", self.path.display()))?;
         Ok(())
@@ -40,18 +40,18 @@ impl<T> ReportFile<T> {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(super) fn write(&self, subject: &T) -> Result<(), Problem> {
+    pub(super) fn write(&self, subject: &T) -> Result<(), CommandError> {
         self.write_text(&(self.format.render)(subject, &Style::PLAIN))
     }
 
-    pub(super) fn write_text(&self, text: &str) -> Result<(), Problem> {
+    pub(super) fn write_text(&self, text: &str) -> Result<(), CommandError> {
         Ok(fs::write(&self.path, text)
             .with_context(|| format!("the report {} cannot be written", self.path.display()))?)
     }
 }
 
 /// Returns the parser for a `--report` value with one of these formats. Its error shows `example`.
-pub(super) fn among<T>(
+pub(super) fn report_parser<T>(
     formats: &'static [Format<T>],
     example: &'static str,
 ) -> impl Fn(&str) -> Result<ReportFile<T>, String> + Clone {

@@ -1,6 +1,6 @@
 //! `schema`: prints the JSON Schema of the config file.
 
-use super::{Problem, output::print};
+use super::{CommandError, output::print};
 use clap::Args;
 
 /// Print the JSON Schema of the config file, with which an editor completes and checks it.
@@ -9,10 +9,10 @@ use clap::Args;
 Examples:
   # Then begin the config file with: # yaml-language-server: $schema=redis-conformance.schema.json
   redis-conformance schema > redis-conformance.schema.json")]
-pub(super) struct Schema {}
+pub(super) struct SchemaArgs {}
 
-impl Schema {
-    pub(super) fn run(&self) -> Result<(), Problem> {
+impl SchemaArgs {
+    pub(super) fn run(&self) -> Result<(), CommandError> {
         print(&crate::config_file::schema())
     }
 }

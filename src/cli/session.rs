@@ -1,34 +1,35 @@
 //! The state of one run of `verify`, `mutate` or `demo`: its evidence folder, progress display,
 //! signal handling and target.
 //!
-//! A command opens a [`Session`], runs cases with it, calls `finish` to end the progress display,
+//! A command opens a [`RunSession`], runs cases with it, calls `finish` to end the progress display,
 //! and calls `close` to clean up the target.
 
 use super::{
-    Problem, panics,
+    CommandError, panics,
     progress::{cancelled_by_signals, send},
     target,
-    what::What,
+    what::SelectionArgs,
 };
 use crate::{
-    base::{host::pods::POLLED_LIMITS, root::Root, time::rfc3339},
+    base::{host::pods::POLLED_LIMITS, root::BaseFolder, time::rfc3339},
     config_file::Config,
     manifest::LoadOptions,
     report::{
-        Event, Origin, Purpose, Run,
-        evidence::{Clock, Contents},
+        Event, Purpose, RunReport, SystemOrigin,
+        evidence::{Clock, EvidenceContents},
         same_redis,
     },
     scenario::{
-        case::{Case, Demand, Provider, Rendered, operators},
-        protocol::{Remark, RemarkKind, Results},
+        case::{Case, NodeDemand, Provider, Rendered, operators},
+        protocol::{Remark, RemarkKind, RunResults},
         run::{
-            Executor, Keeping, Kept, LimitsOf, OnResult, Runner, hiding_definitions, mark_untried,
+            Executor, KeptScenario, LimitsLookup, OnResult, Runner, ScenarioKeeper,
+            hiding_definitions, mark_untried,
         },
         selection::Subjects,
         steps::own::rust_steps,
     },
-    verdicts::{Limits, ScenarioResult, Verdict},
+    verdicts::{ScenarioResult, SurvivalLimits, Verdict},
 };
 use anyhow::Context as _;
 use std::{collections::BTreeSet, path::Path, sync::Arc, thread::JoinHandle, time::Duration};
@@ -40,7 +41,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// A run that has been prepared: its folder can be written and its features are read.
-pub(super) struct Session {
+pub(super) struct RunSession {
     pub(super) id: String,
     pub(super) clock: Clock,
     pub(super) subjects: Subjects,
@@ -54,9 +55,9 @@ pub(super) struct Session {
     pub(super) cancel: CancellationToken,
 }
 
-impl Executor for Session {
+impl Executor for RunSession {
     fn execute(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.try_cases(purpose, cases)
+        self.run_cases(purpose, cases)
     }
 
     fn is_interrupted(&self) -> bool {
@@ -64,38 +65,38 @@ impl Executor for Session {
     }
 }
 
-impl Session {
+impl RunSession {
     /// Prepares a run.
     ///
     /// # Errors
     /// When evidence cannot be written, a feature cannot be used, or a guarantee is not known.
     pub(super) fn open(
-        what: &What,
+        what: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
         keep: bool,
-        keeping: Keeping,
-    ) -> Result<Self, Problem> {
+        keeping: ScenarioKeeper,
+    ) -> Result<Self, CommandError> {
         Self::open_for(what, config, show, keep, keeping, |_| None)
     }
 
     /// Like [`Self::open`], for a run whose cases are known, which gets no larger cluster than they
     /// need. `planned` returns these cases, and is called before the target starts.
     pub(super) fn open_for(
-        what: &What,
+        what: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
         keep: bool,
-        keeping: Keeping,
+        keeping: ScenarioKeeper,
         planned: impl FnOnce(&Self) -> Option<Vec<Case>>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, CommandError> {
         let config = &Config { real_time: what.place.real_time, ..config.clone() };
         let keeping = keeping.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
         let provider = target::provider(&what.place, config, keep, events.clone())?;
 
         let clock = Clock::start();
-        let (id, store) = what.open_evidence(Contents::Scenarios, clock)?;
+        let (id, store) = what.open_evidence(EvidenceContents::Scenarios, clock)?;
         panics::keep_in(store.folder().to_path_buf());
 
         let runtime =
@@ -114,7 +115,7 @@ impl Session {
             calm: Duration::ZERO,
         };
         let options = what.selection().load_options(config);
-        options.charts.teach_secrets(runner.store.redactor(), Root::CURRENT);
+        options.charts.register_secrets(runner.store.redactor(), BaseFolder::CURRENT);
         let mut session = Self {
             id,
             clock,
@@ -129,7 +130,7 @@ impl Session {
 
         let prepared = session.read_manifests(what, config).and_then(|()| {
             if let Some(cases) = planned(&session) {
-                session.announce(&session.demand(&cases));
+                session.announce_demand(&session.demand(&cases));
             }
             session.prepare(what)
         });
@@ -150,12 +151,16 @@ impl Session {
 
     /// Loads the selected systems. Fails if manifests cannot be read, because no guarantee can then
     /// be tested.
-    fn read_manifests(&mut self, what: &What, config: &Config) -> Result<(), Problem> {
+    fn read_manifests(
+        &mut self,
+        what: &SelectionArgs,
+        config: &Config,
+    ) -> Result<(), CommandError> {
         let selection = what.selection();
         let sources_folder = self.folder().join("sources");
         let loading = Box::pin(selection.subjects(config, &sources_folder));
         let Some(subjects) = self.wait_for(self.cancel.run_until_cancelled(loading)) else {
-            return Err(Problem::interrupted());
+            return Err(CommandError::interrupted());
         };
         self.subjects = subjects?;
 
@@ -173,7 +178,7 @@ impl Session {
             }
 
             subject.teach_secrets(self.runner.store.redactor());
-            if let Some(Err(error)) = self.wait_for(subject.old()) {
+            if let Some(Err(error)) = self.wait_for(subject.old_manifests()) {
                 return Err(anyhow::Error::new(error)
                     .context("the manifests of --from cannot be read")
                     .into());
@@ -184,7 +189,7 @@ impl Session {
 
     /// Prepares the part of the target that all cases share. If that fails, it is cleaned up here.
     /// After an interruption, [`Self::close`] cleans it up.
-    fn prepare(&mut self, what: &What) -> Result<(), Problem> {
+    fn prepare(&mut self, what: &SelectionArgs) -> Result<(), CommandError> {
         if self.subjects.all.is_empty() {
             return Ok(());
         }
@@ -216,13 +221,13 @@ impl Session {
     }
 
     /// Returns the resources that these cases need of a cluster.
-    pub(super) fn demand(&self, cases: &[Case]) -> Demand {
-        self.wait_for(Demand::of(cases, self.runner.jobs))
+    pub(super) fn demand(&self, cases: &[Case]) -> NodeDemand {
+        self.wait_for(NodeDemand::for_cases(cases, self.runner.jobs))
     }
 
     /// Tells the provider if a few nodes are enough from here on. The files do not show what an
     /// operator or a step in Rust needs.
-    pub(super) fn announce(&self, demand: &Demand) {
+    pub(super) fn announce_demand(&self, demand: &NodeDemand) {
         if demand.fits_few_nodes()
             && rust_steps().is_empty()
             && !self.subjects.all.iter().any(|subject| subject.needs_operator())
@@ -232,17 +237,17 @@ impl Session {
     }
 
     /// Runs the cases, and returns their results in the same order.
-    pub(super) fn try_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.try_cases_reporting(purpose, cases, &|_, _| Limits::default(), &mut |_, _| {})
+    pub(super) fn run_cases(&self, purpose: Purpose, cases: &[Case]) -> Vec<ScenarioResult> {
+        self.run_cases_reporting(purpose, cases, &|_, _| SurvivalLimits::default(), &mut |_, _| {})
     }
 
-    /// Like [`Self::try_cases`], and passes each result to `finished` as it comes. `finished` must
+    /// Like [`Self::run_cases`], and passes each result to `finished` as it comes. `finished` must
     /// not call [`Self::wait_for`].
-    pub(super) fn try_cases_reporting(
+    pub(super) fn run_cases_reporting(
         &self,
         purpose: Purpose,
         cases: &[Case],
-        limits: LimitsOf<'_>,
+        limits: LimitsLookup<'_>,
         finished: OnResult<'_>,
     ) -> Vec<ScenarioResult> {
         if self.subjects.all.is_empty() {
@@ -280,7 +285,7 @@ impl Session {
     }
 
     /// Sets how long the healthy system runs before a fault, so that viewers see the difference.
-    pub(super) fn take_time(&mut self, pause: Duration) {
+    pub(super) fn set_pause_before_fault(&mut self, pause: Duration) {
         self.runner.calm = pause;
     }
 
@@ -303,7 +308,7 @@ impl Session {
 
     /// The verdict for a caller that compares it: the scenarios by guarantee, and each remark with
     /// its kind.
-    pub(super) fn results(&self, verdict: &Verdict) -> Results {
+    pub(super) fn results(&self, verdict: &Verdict) -> RunResults {
         let scenarios = verdict
             .guarantees()
             .into_iter()
@@ -315,7 +320,7 @@ impl Session {
             .iter()
             .map(|text| Remark { text: text.clone(), kind: self.kind_of(text) })
             .collect();
-        Results { scenarios, remarks, interrupted: verdict.interrupted }
+        RunResults { scenarios, remarks, interrupted: verdict.interrupted }
     }
 
     /// Released types carry remarks as text, so each source keeps those that it gave.
@@ -348,12 +353,12 @@ impl Session {
     /// Builds the description of the finished run, from which reports are made.
     pub(super) fn run(
         &self,
-        what: &What,
+        what: &SelectionArgs,
         config: Option<&Path>,
         took: Duration,
         verdict: Verdict,
-    ) -> Run {
-        Run {
+    ) -> RunReport {
+        RunReport {
             id: self.id.clone(),
             target: what.place.target.clone(),
             version: crate::base::build::VERSION.into(),
@@ -361,8 +366,8 @@ impl Session {
             took,
             strict: false,
             required: Vec::new(),
-            chosen_by: what.selection().chosen_by(config),
-            limited_by: what.selection().limited_by(),
+            chosen_by: what.selection().rerun_arguments(config),
+            limited_by: what.selection().guarantee_arguments(),
             unmeasured: None,
             bug: panics::any(),
             verdict,
@@ -370,13 +375,13 @@ impl Session {
     }
 
     /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
-    pub(super) fn origins(&self, what: &What) -> Vec<Origin> {
+    pub(super) fn origins(&self, what: &SelectionArgs) -> Vec<SystemOrigin> {
         let selection = what.selection();
         let mut origins = Vec::new();
         for subject in &self.subjects.all {
-            let of_system = selection.of_system(&subject.system.name, &subject.config);
+            let of_system = selection.for_system(&subject.system.name, &subject.config);
             let files = of_system.manifests.iter().chain(of_system.shared_files());
-            origins.push(Origin::of(&subject.system, &subject.options, files));
+            origins.push(SystemOrigin::new(&subject.system, &subject.options, files));
         }
         origins
     }
@@ -388,7 +393,7 @@ impl Session {
 
     /// Returns the redacted remarks on the systems, without duplicates.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
-        let Subjects { all, same, remarks, .. } = &self.subjects;
+        let Subjects { all, equivalent_overlays: same, remarks, .. } = &self.subjects;
         let same = same.iter().filter_map(|(name, same)| same_redis(name, same));
         all.iter()
             .flat_map(|subject| subject.remarks())
@@ -439,7 +444,7 @@ impl Session {
 
     /// Returns the scenarios that `--keep` left running, and the number of failed scenarios that
     /// were removed because of its limit.
-    pub(super) fn kept(&self) -> (Vec<Kept>, usize) {
+    pub(super) fn kept(&self) -> (Vec<KeptScenario>, usize) {
         (self.runner.keeping.take(), self.runner.keeping.let_go())
     }
 
@@ -457,7 +462,7 @@ impl Session {
     ///
     /// # Errors
     /// When something could not be removed.
-    pub(super) fn close(self) -> Result<(), Problem> {
+    pub(super) fn close(self) -> Result<(), CommandError> {
         let cleaned = self.runtime.block_on(self.runner.keeping.clean_up());
         let finished = self.runtime.block_on(self.runner.provider.finish());
         self.runtime.shutdown_background();

@@ -1,7 +1,7 @@
 //! `--shard K/N`: splits the guarantees and events between several runs. The split does not
 //! depend on the machine, so all runs agree on it.
 
-use super::Problem;
+use super::CommandError;
 use crate::{
     manifest::Roles,
     scenario::case::{Case, VARIANT, WAITS, expected_time},
@@ -24,12 +24,12 @@ const PODS_AT_ONCE: usize = 4;
 
 /// One of several runs. Numbers begin at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Shard {
+pub(super) struct ShardNumber {
     number: usize,
     count: usize,
 }
 
-impl FromStr for Shard {
+impl FromStr for ShardNumber {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -45,21 +45,21 @@ impl FromStr for Shard {
     }
 }
 
-impl fmt::Display for Shard {
+impl fmt::Display for ShardNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.number, self.count)
     }
 }
 
 /// Returns the `--shard` flag that [`VARIABLE`] stands for. An empty variable counts as unset.
-pub(super) fn flag_of_variable() -> Result<Option<String>, Problem> {
+pub(super) fn flag_of_variable() -> Result<Option<String>, CommandError> {
     let Some(value) = env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
     let shard = value
         .to_string_lossy()
-        .parse::<Shard>()
-        .map_err(|error| Problem::usage(format!("{VARIABLE} is {value:?}: {error}")))?;
+        .parse::<ShardNumber>()
+        .map_err(|error| CommandError::usage(format!("{VARIABLE} is {value:?}: {error}")))?;
     Ok(Some(format!("--shard={shard}")))
 }
 
@@ -76,18 +76,18 @@ fn unit(case: &Case) -> ShardUnit {
 type ShardLoad = [u128; 2];
 
 /// The assignment of units to shards, from the view of one shard.
-pub(super) struct Split {
-    shard: Shard,
+pub(super) struct ShardSplit {
+    shard: ShardNumber,
     /// The number of each unit's shard.
     numbers: BTreeMap<ShardUnit, usize>,
     /// A warning if this run could not read some manifests. A run that can splits differently.
     pub(super) unread: Option<String>,
 }
 
-impl Split {
+impl ShardSplit {
     /// Splits the cases that the files give, before a target or a test filter removes any. Returns
     /// `None` if there are no cases.
-    pub(super) async fn of(shard: Shard, cases: &[Case]) -> Option<Self> {
+    pub(super) async fn new(shard: ShardNumber, cases: &[Case]) -> Option<Self> {
         if cases.is_empty() {
             return None;
         }
@@ -110,7 +110,7 @@ impl Split {
     }
 
     /// For a run that has no case until an operator has made its objects.
-    pub(super) fn all_in_the_first(shard: Shard) -> Self {
+    pub(super) fn all_in_the_first(shard: ShardNumber) -> Self {
         Self { shard, numbers: BTreeMap::new(), unread: None }
     }
 
@@ -211,7 +211,7 @@ mod tests {
         let of_shard = |number| {
             let mut cases = found.to_vec();
             runtime
-                .block_on(Split::of(Shard { number, count }, planned))
+                .block_on(ShardSplit::new(ShardNumber { number, count }, planned))
                 .expect("cases")
                 .take_others(&mut cases);
             cases.iter().map(|case| case.scenario.name.clone()).collect()
@@ -263,7 +263,7 @@ mod tests {
         fn a_shard_is_read_only_if_it_is_one_of_its_count(number in 0..6_usize, count in 0..6_usize, rest in "[ x/.]?") {
             let text = format!("{number}/{count}{rest}");
             let is_valid = number > 0 && number <= count && rest.is_empty();
-            prop_assert_eq!(text.parse::<Shard>().ok().map(|shard| shard.to_string()), is_valid.then_some(text));
+            prop_assert_eq!(text.parse::<ShardNumber>().ok().map(|shard| shard.to_string()), is_valid.then_some(text));
         }
     }
 

@@ -1,16 +1,16 @@
 //! `steps`: the steps that a feature may use, as a list or for other programs.
 
-use super::{Arguments, Problem, output::print};
+use super::{CliArguments, CommandError, output::print};
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     plan::spec::{Document, definitions},
     report::{Paint, Style},
     scenario::steps::{
-        Phrase,
+        DocumentedStep,
         codegen::PATTERNS,
+        documented_steps,
         own::rust_steps,
-        phrases,
-        words::{GRAMMAR, OF_CUCUMBER, Type},
+        words::{CUCUMBER_TYPES, GRAMMAR, ParameterType},
     },
     systems::BUILT_INS,
 };
@@ -37,7 +37,7 @@ Examples:
 
   # Let an editor complete the steps
   redis-conformance steps --format cucumber > features/steps.ts")]
-pub(super) struct Steps {
+pub(super) struct StepsArgs {
     /// Search all steps for those with all these words in their text, explanation or topic.
     #[arg(value_name = "WORD")]
     words: Vec<String>,
@@ -64,7 +64,7 @@ enum StepsFormat {
 
 /// A step with all its keywords.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
+pub(super) struct ListedStep {
     pub(super) keywords: Vec<&'static str>,
     pub(super) expression: String,
     pub(super) explanation: String,
@@ -74,17 +74,17 @@ pub(super) struct Listed {
 }
 
 /// The built-in steps in reading order.
-pub(super) fn built_in() -> Vec<Listed> {
-    let mut steps: Vec<Listed> = Vec::new();
-    for phrase in phrases(BUILT_INS) {
+pub(super) fn built_in() -> Vec<ListedStep> {
+    let mut steps: Vec<ListedStep> = Vec::new();
+    for phrase in documented_steps(BUILT_INS) {
         if let Some(known) = steps.iter_mut().find(|known| known.expression == phrase.expression) {
             known.keywords.push(phrase.keyword);
             continue;
         }
 
         let is_general = phrase.is_general();
-        let Phrase { keyword, expression, explanation, topic, place } = phrase;
-        steps.push(Listed {
+        let DocumentedStep { keyword, expression, explanation, topic, place } = phrase;
+        steps.push(ListedStep {
             keywords: vec![keyword],
             expression,
             explanation: explanation.into(),
@@ -98,7 +98,7 @@ pub(super) fn built_in() -> Vec<Listed> {
 
 /// Returns the steps that the systems of the config file define. An error is only a warning,
 /// because a user who looks up a step may have an unfinished feature.
-fn defined_in_features(arguments: &Arguments) -> Vec<Listed> {
+fn defined_in_features(arguments: &CliArguments) -> Vec<ListedStep> {
     let Ok(config) = arguments.config() else {
         eprintln!(
             "warning: your own steps are not listed, because the config file has an error; \
@@ -110,9 +110,9 @@ fn defined_in_features(arguments: &Arguments) -> Vec<Listed> {
     let mut steps = Vec::new();
     for (name, system) in &config.systems.own {
         let defined = Document::read_all(&system.features)
-            .and_then(|documents| definitions::of(&documents, Root::CURRENT));
+            .and_then(|documents| definitions::read_definitions(&documents, BaseFolder::CURRENT));
         match defined {
-            Ok(defined) => steps.extend(defined.into_iter().map(|definition| Listed {
+            Ok(defined) => steps.extend(defined.into_iter().map(|definition| ListedStep {
                 place: format!("{}:{}", definition.place.file.display(), definition.place.line),
                 keywords: vec!["Given", "When", "Then"],
                 expression: definition.expression,
@@ -127,8 +127,8 @@ fn defined_in_features(arguments: &Arguments) -> Vec<Listed> {
 }
 
 /// The steps that a test program has in Rust.
-fn defined_in_rust() -> impl Iterator<Item = Listed> {
-    rust_steps().iter().map(|step| Listed {
+fn defined_in_rust() -> impl Iterator<Item = ListedStep> {
+    rust_steps().iter().map(|step| ListedStep {
         keywords: vec![step.keyword_name()],
         expression: step.expression.clone(),
         explanation: String::new(),
@@ -140,7 +140,7 @@ fn defined_in_rust() -> impl Iterator<Item = Listed> {
 
 /// Returns the parameter types that these steps use, directly or within other parameters. Types
 /// without a list of forms are left out.
-pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
+pub(super) fn parameters(steps: &[ListedStep]) -> Vec<&'static ParameterType> {
     let mut unsearched: Vec<&str> = steps.iter().map(|step| step.expression.as_str()).collect();
     let mut names = BTreeSet::new();
     while let Some(text) = unsearched.pop() {
@@ -156,16 +156,16 @@ pub(super) fn parameters(steps: &[Listed]) -> Vec<&'static Type> {
 }
 
 /// Returns the forms of a parameter for display. The empty form is shown as "nothing".
-pub(super) fn forms(kind: &Type, quoted: impl Fn(&str) -> String) -> Vec<String> {
+pub(super) fn forms(kind: &ParameterType, quoted: impl Fn(&str) -> String) -> Vec<String> {
     kind.forms
         .iter()
         .map(|form| if form.is_empty() { "nothing".into() } else { quoted(form.trim()) })
         .collect()
 }
 
-impl Steps {
-    pub(super) fn run(&self, arguments: &Arguments, style: &Style) -> Result<(), Problem> {
-        let steps: Vec<Listed> = built_in()
+impl StepsArgs {
+    pub(super) fn run(&self, arguments: &CliArguments, style: &Style) -> Result<(), CommandError> {
+        let steps: Vec<ListedStep> = built_in()
             .into_iter()
             .chain(defined_in_features(arguments))
             .chain(defined_in_rust())
@@ -173,7 +173,7 @@ impl Steps {
             .collect();
         if steps.is_empty() {
             let words = self.words.join(" ");
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "no step contains {words:?}; `redis-conformance steps --all` lists all steps"
             )));
         }
@@ -186,7 +186,7 @@ impl Steps {
     }
 
     /// Whether the step has all search words. Without words, `--all` decides.
-    fn selects(&self, step: &Listed) -> bool {
+    fn selects(&self, step: &ListedStep) -> bool {
         if self.words.is_empty() {
             return self.all || step.is_general;
         }
@@ -203,7 +203,7 @@ impl Steps {
         self.words.iter().all(|word| text.contains(&word.to_lowercase()))
     }
 
-    fn render(&self, steps: &[Listed], style: &Style) -> String {
+    fn render(&self, steps: &[ListedStep], style: &Style) -> String {
         let mut text = String::new();
         for topic_steps in steps.chunk_by(|left, right| left.topic == right.topic) {
             let gap = if text.is_empty() { "" } else { "\n" };
@@ -225,8 +225,8 @@ impl Steps {
         text
     }
 
-    fn render_step(&self, step: &Listed, style: &Style, text: &mut String) {
-        let Listed { keywords, expression, explanation, place, .. } = step;
+    fn render_step(&self, step: &ListedStep, style: &Style, text: &mut String) {
+        let ListedStep { keywords, expression, explanation, place, .. } = step;
         let keywords = style.paint(Paint::Good, keywords.join("/"));
         let explanation =
             if explanation.is_empty() { String::new() } else { detail(explanation, style) };
@@ -242,16 +242,16 @@ fn detail(text: &str, style: &Style) -> String {
     style.paint(Paint::Quiet, below(text, style.width))
 }
 
-fn as_json(steps: &[Listed]) -> Value {
+fn as_json(steps: &[ListedStep]) -> Value {
     let steps: Value = steps.iter().map(step_as_json).collect();
-    let own_types = GRAMMAR.0.iter().filter(|kind| !OF_CUCUMBER.contains(&kind.name));
+    let own_types = GRAMMAR.0.iter().filter(|kind| !CUCUMBER_TYPES.contains(&kind.name));
     let parameters: Value = own_types
         .map(|kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }))
         .collect();
     json!({ "schema": 1, "steps": steps, "parameters": parameters })
 }
 
-fn step_as_json(step: &Listed) -> Value {
+fn step_as_json(step: &ListedStep) -> Value {
     json!({
         "keywords": step.keywords,
         "expression": step.expression,
@@ -262,7 +262,7 @@ fn step_as_json(step: &Listed) -> Value {
 }
 
 /// Step definitions without code, from which the language server learns the steps.
-fn as_typescript(steps: &[Listed]) -> String {
+fn as_typescript(steps: &[ListedStep]) -> String {
     let mut text = String::from(
         "// Made by `redis-conformance steps --format cucumber`, for editors. Nothing runs \
          it.\n// @ts-nocheck\n\n",
@@ -286,7 +286,7 @@ fn spellings(expression: &str) -> BTreeSet<String> {
     for (varied, forms) in GRAMMAR.choices(expression).iter().enumerate() {
         for form in forms.iter().copied() {
             // All other parameters get their first form.
-            spellings.insert(GRAMMAR.spelled(expression, |parameter, its_forms| {
+            spellings.insert(GRAMMAR.expand_forms(expression, |parameter, its_forms| {
                 if parameter == varied { form } else { its_forms[0] }
             }));
         }

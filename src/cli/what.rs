@@ -1,17 +1,17 @@
 //! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests,
 //! guarantees, target, and where evidence goes.
 
-use super::{charts::ChartFlags, headings, output::print_error, target::Place};
+use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
-    base::{root::Root, trust::Trust},
+    base::{root::BaseFolder, trust::Trust},
     config_file::Config,
     manifest::{STANDARD_INPUT, inventory::OnBuildError},
     plan::built_in::{BuiltIn, GenericMutants},
-    report::evidence::{Clock, Contents, Store, replacement_for, reserve_run},
+    report::evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run},
     scenario::{
         case::OldManifests,
         run::JOBS_PER_CORE,
-        selection::{Charts, Selection, home::is_checkout},
+        selection::{ChartSettings, Selection, home::is_checkout},
     },
     systems::BUILT_INS,
     targets::image::cache,
@@ -25,7 +25,7 @@ use std::{
 pub(super) const EVIDENCE: &str = ".redis-conformance/evidence";
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct What {
+pub(super) struct SelectionArgs {
     /// A path with manifests, or the name of a system.
     ///
     /// A path is a repository, a folder, a file, a kustomization, a Helm chart (also oci://… or
@@ -62,7 +62,7 @@ pub(super) struct What {
     charts: ChartFlags,
 
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) place: TargetArgs,
 
     /// Maximum number of Redis and Sentinel pods at once.
     ///
@@ -104,7 +104,7 @@ fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
 }
 
 /// Returns the default of `--jobs` for a target.
-pub(super) fn jobs(place: &Place) -> u16 {
+pub(super) fn jobs(place: &TargetArgs) -> u16 {
     let cores =
         available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
     match place.target.as_str() {
@@ -148,7 +148,7 @@ fn configured_paths(config: &Config) -> Vec<String> {
     arguments
 }
 
-impl What {
+impl SelectionArgs {
     /// Returns a copy that, if no system was named, selects all built-in systems, and manifests for
     /// the generic features as well. If the config file gives manifests to some built-in systems,
     /// it selects only those.
@@ -163,7 +163,7 @@ impl What {
 
         let systems = BUILT_INS.names().map(ToOwned::to_owned);
         let generic = BUILT_INS.systems().filter(|system| {
-            system.generic_mutants != GenericMutants::None && is_checkout(Root::CURRENT)
+            system.generic_mutants != GenericMutants::None && is_checkout(BaseFolder::CURRENT)
         });
         let generic = generic.map(BuiltIn::generic_manifests);
         Self { names: systems.chain(generic).collect(), ..self.clone() }
@@ -191,7 +191,7 @@ impl What {
     /// Makes the evidence folder of a new run, and returns it with the id of the run.
     pub(super) fn open_evidence(
         &self,
-        contents: Contents,
+        contents: EvidenceContents,
         clock: Clock,
     ) -> anyhow::Result<(String, Store)> {
         let root = self.evidence_root()?;
@@ -209,7 +209,7 @@ impl What {
 
     /// Returns a copy that selects the current folder, if nothing was named and the config file has
     /// no system.
-    pub(super) fn or_here(&self, config: &Config) -> Self {
+    pub(super) fn or_current_folder(&self, config: &Config) -> Self {
         if self.names_nothing() && config.systems.sources.is_empty() {
             self.with_names(vec![".".into()])
         } else {
@@ -226,7 +226,7 @@ impl What {
         let mut names: Vec<String> = config.systems.sources.keys().cloned().collect();
         names.extend(configured_paths(config));
         let configured = Self { is_configured: true, ..self.with_names(names) };
-        configured.or_here(config)
+        configured.or_current_folder(config)
     }
 
     fn names_nothing(&self) -> bool {
@@ -254,7 +254,7 @@ impl What {
             trust,
         } = self.clone();
 
-        let mut charts = Charts { rendered, ..charts.charts() };
+        let mut charts = ChartSettings { rendered, ..charts.charts() };
         if place.context.is_none() && charts.release_namespace.is_none() {
             charts.release_namespace.clone_from(&place.namespace);
         }
@@ -269,7 +269,7 @@ impl What {
             values,
             charts,
             trust,
-            place: place.chosen_by(),
+            target_arguments: place.to_arguments(),
             is_local: place.is_local(),
             jobs,
             evidence,

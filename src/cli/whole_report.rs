@@ -1,10 +1,10 @@
 //! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by
 //! then, so a failure is only a warning.
 
-use super::{output::print_error, what::What};
+use super::{output::print_error, what::SelectionArgs};
 use crate::report::{
     WholeReport,
-    evidence::{Clock, Contents},
+    evidence::{Clock, EvidenceContents},
     nearby,
 };
 use std::path::Path;
@@ -22,13 +22,13 @@ pub(super) fn save(report: &WholeReport, folder: &Path) {
 }
 
 /// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
-pub(super) fn save_in_new_folder(report: &WholeReport, what: &What) {
+pub(super) fn save_in_new_folder(report: &WholeReport, what: &SelectionArgs) {
     // A command that started nothing writes nothing into the repository.
     if !what.evidence.exists() {
         return;
     }
 
-    match what.open_evidence(Contents::ReportOnly, Clock::start()) {
+    match what.open_evidence(EvidenceContents::ReportOnly, Clock::start()) {
         Ok((_, store)) => save(report, store.folder()),
         Err(error) => warn(&error),
     }

@@ -2,26 +2,26 @@
 //! `check` instead.
 
 use super::{
-    Arguments, Command, Problem, check::predict, list::runtime, output::print_error, target,
-    what::What,
+    CliArguments, CliCommand, CommandError, check::predict, list::runtime, output::print_error,
+    target, what::SelectionArgs,
 };
 use crate::{
     config_file::Config,
     manifest::inventory::{Inventory, OnBuildError},
     report::{Style, predictions},
-    scenario::selection::{Selection, problem_of},
+    scenario::selection::{Selection, manifest_problem},
 };
 use std::path::PathBuf;
 
 /// Points to `check` if a command failed because this machine cannot run pods. It prints to
 /// standard error, because standard output is for the report of a run.
-pub(super) fn explain(arguments: &Arguments) {
+pub(super) fn explain(arguments: &CliArguments) {
     let (what, may_predict) = match &arguments.command {
-        Command::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
-        Command::Fix(fix) => (fix.what.or_here(&Config::default()), true),
+        CliCommand::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
+        CliCommand::Fix(fix) => (fix.what.or_current_folder(&Config::default()), true),
         // `check` trusts the files that it reads, which `gate` must not.
-        Command::Gate(gate) => (gate.what.clone(), false),
-        Command::Demo(demo) => (demo.what(), false),
+        CliCommand::Gate(gate) => (gate.what.clone(), false),
+        CliCommand::Demo(demo) => (demo.selection_args(), false),
         _ => return,
     };
     if what.place.target != "local" || target::check(&what.place).is_ok() {
@@ -37,16 +37,16 @@ pub(super) fn explain(arguments: &Arguments) {
     }
 }
 
-fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> {
+fn print_predictions(arguments: &CliArguments, what: &SelectionArgs) -> Result<(), CommandError> {
     let config = arguments.config()?;
-    let requested = Selection { old: None, ..what.or_here(&config).selection() };
+    let requested = Selection { old: None, ..what.or_current_folder(&config).selection() };
     let (systems, others): (Vec<_>, Vec<_>) = requested
         .names(&config)?
         .into_iter()
         .partition(|name| config.systems.sources.contains_key(name));
     let without_names = Selection { names: Vec::new(), ..requested.clone() };
     let mut selections: Vec<_> =
-        systems.iter().map(|name| without_names.of_system(name, &config)).collect();
+        systems.iter().map(|name| without_names.for_system(name, &config)).collect();
     if !others.is_empty() {
         selections.push(Selection { names: others, ..requested });
     }
@@ -59,9 +59,10 @@ fn print_predictions(arguments: &Arguments, what: &What) -> Result<(), Problem> 
         let options = selection.load_options(&config);
         let inventory = runtime()?
             .block_on(Box::pin(Inventory::load(&paths, OnBuildError::RepairCopy, &options)))
-            .map_err(problem_of)?;
+            .map_err(manifest_problem)?;
         let mut predicted = predict(inventory, &config)?;
-        predicted.verbose = matches!(&arguments.command, Command::Verify(verify) if verify.verbose);
+        predicted.verbose =
+            matches!(&arguments.command, CliCommand::Verify(verify) if verify.verbose);
         print_error(predictions(&predicted, &Style::PLAIN).trim_end());
     }
     Ok(())

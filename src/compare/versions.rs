@@ -2,7 +2,7 @@
 //!
 //! No file, index or branch of the repository is changed.
 
-use crate::manifest::normal;
+use crate::manifest::normalize_path;
 use std::{
     ffi::OsStr,
     fmt, fs, io,
@@ -258,7 +258,7 @@ fn is_link_to_outside(link: &Path, folder: &Path) -> io::Result<bool> {
         Ok(target) => target,
         Err(_) => {
             let parent = link.parent().unwrap_or(folder).canonicalize()?;
-            normal(&parent.join(fs::read_link(link)?))
+            normalize_path(&parent.join(fs::read_link(link)?))
         }
     };
     Ok(!target.starts_with(folder.canonicalize()?))

@@ -2,7 +2,7 @@
 //! argument.
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     config_file::Config,
     plan::{
         mutants::Mutant,
@@ -10,9 +10,9 @@ use crate::{
     },
     scenario::{
         case::Subject,
-        monitoring::{Course, Labels, Measure, Trouble},
+        monitoring::{AlertSimulation, Labels, Measure, SimulatedFailure},
         run::Trial,
-        steps::{self, Phrase},
+        steps::{self, DocumentedStep},
     },
     systems::BUILT_INS,
     targets::image::Programs,
@@ -30,8 +30,8 @@ pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
 
 /// Returns all steps, sorted by topic and then by `Given`, `When` and `Then`.
 #[must_use]
-pub fn phrases() -> Vec<Phrase> {
-    steps::phrases(BUILT_INS)
+pub fn phrases() -> Vec<DocumentedStep> {
+    steps::documented_steps(BUILT_INS)
 }
 
 impl System {
@@ -42,7 +42,7 @@ impl System {
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
     pub fn find(name: &str, home: &Path, manifests: Option<&Path>) -> Result<Self, SystemError> {
-        Self::among(BUILT_INS, name, home, manifests, Root::CURRENT)
+        Self::resolve(BUILT_INS, name, home, manifests, BaseFolder::CURRENT)
     }
 }
 
@@ -62,8 +62,8 @@ impl Subject {
             None,
             Config { built_ins: BUILT_INS, ..Config::default() },
             None,
-            crate::manifest::LoadOptions::of_library(),
-            crate::scenario::case::Parts::default(),
+            crate::manifest::LoadOptions::for_library(),
+            crate::scenario::case::SubjectParts::default(),
         )
     }
 }
@@ -92,7 +92,7 @@ impl Programs {
     }
 }
 
-impl Course {
+impl AlertSimulation {
     /// A measure that has this value from the beginning.
     #[must_use]
     pub fn at(pods: &[Labels], measure: Measure, value: f64) -> Self {
@@ -107,7 +107,7 @@ impl Course {
 
     /// A course that starts healthy, after which this trouble begins.
     #[must_use]
-    pub fn into_trouble(pods: &[Labels], trouble: Trouble) -> Self {
+    pub fn into_trouble(pods: &[Labels], trouble: SimulatedFailure) -> Self {
         Self::failing(BUILT_INS, pods, trouble)
     }
 }

@@ -1,7 +1,7 @@
 //! The steps as a collection of Cucumber, whose functions return nothing and fail by a panic. The
 //! runner uses none of this.
 
-use crate::scenario::steps::{BoundStep, Failure, Function, World};
+use crate::scenario::steps::{BoundStep, Failure, StepFunction, World};
 use cucumber::{
     gherkin::StepType,
     step::{Collection, Context},
@@ -39,7 +39,7 @@ impl World {
     #[must_use]
     pub fn collection() -> Collection<Self> {
         let mut steps = Collection::new();
-        for Function { keyword, pattern, location, .. } in Function::all() {
+        for StepFunction { keyword, pattern, location, .. } in StepFunction::all() {
             steps = match keyword {
                 StepType::Given => steps.given(Some(location), pattern.clone(), call_or_panic),
                 StepType::When => steps.when(Some(location), pattern.clone(), call_or_panic),
@@ -60,8 +60,10 @@ impl cucumber::World for World {
 
 fn call_or_panic(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let bound =
-            BoundStep::of(&step).ok().flatten().expect("the collection has found one function");
+        let bound = BoundStep::for_step(&step)
+            .ok()
+            .flatten()
+            .expect("the collection has found one function");
         if let Err(failure) = bound.call(world).await {
             let text = failure.to_string();
             // Outside `within_scenario`, the caller wants only the text.

@@ -1,6 +1,6 @@
 //! The released shape of the config file. Keys that came later are read and left out.
 
-use crate::base::root::Root;
+use crate::base::root::BaseFolder;
 pub use crate::config_file::*;
 use bytesize::ByteSize;
 use serde::Deserialize;
@@ -71,7 +71,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
     pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
-        EngineConfig::find(named, Root::CURRENT).map(Self::from)
+        EngineConfig::find(named, BaseFolder::CURRENT).map(Self::from)
     }
 
     /// Reads a file; its paths are relative to it.

@@ -12,7 +12,7 @@ use crate::{
         run::{Runner, Trial},
         steps::World,
     },
-    verdicts::Limits,
+    verdicts::SurvivalLimits,
 };
 use std::path::PathBuf;
 
@@ -20,7 +20,7 @@ impl Runner {
     /// Runs all cases, and gives their results in the order of the cases. It must be polled on one
     /// thread.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
-        self.run_reporting(cases, &|_, _| Limits::default(), &mut |_, _| {})
+        self.run_reporting(cases, &|_, _| SurvivalLimits::default(), &mut |_, _| {})
             .await
             .into_iter()
             .map(Into::into)
@@ -42,7 +42,7 @@ impl Case {
     /// Returns the event in the scenario's tags; `None` if there is no released one.
     #[must_use]
     pub fn event(&self) -> Option<Event> {
-        self.tagged_event().and_then(Event::of)
+        self.tagged_event().and_then(Event::from_engine)
     }
 }
 

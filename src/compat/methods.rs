@@ -80,7 +80,7 @@ impl Style {
     /// The text in the colour of a warning.
     #[must_use]
     pub fn odd(&self, text: &str) -> String {
-        self.paint(Paint::Odd, text)
+        self.paint(Paint::Warning, text)
     }
 
     /// The text in the colour of a detail.
@@ -104,6 +104,6 @@ impl Programs {
     pub fn other_version(&self, image: &str) -> Option<&str> {
         let reference = ImageRef::parse(image);
         let redis = self.redis_for(&reference)?.ok()?;
-        (!redis.is(reference.tag.as_deref().unwrap_or_default())).then_some(&redis.version)
+        (!redis.matches_tag(reference.tag.as_deref().unwrap_or_default())).then_some(&redis.version)
     }
 }

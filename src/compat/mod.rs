@@ -51,14 +51,18 @@ pub mod servers {
     /// Runs the server that the program was started as, if it was started as one.
     #[must_use]
     pub fn played() -> Option<ExitCode> {
-        example_server::played(BUILT_INS.servers())
+        example_server::run_if_invoked_as_server(BUILT_INS.servers())
     }
 }
 
 /// Features and their steps.
 pub mod spec {
     use crate::systems::BUILT_INS;
-    pub use crate::{compat::built_in::phrases, plan::spec::*, scenario::steps::Phrase};
+    pub use crate::{
+        compat::built_in::phrases,
+        plan::spec::*,
+        scenario::steps::{DocumentedStep, Phrase},
+    };
 
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{

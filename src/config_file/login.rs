@@ -1,7 +1,7 @@
 //! The `clients` section of the config file: logins that the manifests do not hold.
 
 use super::{ConfigError, existing};
-use crate::base::root::Root;
+use crate::base::root::BaseFolder;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ impl ClientConfig {
         &mut self,
         folder: &Path,
         file: &Path,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<(), ConfigError> {
         let invalid = |problem: &str| {
             Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() })

@@ -9,10 +9,10 @@ mod systems;
 
 pub use crate::manifest::applications::Use;
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         ObjectKey,
-        applications::{Applications, Usage},
+        applications::{ApplicationAnalysis, RedisUsage},
         roles::Redis,
     },
     plan::built_in::{BuiltIn, BuiltIns},
@@ -29,7 +29,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-pub(crate) use systems::{Source, Systems, not_one_project, not_under_start};
+pub(crate) use systems::{ManifestArguments, Systems, not_one_project, not_under_start};
 
 /// The file's name in the current folder.
 pub const FILE: &str = "redis-conformance.yaml";
@@ -93,7 +93,7 @@ pub(crate) struct Config {
     pub(crate) folder: PathBuf,
     /// Where `folder` and the other paths begin.
     #[serde(skip)]
-    pub(crate) root_of_paths: Root,
+    pub(crate) root_of_paths: BaseFolder,
 }
 
 /// A finding that the user has dealt with.
@@ -287,7 +287,7 @@ impl Config {
     /// The entry of `accept` for this rule in this file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
         let is_below = |path: &PathBuf| {
-            crate::manifest::normal(file).starts_with(crate::manifest::normal(path))
+            crate::manifest::normalize_path(file).starts_with(crate::manifest::normalize_path(path))
         };
         self.accept
             .iter()
@@ -295,7 +295,7 @@ impl Config {
     }
 
     /// Returns how the applications use a Redis.
-    pub(crate) fn usage(&self, applications: &Applications, redis: &Redis) -> Usage {
+    pub(crate) fn usage(&self, applications: &ApplicationAnalysis, redis: &Redis) -> RedisUsage {
         applications.usage(redis, self.stated_use(&redis.server.id.workload), !self.all_findings)
     }
 
@@ -346,7 +346,7 @@ impl Config {
 
     /// Reads the named file, or else the one in the current folder. Without either, the
     /// configuration is empty.
-    pub(crate) fn find(named: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+    pub(crate) fn find(named: Option<&Path>, root: &BaseFolder) -> Result<Self, ConfigError> {
         Self::find_before(named, None, root)
     }
 
@@ -354,7 +354,7 @@ impl Config {
     pub(crate) fn find_before(
         named: Option<&Path>,
         feature: Option<&Path>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Self, ConfigError> {
         let default_file = Path::new(FILE);
         match named {
@@ -368,10 +368,14 @@ impl Config {
 
     /// Reads a file; its paths are relative to it.
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
-        Self::read_before(path, None, Root::CURRENT)
+        Self::read_before(path, None, BaseFolder::CURRENT)
     }
 
-    fn read_before(path: &Path, feature: Option<&Path>, root: &Root) -> Result<Self, ConfigError> {
+    fn read_before(
+        path: &Path,
+        feature: Option<&Path>,
+        root: &BaseFolder,
+    ) -> Result<Self, ConfigError> {
         let mut config = parse(&text_of(path, root)?, path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
 
@@ -411,7 +415,7 @@ fn names_redis(name: &str, key: &ObjectKey) -> bool {
         .any(|name| login::names_workload(name, &key.kind, &key.namespace, &key.name))
 }
 
-fn text_of(path: &Path, root: &Root) -> Result<String, ConfigError> {
+fn text_of(path: &Path, root: &BaseFolder) -> Result<String, ConfigError> {
     let unreadable = |cause| ConfigError::Unreadable { path: path.to_path_buf(), cause };
     let length = fs::metadata(path.under(root)).map_err(unreadable)?.len();
     if length > MAX_FILE_SIZE {
@@ -453,7 +457,7 @@ fn existing(
     path: &Path,
     file: &Path,
     key: String,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Result<PathBuf, ConfigError> {
     let path = folder.join(path);
     if path.under(root).exists() {

@@ -2,8 +2,8 @@
 
 use super::{ConfigError, Exemption, SystemPaths, existing};
 use crate::{
-    base::root::{Root, Under as _},
-    manifest::{Place, compose::is_compose_file, is_chart_reference, normal, plain_files},
+    base::root::{BaseFolder, Under as _},
+    manifest::{Place, compose::is_compose_file, is_chart_reference, normalize_path, plain_files},
     plan::built_in::BuiltIns,
 };
 use schemars::JsonSchema;
@@ -22,9 +22,9 @@ pub(crate) struct Systems {
     /// Those with manifests and without features, each with its line.
     built_in: BTreeMap<String, Place>,
     /// The manifests of both kinds.
-    pub(crate) sources: BTreeMap<String, Source>,
+    pub(crate) sources: BTreeMap<String, ManifestArguments>,
     /// By system and name. One without manifests has those of its system.
-    pub(crate) variants: BTreeMap<String, BTreeMap<String, Source>>,
+    pub(crate) variants: BTreeMap<String, BTreeMap<String, ManifestArguments>>,
     /// The Markdown files of each system that has an entry.
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
     /// The only workloads that start beside Redis, for each system that names them.
@@ -36,7 +36,7 @@ pub(crate) struct Systems {
 
 /// The arguments with which `verify PATH` would test the same manifests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Source {
+pub(crate) struct ManifestArguments {
     pub(crate) manifests: Vec<PathBuf>,
     pub(crate) with: Vec<PathBuf>,
     pub(crate) values: Vec<PathBuf>,
@@ -79,7 +79,7 @@ fn empty_if_null<'de, D: Deserializer<'de>>(
     Ok(Some(items_or(Option::<Texts>::deserialize(deserializer)?.as_ref(), &[])))
 }
 
-/// Adds the keys of a [`Source`] to a struct. With `#[serde(flatten)]` an error would lose its line.
+/// Adds the keys of a [`ManifestArguments`] to a struct. With `#[serde(flatten)]` an error would lose its line.
 macro_rules! with_source {
     ($(#[$about:meta])* struct $name:ident { $($fields:tt)* }) => {
         #[derive(Deserialize, JsonSchema)]
@@ -107,8 +107,8 @@ macro_rules! with_source {
 
         impl $name {
             /// Keys that it leaves out are those of `base`, except for the manifests.
-            fn source(&self, base: &Source) -> Source {
-                Source {
+            fn source(&self, base: &ManifestArguments) -> ManifestArguments {
+                ManifestArguments {
                     manifests: items_or(self.manifests.as_ref(), &[]),
                     with: items_or(self.with.as_ref(), &base.with),
                     values: items_or(self.values.as_ref(), &base.values),
@@ -176,7 +176,7 @@ impl Systems {
         entry: Spanned<Entry>,
     ) -> Result<(), E> {
         let Spanned { value: entry, referenced, .. } = entry;
-        let source = entry.source(&Source::default());
+        let source = entry.source(&ManifestArguments::default());
         let mut variants = BTreeMap::new();
         for (variant_name, variant) in &entry.variants {
             variants.insert(variant_name.clone(), variant.source(&source));
@@ -186,7 +186,7 @@ impl Systems {
         // Only an entry with nothing but `documents` or `exempt` needs no manifests.
         let has_annotations = !documents.is_empty() || entry.exempt.is_some();
         let has_no_own_keys =
-            source == Source::default() && variants.is_empty() && entry.start.is_none();
+            source == ManifestArguments::default() && variants.is_empty() && entry.start.is_none();
         match (entry.features, source.manifests.last().cloned()) {
             (Some(features), Some(manifests)) => {
                 self.own.insert(name.clone(), SystemPaths { features, manifests });
@@ -241,7 +241,7 @@ impl Systems {
 
     /// The paths that the entry of a system names for its scenarios.
     pub(crate) fn files(&self, name: &str) -> Vec<&PathBuf> {
-        let mut sources: Vec<&Source> = Vec::new();
+        let mut sources: Vec<&ManifestArguments> = Vec::new();
         if let Some(source) = self.sources.get(name) {
             sources.push(source);
         }
@@ -268,11 +268,11 @@ impl Systems {
         folder: &Path,
         file: &Path,
         unwritten: Option<&Path>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<(), ConfigError> {
         for (name, paths) in &mut self.own {
             if let Some(feature) = unwritten
-                && normal(&folder.join(&paths.features)) == normal(feature)
+                && normalize_path(&folder.join(&paths.features)) == normalize_path(feature)
             {
                 paths.features = feature.to_path_buf();
             } else {
@@ -302,7 +302,7 @@ impl Systems {
     }
 }
 
-impl Source {
+impl ManifestArguments {
     /// Whether its path alone gives the same objects.
     pub(crate) fn is_one_path(&self) -> bool {
         let first_path = self.manifests.iter().take(1).cloned().collect();
@@ -314,7 +314,7 @@ impl Source {
         folder: &Path,
         file: &Path,
         key: &str,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<(), ConfigError> {
         let has_version = self.version.is_some();
         let is_remote = |path: &Path| {
@@ -349,7 +349,7 @@ impl Source {
 
 /// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further
 /// manifests.
-pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &Root) -> Option<String> {
+pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &BaseFolder) -> Option<String> {
     let [first, _, ..] = paths else { return None };
     let (kind, other) = if is_compose_file(first, root) {
         ("Compose files", paths.iter().find(|path| !is_compose_file(path, root))?)

@@ -2,8 +2,8 @@
 
 use super::{
     ManifestSet, Roles,
-    applications::Applications,
-    redis::{concern::is_about_redis, untested::is_of_an_operator},
+    applications::ApplicationAnalysis,
+    redis::{concern::is_about_redis, untested::is_operator_resource},
     render::plan::hints_at_redis,
 };
 use rstest::rstest;
@@ -61,12 +61,12 @@ fn each_server_is_known_in_files_operators_and_variables(
     let set = beside_redis(&format!(
         "{{apiVersion: {name}.example.org/v1, kind: Cluster, metadata: {{name: a}}}}"
     ));
-    assert_eq!(set.objects.iter().filter(|object| is_of_an_operator(object)).count(), 1);
+    assert_eq!(set.objects.iter().filter(|object| is_operator_resource(object)).count(), 1);
 
     let set = beside_redis(&pod(&format!(
         "image: a, env: [{{name: {}_HOST, value: dbb}}]",
         name.to_uppercase()
     )));
-    let usage = Applications::of_set(&set).usage(&Roles::of(&set).redis[0], None, false);
+    let usage = ApplicationAnalysis::from_set(&set).usage(&Roles::of(&set).redis[0], None, false);
     assert_eq!(usage.connections.len(), 1);
 }

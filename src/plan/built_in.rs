@@ -11,7 +11,7 @@ use crate::{
 use std::fmt;
 
 /// A heading in the list of steps, and the steps, files or folders below it.
-pub(crate) type Topic = (&'static str, &'static [&'static str]);
+pub(crate) type StepTopic = (&'static str, &'static [&'static str]);
 /// Chooses workloads of a manifest set.
 type WorkloadSelector = fn(&ManifestSet, &Roles) -> Vec<ObjectKey>;
 
@@ -26,7 +26,7 @@ pub(crate) struct BuiltIn {
     /// The files that its steps look for in and above the folder of its manifests.
     pub(crate) files: &'static [&'static str],
     /// The topics of its steps, with paths below `src/systems/`.
-    pub(crate) topics: &'static [Topic],
+    pub(crate) topics: &'static [StepTopic],
     pub(crate) servers: &'static [ExampleServer],
     /// The published images that its steps start beside the manifests.
     pub(crate) backend_images: &'static [&'static str],
@@ -96,9 +96,9 @@ impl BuiltIn {
     /// The manifests that generic mutants change.
     pub(crate) fn generic_manifests(&self) -> String {
         if self.worker().is_some() {
-            format!("{}/{}", self.manifests(), self.entry)
+            format!("{}/{}", self.manifests_folder(), self.entry)
         } else {
-            self.manifests()
+            self.manifests_folder()
         }
     }
 
@@ -108,7 +108,7 @@ impl BuiltIn {
     }
 
     /// The folder of its manifests in a checkout.
-    pub(crate) fn manifests(&self) -> String {
+    pub(crate) fn manifests_folder(&self) -> String {
         format!("k8s/{}", self.name)
     }
 }

@@ -42,7 +42,7 @@ impl ExampleServer {
 
 /// Runs the server under whose name this program was started, and returns its exit code. `None` if
 /// the program was not started as a server.
-pub(crate) fn played(
+pub(crate) fn run_if_invoked_as_server(
     mut servers: impl Iterator<Item = &'static ExampleServer>,
 ) -> Option<ExitCode> {
     let program = env::args_os().next()?;
@@ -54,7 +54,7 @@ pub(crate) fn played(
     match run_until_terminated((server.serve)(arguments)) {
         Ok(()) => Some(ExitCode::SUCCESS),
         Err(error) => {
-            eprintln!("{name}: {}", causes(&error));
+            eprintln!("{name}: {}", error_with_causes(&error));
             Some(ExitCode::FAILURE)
         }
     }
@@ -74,7 +74,7 @@ fn run_until_terminated(server: impl Future<Output = anyhow::Result<()>>) -> any
 }
 
 /// Serves the routes over HTTP on this port of all IPv4 addresses.
-pub(crate) async fn answer(port: u16, routes: axum::Router) -> anyhow::Result<()> {
+pub(crate) async fn serve_routes(port: u16, routes: axum::Router) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
         .await
         .with_context(|| format!("cannot listen on port {port}"))?;
@@ -82,20 +82,20 @@ pub(crate) async fn answer(port: u16, routes: axum::Router) -> anyhow::Result<()
 }
 
 /// Returns a timer that ticks once per `period`, and does not catch up after a late tick.
-pub(crate) fn every(period: Duration) -> Interval {
+pub(crate) fn ticker(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
 /// Returns an environment variable, or `default` if it is not set.
-pub(crate) fn variable(name: &str, default: &str) -> String {
+pub(crate) fn env_or_default(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
 /// An error with its causes. The Redis client gives an I/O error both as its message and as its
 /// source; it is named once.
-pub(crate) fn causes(error: &anyhow::Error) -> String {
+pub(crate) fn error_with_causes(error: &anyhow::Error) -> String {
     let mut causes: Vec<String> = error.chain().map(ToString::to_string).collect();
     causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));
     causes.join(": ")
@@ -110,7 +110,7 @@ mod tests {
     fn a_timeout_is_named_once() {
         let error = redis::RedisError::from(io::Error::from(io::ErrorKind::TimedOut));
         assert_eq!(
-            causes(&anyhow::Error::from(error).context("adding a job")),
+            error_with_causes(&anyhow::Error::from(error).context("adding a job")),
             "adding a job: timed out"
         );
     }

@@ -1,7 +1,7 @@
 //! Describes the applications of a Redis: what they use it for, and whether their connections work.
 
 use crate::{
-    survival::observation::{Attempt, Reach},
+    survival::observation::{ConnectionAttempt, ConnectionOutcome},
     verdicts::{
         finding::{Basis, Severity},
         survival::Survivals,
@@ -58,10 +58,10 @@ pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
         lines.push(format!("It is used as {purpose}."));
     }
 
-    let mut by_connection: BTreeMap<usize, Vec<&Attempt>> = BTreeMap::new();
+    let mut by_connection: BTreeMap<usize, Vec<&ConnectionAttempt>> = BTreeMap::new();
     for attempt in redis.results.values().flat_map(|result| &result.details.connections) {
         // A job that only forms the Cluster is not an application.
-        if !attempt.is_of_setup || attempt.result == Reach::External {
+        if !attempt.is_of_setup || attempt.result == ConnectionOutcome::External {
             by_connection.entry(attempt.connection).or_default().push(attempt);
         }
     }
@@ -73,11 +73,11 @@ pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
 
 /// Describes a connection by the most significant of its attempts. Returns `None` if it has no
 /// client, or if it fails: then it has a finding instead.
-fn describe_connection(attempts: &[&Attempt]) -> Option<String> {
+fn describe_connection(attempts: &[&ConnectionAttempt]) -> Option<String> {
     let attempt = attempts.iter().max_by_key(|attempt| {
-        (attempt.result.fails(), attempt.result == Reach::Works, attempt.after_event)
+        (attempt.result.fails(), attempt.result == ConnectionOutcome::Works, attempt.after_event)
     })?;
-    let Attempt { clients, setting, address, .. } = attempt;
+    let ConnectionAttempt { clients, setting, address, .. } = attempt;
 
     let more =
         if clients.len() > 1 { format!(" and {} more", clients.len() - 1) } else { String::new() };
@@ -88,12 +88,16 @@ fn describe_connection(attempts: &[&Attempt]) -> Option<String> {
     };
 
     match attempt.result {
-        Reach::Works if attempt.reason.is_some() => {
+        ConnectionOutcome::Works if attempt.reason.is_some() => {
             Some(format!("{name} reaches {address}, with a part unknown{reason}."))
         }
-        Reach::Works => Some(format!("{name} reaches {address}.")),
-        Reach::External => Some(format!("{name} is external and was not tested: {address}.")),
-        Reach::NotTried => Some(format!("{name} is unknown and was not tested{reason}.")),
+        ConnectionOutcome::Works => Some(format!("{name} reaches {address}.")),
+        ConnectionOutcome::External => {
+            Some(format!("{name} is external and was not tested: {address}."))
+        }
+        ConnectionOutcome::NotTried => {
+            Some(format!("{name} is unknown and was not tested{reason}."))
+        }
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{
     survival::{
-        capacity::{size, time},
+        capacity::{format_duration, format_size},
         events::Fills,
     },
     verdicts::survival::{Capacity, Event, WhenFull},
@@ -11,7 +11,7 @@ use crate::{
 
 /// Returns a line for each thing that was measured.
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
-    let data = size(capacity.full_bytes());
+    let data = format_size(capacity.full_bytes());
     let mut lines = Vec::new();
     match event.traits().fills {
         Some(Fills::Memory) => {
@@ -27,24 +27,24 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
             if let (Some(cpu), Some(grace)) = (capacity.save_cpu_ms, capacity.grace_ms) {
                 lines.push(format!(
                     "saving {data} takes {} of CPU time; the grace period is {}",
-                    time(cpu),
-                    time(grace)
+                    format_duration(cpu),
+                    format_duration(grace)
                 ));
             }
             if let Some(cpu) = capacity.load_cpu_ms {
-                lines.push(format!("loading {data} takes {} of CPU time", time(cpu)));
+                lines.push(format!("loading {data} takes {} of CPU time", format_duration(cpu)));
             }
             lines.extend(probes(capacity, "while it loads"));
         }
         None => match capacity.dropped_bytes {
             Some(0) => lines.push("everything had been synced".to_owned()),
-            Some(bytes) => lines.push(format!("{} had not been synced", size(bytes))),
+            Some(bytes) => lines.push(format!("{} had not been synced", format_size(bytes))),
             None => {}
         },
     }
 
     if capacity.predicted_for_bytes.is_some() {
-        let sample = size(capacity.data_bytes);
+        let sample = format_size(capacity.data_bytes);
         lines.push(format!("predicted from a sample of {sample}: {data} exceeds --data-budget"));
     }
     lines
@@ -77,10 +77,10 @@ fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
 
 /// Describes the peak memory use, or returns `None` if it was not measured.
 fn memory(capacity: &Capacity) -> Option<String> {
-    let peak = size(capacity.peak_memory_bytes?);
+    let peak = format_size(capacity.peak_memory_bytes?);
     let at_least = if capacity.exit.is_some() { "at least " } else { "" };
     let limit = match capacity.memory_limit_bytes {
-        Some(bytes) => format!(" of {}", size(bytes)),
+        Some(bytes) => format!(" of {}", format_size(bytes)),
         None => String::new(),
     };
     let save = match capacity.writes_during_save {
@@ -94,9 +94,13 @@ fn memory(capacity: &Capacity) -> Option<String> {
 fn claim(capacity: &Capacity, data: &str) -> String {
     match (capacity.claim_bytes, capacity.peak_disk_bytes) {
         (Some(claim), Some(peak)) => {
-            format!("{data} of data and its rewrite take {} of {}", size(peak), size(claim))
+            format!(
+                "{data} of data and its rewrite take {} of {}",
+                format_size(peak),
+                format_size(claim)
+            )
         }
-        (Some(claim), None) => format!("the claim of {} is TOO SMALL", size(claim)),
+        (Some(claim), None) => format!("the claim of {} is TOO SMALL", format_size(claim)),
         (None, _) => "the volume's size was not tested: that needs a claim, and maxmemory or \
                       --data-size"
             .into(),

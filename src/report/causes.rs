@@ -2,13 +2,13 @@
 //! however many guarantees it breaks. This module renders nothing.
 
 use super::{
-    mark::Mark,
-    style::{Paint, harmless},
+    mark::OutcomeMark,
+    style::{Paint, strip_control_chars},
 };
 use crate::verdicts::{
     Cause, Guarantee, Outcome, ScenarioResult, Standing, Verdict, id_order, sorted_ids,
 };
-pub(super) use crate::verdicts::{Key, step_and_message, without_names};
+pub(super) use crate::verdicts::{CauseKey, mask_numbered_words, step_and_message};
 
 /// The number of ids that a shortened list of guarantees names.
 const NAMED: usize = 3;
@@ -28,7 +28,7 @@ pub(super) struct Reason<'g, 'v> {
 }
 
 /// Returns the guarantees sorted by id, keeping those of a system and of a feature together.
-pub(super) fn in_order(verdict: &Verdict) -> Vec<Guarantee<'_>> {
+pub(super) fn sorted_guarantees(verdict: &Verdict) -> Vec<Guarantee<'_>> {
     let mut guarantees = verdict.guarantees();
     let systems: Vec<&str> = guarantees.iter().map(|guarantee| guarantee.system).collect();
 
@@ -53,7 +53,7 @@ pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g,
             if scenario.outcome == Outcome::Passed {
                 continue;
             }
-            if let Some(known) = reasons.iter_mut().find(|reason| reason.is_of(scenario)) {
+            if let Some(known) = reasons.iter_mut().find(|reason| reason.is_cause_of(scenario)) {
                 let is_listed =
                     known.guarantees.last().is_some_and(|last| std::ptr::eq(*last, guarantee));
                 if !is_listed {
@@ -78,8 +78,8 @@ pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g,
 
 impl Reason<'_, '_> {
     /// Whether the scenario ended for this reason.
-    pub(super) fn is_of(&self, scenario: &ScenarioResult) -> bool {
-        scenario.ends_like(self.scenario)
+    pub(super) fn is_cause_of(&self, scenario: &ScenarioResult) -> bool {
+        scenario.has_same_cause_as(self.scenario)
     }
 
     /// `HA-2, HA-3, HA-4 and 19 more`.
@@ -94,7 +94,7 @@ impl Reason<'_, '_> {
         let mut first_violation = None;
         for &guarantee in &self.guarantees {
             let mut scenarios = guarantee.scenarios.iter().copied();
-            match scenarios.find(|scenario| !scenario.is_blocked() && self.is_of(scenario)) {
+            match scenarios.find(|scenario| !scenario.is_blocked() && self.is_cause_of(scenario)) {
                 Some(scenario) => {
                     violated.push(guarantee);
                     first_violation = first_violation.or(Some(scenario));
@@ -130,7 +130,7 @@ impl Reason<'_, '_> {
 
     /// Returns the cause alone, without the details that have rows of their own.
     pub(super) fn text(&self) -> String {
-        harmless(reason_of(self.scenario))
+        strip_control_chars(reason_of(self.scenario))
     }
 }
 
@@ -155,12 +155,12 @@ pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
 
 /// The sign of a standing, and the colour of the sign.
 pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
-    Mark::of_standing(standing).symbol()
+    OutcomeMark::from_standing(standing).symbol()
 }
 
 /// Returns the word for a standing, such as `violated`.
 pub(super) fn word(standing: Standing) -> &'static str {
-    Mark::of_standing(standing).word()
+    OutcomeMark::from_standing(standing).word()
 }
 
 #[cfg(test)]

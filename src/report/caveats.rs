@@ -13,7 +13,7 @@ pub(super) fn sections<'g, 'v>(
 ) -> impl Iterator<Item = (&'static str, Lines<'g, 'v>)> {
     [
         ("Not asked", by_sentence(guarantees, |scenario| scenario.not_asked().collect())),
-        ("Assumed", by_sentence(guarantees, |scenario| scenario.helps().collect())),
+        ("Assumed", by_sentence(guarantees, |scenario| scenario.assumption_reasons().collect())),
         ("Retried: the first attempt gave no verdict", by_sentence(guarantees, retry_reasons)),
         ("Where the document is wrong", refuted_claims(guarantees)),
         ("Where our example departs from its document", by_sentence(guarantees, departures)),
@@ -74,7 +74,7 @@ pub(super) fn other_records<'g, 'v>(
 
 /// Returns the assumptions that neither "Assumed" nor "Not asked" lists.
 fn unnamed_records(scenario: &ScenarioResult) -> Vec<&str> {
-    let listed: Vec<&str> = scenario.helps().chain(scenario.not_asked()).collect();
+    let listed: Vec<&str> = scenario.assumption_reasons().chain(scenario.not_asked()).collect();
     let texts = scenario.assumed.iter().map(|record| record.text.as_str());
     texts.filter(|text| !listed.contains(text)).collect()
 }

@@ -7,8 +7,8 @@ use super::{
     caveats::departures,
     effects,
     pulls::Pulls,
-    style::{Paint, first_large, harmless, seconds},
-    survival::{details, so_far},
+    style::{Paint, capitalize, seconds, strip_control_chars},
+    survival::{details, progress_line},
 };
 use crate::verdicts::{History, Outcome, ScenarioResult, Standing};
 use std::{
@@ -143,7 +143,8 @@ impl Narrator {
 
     /// Starts a step. Only a fault gets its lines at once; other steps get them when they end.
     fn start_step(&mut self, text: &str, now: Instant) -> Vec<String> {
-        let words = harmless(text.split_once(' ').map_or(text, |(_keyword, words)| words));
+        let words =
+            strip_control_chars(text.split_once(' ').map_or(text, |(_keyword, words)| words));
         self.step_is_fault = std::mem::take(&mut self.next_step_is_fault);
         self.step = Some((words.clone(), now));
         if !self.step_is_fault {
@@ -179,14 +180,18 @@ impl Narrator {
 
         if let Some(survival) = result.survival.as_deref() {
             for text in details(survival) {
-                lines.extend(self.style.paragraph("    ", None, &harmless(&text)));
+                lines.extend(self.style.paragraph("    ", None, &strip_control_chars(&text)));
             }
         }
         for finding in result.findings() {
-            lines.extend(self.style.paragraph("    ", None, &harmless(&finding.to_string())));
+            lines.extend(self.style.paragraph(
+                "    ",
+                None,
+                &strip_control_chars(&finding.to_string()),
+            ));
         }
         for departure in departures(result) {
-            let text = format!("In our example, {}", harmless(departure));
+            let text = format!("In our example, {}", strip_control_chars(departure));
             lines.extend(self.style.paragraph("  ", Some(Paint::Quiet), &text));
         }
         lines
@@ -199,20 +204,23 @@ impl Narrator {
         for event in &history.events {
             let time = effects::since_fault(history, event.at);
             let label = self.style.paint(Paint::Quiet, format!("  {time:>8}  "));
-            lines.extend(self.style.paragraph(&label, None, &harmless(&event.what)));
+            lines.extend(self.style.paragraph(&label, None, &strip_control_chars(&event.what)));
         }
 
         for effect in effects::all(history) {
-            let sentence = format!("{}.", first_large(&harmless(&effect)));
+            let sentence = format!("{}.", capitalize(&strip_control_chars(&effect)));
             lines.extend(self.style.paragraph("  ", Some(Paint::Strong), &sentence));
         }
 
         for contents in &history.contents {
             for (when, names) in [("before", &contents.before), ("after", &contents.after)] {
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
-                let names =
-                    if names.is_empty() { "none".to_owned() } else { harmless(&names.join(" ")) };
-                let start = format!("    {}, {when}:", harmless(&contents.holder));
+                let names = if names.is_empty() {
+                    "none".to_owned()
+                } else {
+                    strip_control_chars(&names.join(" "))
+                };
+                let start = format!("    {}, {when}:", strip_control_chars(&contents.holder));
                 let label = self.style.paint(Paint::Quiet, format!("{start:<36} "));
                 lines.extend(self.style.paragraph(&label, None, &names));
             }
@@ -224,9 +232,11 @@ impl Narrator {
 /// The outcome of a scenario in one sentence, and its colour unless it has its own.
 pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Paint>, String) {
     let standing = result.outcome.standing();
-    let reason = harmless(reason_of(result));
+    let reason = strip_control_chars(reason_of(result));
     let text = match (&result.survival, &result.outcome) {
-        (Some(survival), _) => return (None, format!("{}.", so_far(survival, standing, style))),
+        (Some(survival), _) => {
+            return (None, format!("{}.", progress_line(survival, standing, style)));
+        }
         (None, Outcome::Passed) if effects::has_expected_loss(result) => {
             "The guarantee holds: this loss is expected.".to_owned()
         }
@@ -244,9 +254,12 @@ impl Screen for Narrator {
         match event {
             Event::SceneOpened { number, document, guarantee, promise } => {
                 self.clients = Clients::default();
-                let title =
-                    format!("{number} · {} · {}", harmless(&document), harmless(&guarantee));
-                self.introduce_scene(&title, &harmless(&promise))
+                let title = format!(
+                    "{number} · {} · {}",
+                    strip_control_chars(&document),
+                    strip_control_chars(&guarantee)
+                );
+                self.introduce_scene(&title, &strip_control_chars(&promise))
             }
             Event::FaultAnnounced { .. } => {
                 self.next_step_is_fault = true;
@@ -263,7 +276,7 @@ impl Screen for Narrator {
                     self.clients = Clients::default();
                 }
                 match change {
-                    Some(line) => vec![format!("      {}", self.style.paint(Paint::Odd, line))],
+                    Some(line) => vec![format!("      {}", self.style.paint(Paint::Warning, line))],
                     None => Vec::new(),
                 }
             }
@@ -274,17 +287,18 @@ impl Screen for Narrator {
                 lines.extend(self.describe_result(&result));
                 lines
             }
-            Event::ImageComes { image, progress } => match self.pulls.take(&image, progress, now) {
+            Event::ImageComes { image, progress } => match self.pulls.record(&image, progress, now)
+            {
                 Some(line) if !self.style.live => vec![format!("  {line}")],
                 _ => Vec::new(),
             },
             Event::Remark(remark) => {
                 let mut lines = vec![String::new()];
-                lines.extend(self.style.paragraph("", None, &harmless(&remark)));
+                lines.extend(self.style.paragraph("", None, &strip_control_chars(&remark)));
                 lines
             }
             Event::Interrupted { .. } => {
-                vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
+                vec![self.style.paint(Paint::Warning, "interrupted; taking everything down")]
             }
             _ => Vec::new(),
         }

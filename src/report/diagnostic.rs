@@ -1,8 +1,8 @@
 //! Renders a numbered finding for a terminal: its title, text, source excerpt, evidence and fix.
 
 use super::{
-    shared::{self, Numbers, Shared},
-    style::{Paint, Style, harmless, plural, wrapped},
+    shared::{self, FindingGroup, FindingNumbers},
+    style::{Paint, Style, plural, strip_control_chars, wrapped},
 };
 use crate::{
     manifest::Place,
@@ -21,7 +21,7 @@ const ROW_TEXT_COLUMN: usize = 14;
 const DEFAULT_EXCERPT_WIDTH: usize = 140;
 
 pub(super) fn paint(severity: Severity) -> Paint {
-    if severity == Severity::Error { Paint::Bad } else { Paint::Odd }
+    if severity == Severity::Error { Paint::Bad } else { Paint::Warning }
 }
 
 /// Formats problem numbers as `[1] [3]`, sorted and without duplicates.
@@ -32,7 +32,7 @@ pub(super) fn references(numbers: impl IntoIterator<Item = usize>) -> String {
 }
 
 /// Like [`references`], for the numbers of the findings with these indices.
-pub(super) fn references_to(indices: &[usize], numbers: &Numbers) -> String {
+pub(super) fn references_to(indices: &[usize], numbers: &FindingNumbers) -> String {
     references(indices.iter().filter_map(|index| numbers.get(index).copied()))
 }
 
@@ -41,17 +41,17 @@ pub(super) fn references_to(indices: &[usize], numbers: &Numbers) -> String {
 pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String> {
     let place = reported.finding.place.as_ref()?;
     let (Some(line), Ok(number)) = (&reported.excerpt, usize::try_from(place.line)) else {
-        return Some(harmless(&format!("  --> {place}")));
+        return Some(strip_control_chars(&format!("  --> {place}")));
     };
 
     // Redaction moves columns, so the whole line is marked.
-    let line = harmless(line);
+    let line = strip_control_chars(line);
     let line = line.trim_end();
     let indentation = line.len() - line.trim_start().len();
     let mark = AnnotationKind::Primary.span(indentation..line.len());
     let snippet = Snippet::source(line)
         .line_start(number)
-        .path(harmless(&place.file.display().to_string()))
+        .path(strip_control_chars(&place.file.display().to_string()))
         .annotation(mark);
 
     let renderer = Renderer::plain().term_width(width.unwrap_or(DEFAULT_EXCERPT_WIDTH));
@@ -82,25 +82,25 @@ pub(super) fn hints(hints: &[Reported]) -> Option<String> {
     if ids.len() > MOST_IDS {
         named.push("…");
     }
-    let rules = harmless(&named.join(", "));
+    let rules = strip_control_chars(&named.join(", "));
     let them = if count == 1 { "it" } else { "them" };
     Some(format!("{} ({rules}); --all-findings shows {them}", plural(count, "hint")))
 }
 
 /// `[1] error[no-master]: Every Redis is a replica`.
-pub(super) fn heading(number: usize, fault: &Shared<'_>, style: &Style) -> String {
+pub(super) fn heading(number: usize, fault: &FindingGroup<'_>, style: &Style) -> String {
     let finding = &fault.first.finding;
     format!(
         "[{number}] {}: {}",
-        style.paint(paint(finding.severity), harmless(&finding.label())),
-        harmless(&finding.title())
+        style.paint(paint(finding.severity), strip_control_chars(&finding.label())),
+        strip_control_chars(&finding.title())
     )
 }
 
 /// Renders a problem in short: only its heading and location.
 pub(super) fn one_line(heading: &str, place: Option<&Place>, style: &Style) -> String {
     let location = match place {
-        Some(place) => harmless(&format!(" · {}", Place { column: 0, ..place.clone() })),
+        Some(place) => strip_control_chars(&format!(" · {}", Place { column: 0, ..place.clone() })),
         None => String::new(),
     };
     let line = format!("{heading}{}", style.paint(Paint::Quiet, location));
@@ -108,7 +108,12 @@ pub(super) fn one_line(heading: &str, place: Option<&Place>, style: &Style) -> S
 }
 
 /// Renders the whole finding below an empty line.
-pub(super) fn text(number: usize, fault: &Shared<'_>, names_system: bool, style: &Style) -> String {
+pub(super) fn text(
+    number: usize,
+    fault: &FindingGroup<'_>,
+    names_system: bool,
+    style: &Style,
+) -> String {
     format!(
         "\n{}\n{}",
         style.wrap(&heading(number, fault, style), 0, INDENT),
@@ -135,14 +140,14 @@ fn with_subject(reported: &Reported, names_system: bool) -> String {
 /// Renders everything below the heading. Lines are wrapped only if a width is known, so that logs
 /// can be searched.
 pub(super) fn body(
-    fault: &Shared<'_>,
+    fault: &FindingGroup<'_>,
     names_system: bool,
     most_evidence: usize,
     style: &Style,
 ) -> String {
     let reported = fault.first;
     let width = style.width.unwrap_or(usize::MAX);
-    let description = reported.for_people(&with_subject(reported, names_system));
+    let description = reported.display_text(&with_subject(reported, names_system));
     let mut lines = vec![format!("    {}", wrapped(&description, INDENT, width))];
 
     let excerpt_width = style.width.map(|width| width.saturating_sub(INDENT));
@@ -182,6 +187,6 @@ fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> Stri
     format!(
         "    {}  {}",
         style.paint(Paint::Quiet, format!("{name:8}")),
-        wrapped(&reported.for_people(text), ROW_TEXT_COLUMN, width)
+        wrapped(&reported.display_text(text), ROW_TEXT_COLUMN, width)
     )
 }

@@ -1,13 +1,13 @@
 //! Shows people the guarantees that the config file exempts.
 
-use super::style::{Paint, Style, harmless};
+use super::style::{Paint, Style, strip_control_chars};
 use crate::config_file::Exemption;
 use maud::Markup;
 
 const TITLE: &str = "Not tested: exempt";
 
 fn line(exemption: &Exemption) -> String {
-    harmless(&format!("{exemption} ({})", exemption.place))
+    strip_control_chars(&format!("{exemption} ({})", exemption.place))
 }
 
 pub(super) fn text(exemptions: &[Exemption], style: &Style) -> String {

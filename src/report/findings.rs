@@ -2,15 +2,15 @@
 //! commands, as a GitLab Code Quality report or as SARIF.
 
 use super::{
-    Compared, Predicted, Run,
-    causes::{Reason, ids, reasons, without_names},
-    problems::{self, Problem, Results},
+    Compared, Predicted, RunReport,
+    causes::{Reason, ids, mask_numbered_words, reasons},
+    problems::{self, ProblemInputs, ReportedProblem},
     shared,
-    style::harmless,
+    style::strip_control_chars,
     terminal::nearby,
 };
 use crate::{
-    manifest::{Place, normal},
+    manifest::{Place, normalize_path},
     verdicts::{
         Reported, SURVIVAL, ScenarioResult, Standing,
         change::{Change, Turn},
@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
 
 /// A message that a CI system shows beside a line of a manifest.
-pub(super) struct Finding {
+pub(super) struct CiAnnotation {
     /// The id of a guarantee, such as `HA-4`, or of a finding.
     rule: String,
     /// The number and the title of its problem.
@@ -36,33 +36,33 @@ pub(super) struct Finding {
 }
 
 /// Creates an annotation. Without a `place`, it is put on the file of `system`.
-fn finding(
+fn new_annotation(
     rule: &str,
     headline: &str,
     text: &str,
     place: Option<&Place>,
     system: &str,
     is_error: bool,
-) -> Finding {
+) -> CiAnnotation {
     // Some consumers reject an annotation that has no location.
     let place = place.cloned().unwrap_or_else(|| Place::of_file(system));
-    Finding {
+    CiAnnotation {
         rule: rule.to_owned(),
-        headline: harmless(headline),
-        text: harmless(text),
+        headline: strip_control_chars(headline),
+        text: strip_control_chars(text),
         place,
         is_error,
-        identity: without_names(&harmless(text)),
+        identity: mask_numbered_words(&strip_control_chars(text)),
     }
 }
 
 /// Returns the annotations for findings about Redis. `fails` says whether the finding at an index
 /// makes the run fail.
-fn of_rules(
+fn annotate_findings(
     findings: &[Reported],
     headline: impl Fn(usize, &Reported) -> String,
     fails: impl Fn(usize) -> bool,
-) -> Vec<Finding> {
+) -> Vec<CiAnnotation> {
     let mut annotations = Vec::new();
     for (index, reported) in findings.iter().enumerate() {
         let Reported { finding: cause, system, .. } = reported;
@@ -80,13 +80,13 @@ fn of_rules(
         let is_required = fails_run && cause.severity == Severity::Warning && cause.id != SURVIVAL;
         if is_required {
             let first_line = text.lines().next().unwrap_or_default();
-            let mut failure = finding(SURVIVAL, &title, first_line, place, system, true);
+            let mut failure = new_annotation(SURVIVAL, &title, first_line, place, system, true);
             failure.identity = format!("{} {identity}", cause.id);
             annotations.push(failure);
         }
 
         let is_error = fails_run && !is_required;
-        let mut annotation = finding(&cause.id, &title, &text, place, system, is_error);
+        let mut annotation = new_annotation(&cause.id, &title, &text, place, system, is_error);
         annotation.identity = identity;
         annotations.push(annotation);
     }
@@ -128,21 +128,25 @@ fn location(reported: &Reported) -> Place {
 
 /// Returns the annotations of a run: each cause of a loss, each reason why guarantees do not hold,
 /// and the exemptions.
-pub(super) fn of_run(run: &Run) -> Vec<Finding> {
-    let results = Results::of(&run.verdict);
+pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
+    let results = ProblemInputs::new(&run.verdict);
     let problems = results.problems();
     let headline = |_: usize, reported: &Reported| finding_headline(&problems, reported);
 
     let findings = &results.findings;
     let required = causes_of_required_losses(run, findings);
-    let mut annotations = of_rules(findings, headline, |index| {
+    let mut annotations = annotate_findings(findings, headline, |index| {
         findings[index].finding.severity == Severity::Error || required.contains(&index)
     });
 
     // The error of a guarantee is reported with the guarantee.
     if run.verdict.rows().next().is_none() {
         annotations.retain(|annotation| !annotation.is_error);
-        annotations.extend(of_rules(&run.verdict.errors_without_guarantee(), headline, |_| true));
+        annotations.extend(annotate_findings(
+            &run.verdict.errors_without_guarantee(),
+            headline,
+            |_| true,
+        ));
     }
 
     for reason in reasons(&results.guarantees) {
@@ -152,7 +156,7 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     }
 
     for exemption in &run.verdict.exemptions {
-        annotations.push(finding(
+        annotations.push(new_annotation(
             &exemption.guarantee,
             "A guarantee is exempt",
             &exemption.to_string(),
@@ -163,7 +167,7 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
     }
 
     if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
-        annotations.push(finding(
+        annotations.push(new_annotation(
             &scenario.guarantee,
             &scenario_headline(&problems, scenario),
             &cause.text,
@@ -172,27 +176,27 @@ pub(super) fn of_run(run: &Run) -> Vec<Finding> {
             true,
         ));
     }
-    from_the_top(annotations)
+    relative_to_repository(annotations)
 }
 
 /// Returns the headline of the finding's problem, or else the finding's own title.
-fn finding_headline(problems: &[Problem<'_, '_>], reported: &Reported) -> String {
-    match problems::of_finding(problems, &reported.system, &reported.finding) {
+fn finding_headline(problems: &[ReportedProblem<'_, '_>], reported: &Reported) -> String {
+    match problems::find_for_finding(problems, &reported.system, &reported.finding) {
         Some(problem) => problem.headline(),
         None => reported.finding.title(),
     }
 }
 
 /// Returns the headline of the scenario's problem, or else the scenario's own title.
-fn scenario_headline(problems: &[Problem<'_, '_>], scenario: &ScenarioResult) -> String {
-    match problems::of_scenario(problems, scenario) {
+fn scenario_headline(problems: &[ReportedProblem<'_, '_>], scenario: &ScenarioResult) -> String {
+    match problems::find_for_scenario(problems, scenario) {
         Some(problem) => problem.headline(),
         None => scenario.title(),
     }
 }
 
 /// Returns the indices of the findings that explain a loss in an event that the run requires.
-fn causes_of_required_losses(run: &Run, findings: &[Reported]) -> Vec<usize> {
+fn causes_of_required_losses(run: &RunReport, findings: &[Reported]) -> Vec<usize> {
     let survivals = run.verdict.survivals();
     let mut indices = Vec::new();
     for (event, result) in survivals.iter().flat_map(|redis| &redis.results) {
@@ -204,7 +208,7 @@ fn causes_of_required_losses(run: &Run, findings: &[Reported]) -> Vec<usize> {
 }
 
 /// Returns the annotation for scenarios that were violated or gave no verdict for one reason.
-fn annotate_failure(reason: &Reason<'_, '_>, problems: &[Problem<'_, '_>]) -> Finding {
+fn annotate_failure(reason: &Reason<'_, '_>, problems: &[ReportedProblem<'_, '_>]) -> CiAnnotation {
     let blocks = if reason.blocked.is_empty() {
         String::new()
     } else {
@@ -212,27 +216,27 @@ fn annotate_failure(reason: &Reason<'_, '_>, problems: &[Problem<'_, '_>]) -> Fi
     };
     let scenario = reason.scenario;
     let text = format!("{}{blocks}", reason.headline());
-    let mut annotation = finding(
+    let mut annotation = new_annotation(
         &reason.guarantees[0].id,
         &scenario_headline(problems, scenario),
         &text,
-        scenario.lines().next(),
+        scenario.lines_to_edit().next(),
         &scenario.system,
         true,
     );
 
     for (name, text) in super::violation::rows(scenario) {
         if matches!(name, "document" | "cause" | "fix" | "caution" | "values") {
-            annotation.text.push_str(&harmless(&format!("\n{name}: {text}")));
+            annotation.text.push_str(&strip_control_chars(&format!("\n{name}: {text}")));
         }
     }
     annotation
 }
 
 /// Returns the annotations for findings that were predicted without a run.
-pub(super) fn of_predicted(predicted: &Predicted) -> Vec<Finding> {
+pub(super) fn annotate_prediction(predicted: &Predicted) -> Vec<CiAnnotation> {
     let numbers = shared::numbers(&predicted.findings);
-    let mut annotations = of_rules(
+    let mut annotations = annotate_findings(
         &predicted.findings,
         |index, reported| shared::headline(reported, numbers.get(&index)),
         |_| false,
@@ -240,20 +244,20 @@ pub(super) fn of_predicted(predicted: &Predicted) -> Vec<Finding> {
     for (annotation, reported) in annotations.iter_mut().zip(&predicted.findings) {
         annotation.is_error = predicted.fails(reported);
     }
-    from_the_top(annotations)
+    relative_to_repository(annotations)
 }
 
 /// Makes the paths relative to the root of the Git repository that holds the working directory.
-fn from_the_top(annotations: Vec<Finding>) -> Vec<Finding> {
+fn relative_to_repository(annotations: Vec<CiAnnotation>) -> Vec<CiAnnotation> {
     let current = std::env::current_dir().unwrap_or_default();
     let root = current.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&current);
-    below(current.strip_prefix(root).unwrap_or(Path::new("")), annotations)
+    prefix_paths(current.strip_prefix(root).unwrap_or(Path::new("")), annotations)
 }
 
 /// Puts `folder` before each path, because CI systems resolve paths from the repository's root.
-fn below(folder: &Path, mut annotations: Vec<Finding>) -> Vec<Finding> {
+fn prefix_paths(folder: &Path, mut annotations: Vec<CiAnnotation>) -> Vec<CiAnnotation> {
     for annotation in &mut annotations {
-        let mut path = normal(&folder.join(nearby(&annotation.place.file)));
+        let mut path = normalize_path(&folder.join(nearby(&annotation.place.file)));
         if path.iter().next().is_none() {
             path = PathBuf::from(".");
         }
@@ -264,7 +268,7 @@ fn below(folder: &Path, mut annotations: Vec<Finding>) -> Vec<Finding> {
 
 /// Returns the annotations for results that a change makes worse or that are bad without it,
 /// errors first. Events that change alike for one reason share an annotation.
-pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
+pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
     let bad = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
     let (unexplained, explained): (Vec<&Change>, Vec<&Change>) =
         compared.changes.turned(&bad).partition(|change| change.findings.is_empty());
@@ -276,7 +280,7 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
         }
     }
     let headlines = super::change::headlines(compared);
-    let mut annotations = of_rules(
+    let mut annotations = annotate_findings(
         &compared.changes.findings,
         |index, _| headlines[index].clone(),
         |index| failing.contains(&index),
@@ -287,11 +291,11 @@ pub(super) fn of_change(compared: &Compared) -> Vec<Finding> {
     }
     if let Some(error) = &compared.changes.error {
         let headline = "The change could not be tested";
-        annotations.push(finding("gate", headline, &error.reason, None, ".", true));
+        annotations.push(new_annotation("gate", headline, &error.reason, None, ".", true));
     }
 
     annotations.sort_by_key(|annotation| !annotation.is_error);
-    below(&compared.folder, annotations)
+    prefix_paths(&compared.folder, annotations)
 }
 
 /// Whether two results of one subject changed in the same way, for the same known reason.
@@ -302,7 +306,7 @@ fn have_same_reason(first: &Change, second: &Change) -> bool {
 }
 
 /// Returns one annotation for a non-empty group of changes that have the same reason.
-fn annotate_changes(compared: &Compared, changes: &[&Change]) -> Finding {
+fn annotate_changes(compared: &Compared, changes: &[&Change]) -> CiAnnotation {
     let first = changes[0];
     let events: Vec<&str> = changes.iter().map(|change| change.what.as_str()).collect();
     let why =
@@ -311,9 +315,9 @@ fn annotate_changes(compared: &Compared, changes: &[&Change]) -> Finding {
         "{}, {}: {}{why}",
         first.subject,
         events.join(", "),
-        super::change::turned(&compared.changes, first)
+        super::change::describe_change(&compared.changes, first)
     );
-    finding(
+    new_annotation(
         SURVIVAL,
         title_of_turn(first.turn),
         &text,
@@ -335,12 +339,12 @@ fn title_of_turn(turn: Turn) -> &'static str {
 
 /// Renders GitHub workflow commands. A job that prints them on its standard output gets
 /// annotations beside the lines.
-pub(super) fn github(findings: &[Finding]) -> String {
+pub(super) fn github(findings: &[CiAnnotation]) -> String {
     findings.iter().map(github_command).collect()
 }
 
-fn github_command(annotation: &Finding) -> String {
-    let Finding { rule, headline, text, place, is_error, .. } = annotation;
+fn github_command(annotation: &CiAnnotation) -> String {
+    let CiAnnotation { rule, headline, text, place, is_error, .. } = annotation;
     let kind = if *is_error { "error" } else { "warning" };
     let file = escape_github_property(&nearby(&place.file));
     let line = place.line.max(1);
@@ -357,11 +361,11 @@ fn escape_github_property(text: &str) -> String {
 }
 
 /// Renders a GitLab Code Quality report.
-pub(super) fn gitlab(findings: &[Finding]) -> String {
+pub(super) fn gitlab(findings: &[CiAnnotation]) -> String {
     format!("{:#}\n", Value::Array(findings.iter().map(gitlab_issue).collect()))
 }
 
-fn gitlab_issue(annotation: &Finding) -> Value {
+fn gitlab_issue(annotation: &CiAnnotation) -> Value {
     json!({
         "check_name": annotation.rule,
         "description": format!("{}\n{}", annotation.headline, annotation.text),
@@ -375,7 +379,7 @@ fn gitlab_issue(annotation: &Finding) -> Value {
 }
 
 /// Renders a SARIF 2.1.0 log.
-pub(super) fn sarif(findings: &[Finding]) -> String {
+pub(super) fn sarif(findings: &[CiAnnotation]) -> String {
     let mut rules: Vec<&str> = findings.iter().map(|finding| finding.rule.as_str()).collect();
     rules.sort_unstable();
     rules.dedup();
@@ -395,7 +399,7 @@ pub(super) fn sarif(findings: &[Finding]) -> String {
     format!("{log:#}\n")
 }
 
-fn sarif_result(annotation: &Finding) -> Value {
+fn sarif_result(annotation: &CiAnnotation) -> Value {
     let place = &annotation.place;
     let region = json!({ "startLine": place.line.max(1), "startColumn": place.column.max(1) });
     let physical = json!({ "artifactLocation": { "uri": uri(&place.file) }, "region": region });
@@ -409,7 +413,7 @@ fn sarif_result(annotation: &Finding) -> Value {
 }
 
 /// Returns a hash that stays the same in the next run, even if lines, times and counts differ.
-fn fingerprint(finding: &Finding) -> String {
+fn fingerprint(finding: &CiAnnotation) -> String {
     const HEX_DIGITS: usize = 32;
 
     let key = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), finding.identity);
@@ -438,7 +442,7 @@ mod tests {
     };
 
     /// A Redis that loses writes at two events for one reason, and a guarantee that does not hold.
-    fn run() -> Run {
+    fn run() -> RunReport {
         let lost = |event| ScenarioResult {
             survival: Some(Box::new(Survival::sample(
                 event,
@@ -453,10 +457,10 @@ mod tests {
         let failed =
             ScenarioResult { manifests: vec![place], ..ScenarioResult::sample("HA-4", failed) };
         let scenarios = vec![lost(Event::PodDeleted), lost(Event::NodeLost), failed];
-        Run {
+        RunReport {
             required: vec![Event::NodeLost],
             verdict: Verdict { scenarios, ..Verdict::default() },
-            ..Run::sample()
+            ..RunReport::sample()
         }
     }
 
@@ -468,17 +472,17 @@ mod tests {
 ::error file=a b/redis%2C1.yaml,line=7,title=[1] Not met%3A x (HA-4)::HA-4: lost \
                         9%25,%0A::error::no
 ";
-        assert_eq!(github(&of_run(&run())), expected);
+        assert_eq!(github(&annotate_run(&run())), expected);
     }
 
     #[test]
     fn programs_find_the_line_and_know_a_finding_again() {
-        let quality: Value = serde_json::from_str(&gitlab(&of_run(&run()))).expect("is JSON");
+        let quality: Value = serde_json::from_str(&gitlab(&annotate_run(&run()))).expect("is JSON");
         assert_eq!(
             (&quality[0]["location"]["path"], &quality[0]["location"]["lines"]["begin"]),
             (&json!("redis.yaml"), &json!(23))
         );
-        let sarif: Value = serde_json::from_str(&sarif(&of_run(&run()))).expect("is JSON");
+        let sarif: Value = serde_json::from_str(&sarif(&annotate_run(&run()))).expect("is JSON");
         let results = &sarif["runs"][0]["results"];
         assert_eq!(
             results[1]["locations"][0]["physicalLocation"]["artifactLocation"]["uri"],
@@ -496,7 +500,10 @@ mod tests {
             survival.details.findings[0].place =
                 Some(Place { line, ..Place::of_file("redis.yaml") });
             fingerprint(
-                &of_run(&Run { verdict: Verdict::of_events([survival]), ..Run::sample() })[0],
+                &annotate_run(&RunReport {
+                    verdict: Verdict::of_events([survival]),
+                    ..RunReport::sample()
+                })[0],
             )
         };
         assert_eq!(of("a", "one", 1), of("a", "another", 2));

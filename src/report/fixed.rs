@@ -1,15 +1,15 @@
 //! Renders the result of `fix` as text or JSON: the fixes, their diff, the findings that remain,
 //! and the verdicts before and after.
 
-use super::{Format, Paint, Style, diagnostic, inert, json, style::plural, survival};
+use super::{Format, Paint, Style, diagnostic, escape_ci_commands, json, style::plural, survival};
 use crate::verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
 use serde::Serialize;
 use std::{fmt::Write as _, path::PathBuf};
 
 /// The changes that `fix` tried, and the results before and after.
 #[derive(Debug)]
-pub(crate) struct Fixed {
-    pub(crate) fixes: Vec<Tried>,
+pub(crate) struct FixReport {
+    pub(crate) fixes: Vec<VerifiedFix>,
     /// The findings that still fail the run.
     pub(crate) unfixed: Vec<Reported>,
     /// Why each of them has no fix.
@@ -24,7 +24,7 @@ pub(crate) struct Fixed {
 
 /// A change that removed its finding and made nothing worse.
 #[derive(Debug, Serialize)]
-pub(crate) struct Tried {
+pub(crate) struct VerifiedFix {
     pub(crate) finding: Reported,
     /// Why its rollout endangers existing data, and how to migrate. Empty if it is safe.
     pub(crate) migration: Vec<String>,
@@ -45,17 +45,17 @@ pub(crate) struct NotFixed {
     pub(crate) diff: String,
 }
 
-pub(crate) const FIXED_FORMATS: &[Format<Fixed>] =
+pub(crate) const FIXED_FORMATS: &[Format<FixReport>] =
     &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
-pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
+pub(super) fn text(fixed: &FixReport, style: &Style) -> String {
     let mut out = String::new();
     for fix in &fixed.fixes {
         write_fix(&mut out, fix, style);
     }
 
     if !fixed.diff.is_empty() {
-        out.extend(fixed.diff.lines().map(|line| format!("\n{}", inert(line))));
+        out.extend(fixed.diff.lines().map(|line| format!("\n{}", escape_ci_commands(line))));
         out.push('\n');
         let [(before, _), (after, _)] = &fixed.results;
         write_comparison(&mut out, before, after, style);
@@ -70,14 +70,16 @@ pub(super) fn text(fixed: &Fixed, style: &Style) -> String {
     }
 
     let files = describe_written_files(fixed);
-    let [before, after] =
-        fixed.results.each_ref().map(|(_, ending)| inert(&ending.line(|words| words)));
+    let [before, after] = fixed
+        .results
+        .each_ref()
+        .map(|(_, ending)| escape_ci_commands(&ending.summary_line(|words| words)));
     format!("{out}\n{files}\nbefore: {before}\nafter:  {after}\n").trim_start().to_owned()
 }
 
 /// Writes the status of a fix, its finding, and the steps that its rollout needs.
-fn write_fix(out: &mut String, fix: &Tried, style: &Style) {
-    let Tried { finding: reported, migration, preparations, applied } = fix;
+fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
+    let VerifiedFix { finding: reported, migration, preparations, applied } = fix;
     let finding = &reported.finding;
     let done = if finding.basis == Basis::Observed {
         "fixed"
@@ -85,11 +87,11 @@ fn write_fix(out: &mut String, fix: &Tried, style: &Style) {
         "changed for a prediction that no run has shown"
     };
     let (paint, status) = if !*applied {
-        (Paint::Odd, "left out, UNSAFE for existing data; add --unsafe to write it".to_owned())
+        (Paint::Warning, "left out, UNSAFE for existing data; add --unsafe to write it".to_owned())
     } else if migration.is_empty() {
         (Paint::Good, done.to_owned())
     } else {
-        (Paint::Odd, format!("{done}, UNSAFE for existing data"))
+        (Paint::Warning, format!("{done}, UNSAFE for existing data"))
     };
 
     let _ = writeln!(
@@ -97,11 +99,15 @@ fn write_fix(out: &mut String, fix: &Tried, style: &Style) {
         "{}: {} {}\n    {}",
         style.paint(paint, status),
         finding.id,
-        inert(&reported.subject()),
-        inert(&finding.text)
+        escape_ci_commands(&reported.subject()),
+        escape_ci_commands(&finding.text)
     );
-    out.extend(migration.iter().map(|step| format!("    migration  {}\n", inert(step))));
-    out.extend(preparations.iter().map(|step| format!("    first      {}\n", inert(step))));
+    out.extend(
+        migration.iter().map(|step| format!("    migration  {}\n", escape_ci_commands(step))),
+    );
+    out.extend(
+        preparations.iter().map(|step| format!("    first      {}\n", escape_ci_commands(step))),
+    );
 }
 
 /// Writes a table for each Redis with the result of each event before and after the fixes.
@@ -121,9 +127,12 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
         }
 
         let has_one_system = new_survivals.iter().all(|other| other.system == redis.system);
-        let system =
-            if has_one_system { String::new() } else { format!(" in {}", inert(redis.system)) };
-        let name = style.paint(Paint::Strong, inert(&survival::name(redis)));
+        let system = if has_one_system {
+            String::new()
+        } else {
+            format!(" in {}", escape_ci_commands(redis.system))
+        };
+        let name = style.paint(Paint::Strong, escape_ci_commands(&survival::name(redis)));
         let _ = writeln!(out, "\n{name}{system}: before → after");
 
         for row in survival::rows(redis, &new_findings) {
@@ -158,13 +167,16 @@ fn write_not_fixed(out: &mut String, dropped: &NotFixed, unfixed: &[Reported]) {
     };
     let message = format!("No fix for {id} of {subject}: {reason}");
 
-    let _ =
-        writeln!(out, "\n{}.{next}", inert(&survival::worded(compose_service.is_some(), &message)));
-    out.extend(diff.lines().map(|line| format!("    {}\n", inert(line))));
+    let _ = writeln!(
+        out,
+        "\n{}.{next}",
+        escape_ci_commands(&survival::translate_if_compose(compose_service.is_some(), &message))
+    );
+    out.extend(diff.lines().map(|line| format!("    {}\n", escape_ci_commands(line))));
 }
 
 /// Returns the sentence that says whether files were changed.
-fn describe_written_files(fixed: &Fixed) -> String {
+fn describe_written_files(fixed: &FixReport) -> String {
     let [_, (_, after)] = &fixed.results;
     if after.exit == Exit::Interrupted {
         return "No file was changed.".into();
@@ -185,7 +197,7 @@ fn describe_written_files(fixed: &Fixed) -> String {
     }
 }
 
-fn as_json(fixed: &Fixed, _: &Style) -> String {
+fn as_json(fixed: &FixReport, _: &Style) -> String {
     let [before, after] =
         fixed.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
     let report = serde_json::json!({

@@ -1,9 +1,9 @@
 //! Renders the JSON report of `verify`, and the parts that all JSON reports share.
 
 use super::{
-    Run,
+    RunReport,
     causes::reason_of,
-    problems::{Problem, Results, Urgency},
+    problems::{ProblemInputs, ReportedProblem, Urgency},
 };
 use crate::{
     base::build,
@@ -18,9 +18,9 @@ use std::time::Duration;
 pub(super) const SCHEMA: u32 = 1;
 
 /// Writes the whole report.
-pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
+pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
     let verdict = &run.verdict;
-    let results = Results::of(verdict);
+    let results = ProblemInputs::new(verdict);
     let problems: Vec<Value> = results.problems().iter().map(problem).collect();
     let mut report = json!({
         "schema": SCHEMA,
@@ -71,7 +71,7 @@ pub(super) fn render(run: &Run, coverage: &[Coverage]) -> String {
     format!("{report:#}\n")
 }
 
-fn problem(problem: &Problem<'_, '_>) -> Value {
+fn problem(problem: &ReportedProblem<'_, '_>) -> Value {
     let severity = match problem.urgency {
         Urgency::Blocker | Urgency::Error => "error",
         Urgency::NoVerdict | Urgency::NotTested => "untested",

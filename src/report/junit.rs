@@ -2,9 +2,9 @@
 //! for each feature, and a test case for each scenario.
 
 use super::{
-    Compared, Predicted, Run, Style,
-    change::turned,
-    problems::{self, Problem, Results},
+    Compared, Predicted, RunReport, Style,
+    change::describe_change,
+    problems::{self, ProblemInputs, ReportedProblem},
     shared,
     terminal::nearby,
 };
@@ -22,10 +22,10 @@ use quick_junit::{
 use std::collections::BTreeMap;
 
 /// Renders the report of `verify`.
-pub(super) fn render(run: &Run, _: &Style) -> String {
+pub(super) fn render(run: &RunReport, _: &Style) -> String {
     let mut report = Report::new("redis-conformance");
     report.set_time(run.took);
-    let results = Results::of(&run.verdict);
+    let results = ProblemInputs::new(&run.verdict);
     let problems = results.problems();
 
     for scenarios in group_by_feature(&run.verdict.scenarios) {
@@ -69,8 +69,8 @@ fn group_by_feature(scenarios: &[ScenarioResult]) -> Vec<Vec<&ScenarioResult>> {
 /// Returns the suite for the scenarios of one feature, of which there must be at least one.
 fn feature_suite(
     scenarios: &[&ScenarioResult],
-    run: &Run,
-    problems: &[Problem<'_, '_>],
+    run: &RunReport,
+    problems: &[ReportedProblem<'_, '_>],
 ) -> TestSuite {
     let first = scenarios[0];
     let mut suite = TestSuite::new(format!("{} · {}", first.system, first.feature));
@@ -91,7 +91,7 @@ fn feature_suite(
 }
 
 /// Returns the test case for a finding that belongs to no scenario.
-fn finding_case(reported: &Reported, problems: &[Problem<'_, '_>]) -> TestCase {
+fn finding_case(reported: &Reported, problems: &[ReportedProblem<'_, '_>]) -> TestCase {
     let Reported { system, finding, .. } = reported;
     let is_build_error = finding.repaired_in_copy && finding.id == rule_ids::MANIFESTS_DO_NOT_START;
     let name = if is_build_error {
@@ -99,7 +99,7 @@ fn finding_case(reported: &Reported, problems: &[Problem<'_, '_>]) -> TestCase {
     } else {
         format!("{}: {}", finding.subject, finding.id)
     };
-    let headline = match problems::of_finding(problems, system, finding) {
+    let headline = match problems::find_for_finding(problems, system, finding) {
         Some(problem) => problem.headline(),
         None => finding.title(),
     };
@@ -145,7 +145,7 @@ fn change_case(change: &Change, compared: &Compared, headlines: &[String]) -> Te
     } else {
         Status::success()
     };
-    status.set_message(turned(changes, change)).set_description(change.why.join("\n"));
+    status.set_message(describe_change(changes, change)).set_description(change.why.join("\n"));
     if fails {
         status.set_type("worse");
     }
@@ -209,7 +209,11 @@ fn describe_survival(survival: &Survival) -> String {
     format!("{} {}: {}; {}", survival.redis, survival.event, survival.fate, parts.join("; "))
 }
 
-fn scenario_case(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '_>]) -> TestCase {
+fn scenario_case(
+    scenario: &ScenarioResult,
+    run: &RunReport,
+    problems: &[ReportedProblem<'_, '_>],
+) -> TestCase {
     let status = scenario_status(scenario, run, problems);
     let output = scenario_output(scenario, run, problems);
     let repetition =
@@ -222,7 +226,11 @@ fn scenario_case(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '
     case
 }
 
-fn scenario_status(scenario: &ScenarioResult, run: &Run, problems: &[Problem<'_, '_>]) -> Status {
+fn scenario_status(
+    scenario: &ScenarioResult,
+    run: &RunReport,
+    problems: &[ReportedProblem<'_, '_>],
+) -> Status {
     match &scenario.outcome {
         Outcome::Passed => {
             let Some(survival) = required_loss(scenario, &run.required) else {
@@ -263,8 +271,8 @@ fn explain(mut status: Status, kind: &str, message: &str, description: String) -
     status
 }
 
-fn scenario_headline(scenario: &ScenarioResult, problems: &[Problem<'_, '_>]) -> String {
-    match problems::of_scenario(problems, scenario) {
+fn scenario_headline(scenario: &ScenarioResult, problems: &[ReportedProblem<'_, '_>]) -> String {
+    match problems::find_for_scenario(problems, scenario) {
         Some(problem) => problem.headline(),
         None => scenario.title(),
     }
@@ -273,8 +281,8 @@ fn scenario_headline(scenario: &ScenarioResult, problems: &[Problem<'_, '_>]) ->
 /// Returns the lines of a scenario's `system-out`.
 fn scenario_output(
     scenario: &ScenarioResult,
-    run: &Run,
-    problems: &[Problem<'_, '_>],
+    run: &RunReport,
+    problems: &[ReportedProblem<'_, '_>],
 ) -> Vec<String> {
     let mut output = Vec::new();
     if let Some(survival) = &scenario.survival
@@ -286,7 +294,7 @@ fn scenario_output(
     // Each problem is named once, in the order of the numbers.
     let mut headlines = BTreeMap::new();
     for finding in &run.verdict.findings_of(scenario) {
-        if let Some(problem) = problems::of_finding(problems, &scenario.system, finding) {
+        if let Some(problem) = problems::find_for_finding(problems, &scenario.system, finding) {
             headlines.insert(problem.number, problem.headline());
         }
     }
@@ -357,7 +365,7 @@ mod tests {
             ..ScenarioResult::sample("GEN-2", Outcome::Passed)
         };
         let verdict = Verdict { scenarios: vec![scenario], ..Verdict::default() };
-        let mut run = Run { verdict, ..Run::sample() };
+        let mut run = RunReport { verdict, ..RunReport::sample() };
         assert!(!render(&run, &Style::PLAIN).contains("<failure"));
         run.required = vec![Event::PodDeleted];
         let rendered = render(&run, &Style::PLAIN);

@@ -3,16 +3,16 @@
 use super::{
     Style,
     causes::sign,
-    style::{Paint, harmless, plural},
+    style::{Paint, plural, strip_control_chars},
 };
 use crate::verdicts::{Outcome, ScenarioResult};
 use std::fmt::Write as _;
 
 /// The scenarios that `--keep` leaves running after a run.
 #[derive(Clone, Debug)]
-pub struct Staying {
+pub struct KeptScenarios {
     /// The scenarios that are still running.
-    pub scenarios: Vec<Stay>,
+    pub scenarios: Vec<InspectableScenario>,
     /// The number of scenarios that did not hold but were taken down anyway.
     pub let_go: usize,
     /// The maximum number of scenarios to keep.
@@ -21,29 +21,38 @@ pub struct Staying {
     pub process: Option<i32>,
 }
 
+/// The released name.
+pub use self::KeptScenarios as Staying;
+
 /// A scenario that is left running.
 #[derive(Clone, Debug)]
-pub struct Stay {
+pub struct InspectableScenario {
     /// The scenario's result.
     pub result: ScenarioResult,
     /// The commands for inspecting it.
-    pub ways: Vec<Way>,
+    pub ways: Vec<InspectionCommand>,
 }
+
+/// The released name.
+pub use self::InspectableScenario as Stay;
 
 /// A command for inspecting a scenario that is left running.
 #[derive(Clone, Debug)]
-pub struct Way {
+pub struct InspectionCommand {
     /// A label for the command's output, such as `all pods`.
     pub shows: &'static str,
     /// The command line, or why there is none and how to get it.
     pub command: Result<String, String>,
 }
 
+/// The released name.
+pub use self::InspectionCommand as Way;
+
 /// Renders the scenarios that are left running, how to inspect them and how to end them.
 #[must_use]
-pub fn staying_text(staying: &Staying, style: &Style) -> String {
+pub fn staying_text(staying: &KeptScenarios, style: &Style) -> String {
     let mut out = String::new();
-    let Staying { scenarios, let_go, most, process } = staying;
+    let KeptScenarios { scenarios, let_go, most, process } = staying;
     if scenarios.is_empty() {
         let why = "--keep keeps what did not hold and has begun to run; there is no such \
                    scenario, and nothing is left running";
@@ -81,27 +90,27 @@ pub fn staying_text(staying: &Staying, style: &Style) -> String {
 }
 
 /// Writes a scenario's outcome, and a line for each of its commands.
-fn write_scenario(out: &mut String, scenario: &Stay, style: &Style) {
-    let Stay { result, ways } = scenario;
+fn write_scenario(out: &mut String, scenario: &InspectableScenario, style: &Style) {
+    let InspectableScenario { result, ways } = scenario;
     let (sign, paint) = sign(result.outcome.standing());
     let _ = writeln!(
         out,
         "\n  {} {}  {}{}",
         style.paint(paint, sign),
         style.paint(Paint::Strong, &result.guarantee),
-        harmless(&result.scenario),
+        strip_control_chars(&result.scenario),
         failure_suffix(result)
     );
 
     let widest = ways.iter().map(|way| way.shows.chars().count()).max().unwrap_or_default();
-    for Way { shows, command } in ways {
+    for InspectionCommand { shows, command } in ways {
         let label = style.paint(Paint::Quiet, format!("{shows:widest$}"));
         // A command is never cut, so that it can be copied.
         let text = match command {
-            Ok(command) => harmless(command),
+            Ok(command) => strip_control_chars(command),
             Err(reason) => {
-                let reason = harmless(reason).replace('\n', " ");
-                style.paint(Paint::Odd, format!("not to be had: {reason}"))
+                let reason = strip_control_chars(reason).replace('\n', " ");
+                style.paint(Paint::Warning, format!("not to be had: {reason}"))
             }
         };
         let _ = writeln!(out, "    {label}  {text}");
@@ -112,7 +121,7 @@ fn write_scenario(out: &mut String, scenario: &Stay, style: &Style) {
 fn failure_suffix(result: &ScenarioResult) -> String {
     match &result.outcome {
         Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
-            format!(": {}", harmless(message.lines().next().unwrap_or_default()))
+            format!(": {}", strip_control_chars(message.lines().next().unwrap_or_default()))
         }
         _ => String::new(),
     }
@@ -122,22 +131,25 @@ fn failure_suffix(result: &ScenarioResult) -> String {
 mod tests {
     use super::*;
 
-    fn stay(guarantee: &str) -> Stay {
+    fn stay(guarantee: &str) -> InspectableScenario {
         let outcome =
             Outcome::Failed { step: "Then x".into(), message: "lost 3 of 9\ncaused by y".into() };
         let ways = vec![
-            Way { shows: "all pods", command: Ok("/run/kept-1/bin/kubectl get pods -A".into()) },
-            Way {
+            InspectionCommand {
+                shows: "all pods",
+                command: Ok("/run/kept-1/bin/kubectl get pods -A".into()),
+            },
+            InspectionCommand {
                 shows: "a shell in it",
                 command: Err("nsenter is not installed (package util-linux)".into()),
             },
         ];
-        Stay { result: ScenarioResult::sample(guarantee, outcome), ways }
+        InspectableScenario { result: ScenarioResult::sample(guarantee, outcome), ways }
     }
 
     #[test]
     fn each_scenario_has_its_ways_and_the_end_says_how_to_end_them() {
-        let staying = Staying {
+        let staying = KeptScenarios {
             scenarios: vec![stay("MCP-P5"), stay("MCP-P9")],
             let_go: 1,
             most: 2,
@@ -160,7 +172,7 @@ mod tests {
     fn no_command_line_is_cut() {
         let style = Style { color: false, live: true, width: Some(40) };
         let staying =
-            Staying { scenarios: vec![stay("MCP-P5")], let_go: 0, most: 2, process: None };
+            KeptScenarios { scenarios: vec![stay("MCP-P5")], let_go: 0, most: 2, process: None };
         let text = staying_text(&staying, &style);
         assert!(
             text.contains("/run/kept-1/bin/kubectl get pods -A\n")
@@ -171,7 +183,7 @@ mod tests {
 
     #[test]
     fn nothing_kept_is_reported() {
-        let staying = Staying { scenarios: Vec::new(), let_go: 0, most: 2, process: None };
+        let staying = KeptScenarios { scenarios: Vec::new(), let_go: 0, most: 2, process: None };
         assert!(staying_text(&staying, &Style::PLAIN).contains("nothing is left running"));
     }
 }

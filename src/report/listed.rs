@@ -1,14 +1,14 @@
 //! Renders the result of `list`. Its description of a deployment is also used by `check`.
 
-use super::{Format, Paint, Style, command_line, inert, json, remarks::SAME};
+use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME};
 use crate::{
     base::redact::Redactor,
     config_file::Config,
     manifest::{
-        Index, Roles,
-        applications::Applications,
+        ObjectIndex, Roles,
+        applications::ApplicationAnalysis,
         compose::Development,
-        inventory::{Candidate, Deployment, Inventory},
+        inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
     },
     verdicts::outlook::Outlook,
 };
@@ -17,7 +17,7 @@ use std::fmt::Write as _;
 
 /// A deployment that was found, as reports describe it.
 #[derive(Debug, Serialize)]
-pub(crate) struct Listed {
+pub(crate) struct ListedDeployment {
     /// The name that its findings have in their field `system`.
     pub(super) name: String,
     /// The location of its manifests.
@@ -44,14 +44,14 @@ pub(crate) struct Listed {
     command: String,
 }
 
-impl Listed {
-    pub(crate) fn of(deployment: &Deployment) -> Self {
+impl ListedDeployment {
+    pub(crate) fn new(deployment: &DiscoveredDeployment) -> Self {
         Self::with_options(deployment, &[])
     }
 
     /// `options` are appended to the deployment's `verify` command.
-    fn with_options(deployment: &Deployment, options: &[String]) -> Self {
-        let Deployment { name, candidate, loaded, redis, same, .. } = deployment;
+    fn with_options(deployment: &DiscoveredDeployment, options: &[String]) -> Self {
+        let DiscoveredDeployment { name, candidate, loaded, redis, same, .. } = deployment;
         let untested = match loaded {
             Ok((_, releases)) => releases
                 .untested
@@ -71,7 +71,7 @@ impl Listed {
             path: candidate.name(),
             kind: candidate.kind.to_string(),
             redis: redis.clone(),
-            same: same.iter().map(Candidate::name).collect(),
+            same: same.iter().map(DeploymentCandidate::name).collect(),
             untested,
             outlook: Vec::new(),
             unknown: Vec::new(),
@@ -84,9 +84,9 @@ impl Listed {
     /// Adds the use of each Redis, and the connections that are external or partly unknown.
     pub(crate) fn describe_applications(
         &mut self,
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         roles: &Roles,
-        applications: &Applications,
+        applications: &ApplicationAnalysis,
         config: &Config,
         redactor: &Redactor,
     ) {
@@ -107,7 +107,7 @@ impl Listed {
         }
 
         for connection in &applications.connections {
-            let name = format!("{} of {}", connection.setting, connection.client());
+            let name = format!("{} of {}", connection.setting, connection.describe_clients());
             if let Some(reason) = &connection.unknown {
                 self.unknown.push(redactor.text(&format!("{name}: {reason}")));
             }
@@ -126,62 +126,67 @@ impl Listed {
         };
         format!(
             "{} ({}): {}",
-            style.paint(Paint::Strong, inert(&self.path)),
+            style.paint(Paint::Strong, escape_ci_commands(&self.path)),
             self.kind,
-            inert(&redis)
+            escape_ci_commands(&redis)
         )
     }
 }
 
 /// A remark on the overlays that did not run; `None` if there are none.
-pub(crate) fn same_redis(name: &str, same: &[Candidate]) -> Option<String> {
+pub(crate) fn same_redis(name: &str, same: &[DeploymentCandidate]) -> Option<String> {
     if same.is_empty() {
         return None;
     }
-    let names: Vec<String> = same.iter().map(Candidate::name).collect();
+    let names: Vec<String> = same.iter().map(DeploymentCandidate::name).collect();
     Some(format!("{name} {SAME} {}", names.join(", ")))
 }
 
 /// The result of `list`: the deployments with a Redis, and a line for each path without one.
 #[derive(Debug)]
-pub(crate) struct Listing {
-    deployments: Vec<Listed>,
+pub(crate) struct DeploymentList {
+    deployments: Vec<ListedDeployment>,
     without_redis: Vec<String>,
 }
 
-impl Listing {
+impl DeploymentList {
     /// `options` are the arguments that every command needs.
-    pub(crate) fn of(inventory: &Inventory, options: &[String]) -> Self {
+    pub(crate) fn new(inventory: &Inventory, options: &[String]) -> Self {
         let deployments = inventory
             .deployments
             .iter()
-            .map(|deployment| Listed::with_options(deployment, options))
+            .map(|deployment| ListedDeployment::with_options(deployment, options))
             .collect();
         Self { deployments, without_redis: inventory.without_redis.clone() }
     }
 }
 
-pub(crate) const LIST_FORMATS: &[Format<Listing>] =
+pub(crate) const LIST_FORMATS: &[Format<DeploymentList>] =
     &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
-fn text(listing: &Listing, style: &Style) -> String {
+fn text(listing: &DeploymentList, style: &Style) -> String {
     let mut out = String::new();
     for deployment in &listing.deployments {
         let _ = writeln!(out, "{}", deployment.title(style));
         if !deployment.same.is_empty() {
-            let _ = writeln!(out, "  same Redis: {}", inert(&deployment.same.join(", ")));
+            let _ =
+                writeln!(out, "  same Redis: {}", escape_ci_commands(&deployment.same.join(", ")));
         }
         for reason in &deployment.untested {
             let first_line = reason.lines().next().unwrap_or_default();
-            let _ = writeln!(out, "  not tested: {}", inert(first_line));
+            let _ = writeln!(out, "  not tested: {}", escape_ci_commands(first_line));
         }
-        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, inert(&deployment.command)));
+        let _ = writeln!(
+            out,
+            "  {}",
+            style.paint(Paint::Quiet, escape_ci_commands(&deployment.command))
+        );
     }
-    out.extend(listing.without_redis.iter().map(|line| format!("{}\n", inert(line))));
+    out.extend(listing.without_redis.iter().map(|line| format!("{}\n", escape_ci_commands(line))));
     out
 }
 
-fn as_json(listing: &Listing, _: &Style) -> String {
+fn as_json(listing: &DeploymentList, _: &Style) -> String {
     let report = serde_json::json!({
         "schema": json::SCHEMA,
         "tool": json::tool(crate::base::build::VERSION),

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 /// An outcome as reports show it. The variants are in the order of the HTML report's summary bar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Mark {
+pub(super) enum OutcomeMark {
     Violated,
     NoVerdict,
     Blocked,
@@ -25,8 +25,8 @@ pub(super) enum Mark {
     Holds,
 }
 
-impl Mark {
-    pub(super) fn of_standing(standing: Standing) -> Self {
+impl OutcomeMark {
+    pub(super) fn from_standing(standing: Standing) -> Self {
         match standing {
             Standing::Violated => Self::Violated,
             Standing::Broken => Self::NoVerdict,
@@ -39,7 +39,7 @@ impl Mark {
 
     /// Returns the mark of scenarios that together have this standing. Scenarios that lose writes
     /// never get a tick, even if they pass.
-    pub(super) fn of(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
+    pub(super) fn for_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
         let events: Vec<&Survival> =
             scenarios.iter().filter_map(|scenario| scenario.survival.as_deref()).collect();
         let loses = events
@@ -59,7 +59,7 @@ impl Mark {
             Standing::Holds if untested == scenarios.len() => Self::NotTested,
             Standing::Holds if untested > 0 => Self::InPart,
             Standing::Holds if warns => Self::Warning,
-            _ => Self::of_standing(standing),
+            _ => Self::from_standing(standing),
         }
     }
 
@@ -107,12 +107,12 @@ impl Mark {
         match self {
             Self::Violated => ("✗", Paint::Bad),
             Self::NoVerdict => ("!", Paint::Bad),
-            Self::Blocked => ("⊘", Paint::Odd),
-            Self::Loses => ("○", Paint::Odd),
-            Self::Warning => ("⚠", Paint::Odd),
-            Self::InPart => ("◐", Paint::Odd),
-            Self::Undecided => ("?", Paint::Odd),
-            Self::NotTested => ("–", Paint::Odd),
+            Self::Blocked => ("⊘", Paint::Warning),
+            Self::Loses => ("○", Paint::Warning),
+            Self::Warning => ("⚠", Paint::Warning),
+            Self::InPart => ("◐", Paint::Warning),
+            Self::Undecided => ("?", Paint::Warning),
+            Self::NotTested => ("–", Paint::Warning),
             Self::Holds => ("✓", Paint::Good),
         }
     }

@@ -5,7 +5,7 @@
 //! (the scenario compiled for running) and as a test case. These refer to each other by ids, which
 //! are built here from the positions of the document, the guarantee, the scenario and the step.
 
-use super::{Run, Style};
+use super::{RunReport, Style};
 use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
 use serde_json::{Value, json};
 use std::{
@@ -49,7 +49,7 @@ struct MessageCase<'v> {
 }
 
 /// Renders the whole run. The style does not apply to this format.
-pub(super) fn render(run: &Run, _: &Style) -> String {
+pub(super) fn render(run: &RunReport, _: &Style) -> String {
     let began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
     let guarantees = run.verdict.guarantees();
     let mut messages = vec![meta(run)];
@@ -79,7 +79,7 @@ pub(super) fn render(run: &Run, _: &Style) -> String {
     messages.iter().map(|message| format!("{message}\n")).collect()
 }
 
-fn meta(run: &Run) -> Value {
+fn meta(run: &RunReport) -> Value {
     json!({ "meta": {
         "protocolVersion": PROTOCOL,
         "implementation": { "name": env!("CARGO_PKG_NAME"), "version": run.version },
@@ -89,7 +89,7 @@ fn meta(run: &Run) -> Value {
     } })
 }
 
-fn run_finished(run: &Run, began: SystemTime) -> Value {
+fn run_finished(run: &RunReport, began: SystemTime) -> Value {
     let ending = run.exit();
     let mut lines = vec![ending.reason];
     lines.extend(run.verdict.exemptions.iter().map(ToString::to_string));
@@ -229,7 +229,7 @@ fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
 
 /// Returns the messages from the start of a scenario to its end. The scenario's log is attached to
 /// its last step.
-fn execution(run: &Run, case: &MessageCase<'_>, run_began: SystemTime) -> Vec<Value> {
+fn execution(run: &RunReport, case: &MessageCase<'_>, run_began: SystemTime) -> Vec<Value> {
     let MessageCase { id, scenario, steps } = case;
     let log = super::caveats::log(&run.verdict, scenario);
     let started_id = format!("{id}/try");

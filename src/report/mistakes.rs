@@ -4,21 +4,21 @@
 use super::{
     Style,
     causes::sign,
-    mark::Mark,
-    style::{Paint, harmless, wrapped},
+    mark::OutcomeMark,
+    style::{Paint, strip_control_chars, wrapped},
     terminal::shell_words,
 };
 use crate::verdicts::{
     Standing, Verdict,
-    mistakes::{Challenged, MistakeFate, MistakeResult, Mistakes, Proof, Reaction, Scope},
+    mistakes::{Challenged, MistakeFate, MistakeResult, Mistakes, MutationScope, Proof, Reaction},
 };
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-pub(super) const GOOD: (&str, Paint) = Mark::Holds.symbol();
-pub(super) const BAD: (&str, Paint) = Mark::Violated.symbol();
-pub(super) const NO_VERDICT: (&str, Paint) = Mark::NoVerdict.symbol();
-pub(super) const NOT_TESTED: (&str, Paint) = Mark::NotTested.symbol();
+pub(super) const GOOD: (&str, Paint) = OutcomeMark::Holds.symbol();
+pub(super) const BAD: (&str, Paint) = OutcomeMark::Violated.symbol();
+pub(super) const NO_VERDICT: (&str, Paint) = OutcomeMark::NoVerdict.symbol();
+pub(super) const NOT_TESTED: (&str, Paint) = OutcomeMark::NotTested.symbol();
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
 /// The width to which a reaction is cut if that of the terminal is unknown.
@@ -59,11 +59,14 @@ pub(super) fn text(mistakes: &Mistakes, style: &Style) -> String {
 }
 
 fn heading(system: &str, title: &str, style: &Style) -> String {
-    format!("\n{}\n", style.paint(Paint::Strong, format!("{} · {title}", harmless(system))))
+    format!(
+        "\n{}\n",
+        style.paint(Paint::Strong, format!("{} · {title}", strip_control_chars(system)))
+    )
 }
 
 /// Renders a guarantee, and below it how it reacted to the mistakes.
-fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> String {
+fn guarantee_lines(guarantee: &Challenged, scope: MutationScope, style: &Style) -> String {
     let ((sign, paint), summary) = describe_proof(guarantee, scope);
     let width = style.width.unwrap_or(usize::MAX);
     let statement = wrapped(&guarantee.promise, guarantee.id.len() + 6, width);
@@ -80,7 +83,7 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
     for attempt in &guarantee.mistakes {
         let Some(detail) = describe_reaction(&attempt.reaction, turns_red) else { continue };
         let width = style.width.unwrap_or(DEFAULT_WIDTH).saturating_sub(attempt.mutant.len() + 8);
-        let detail = Style::cut(&harmless(&detail), width);
+        let detail = Style::cut(&strip_control_chars(&detail), width);
         let _ = writeln!(out, "      {}: {}", attempt.mutant, style.paint(Paint::Quiet, detail));
     }
     out
@@ -89,14 +92,14 @@ fn guarantee_lines(guarantee: &Challenged, scope: Scope, style: &Style) -> Strin
 /// Returns the coloured sign of a guarantee, and a summary unless its reactions explain the sign.
 fn describe_proof(
     guarantee: &Challenged,
-    scope: Scope,
+    scope: MutationScope,
 ) -> ((&'static str, Paint), Option<&'static str>) {
     match guarantee.proof() {
         Proof::TurnsRed => (GOOD, None),
-        Proof::NeverRed | Proof::NotTried if scope == Scope::Mistakes => {
+        Proof::NeverRed | Proof::NotTried if scope == MutationScope::Mistakes => {
             (NOT_COUNTED, Some("no selected mistake turns it red"))
         }
-        Proof::NeverRed if scope == Scope::Selected => {
+        Proof::NeverRed if scope == MutationScope::Selected => {
             (BAD, Some("no selected mistake turns it red"))
         }
         Proof::NeverRed if guarantee.misses_lost_data => {
@@ -130,15 +133,18 @@ fn describe_reaction(reaction: &Reaction, turns_red: bool) -> Option<String> {
 }
 
 /// Returns the coloured sign and the description of a mistake's result.
-fn describe_mistake(result: &MistakeResult, scope: Scope) -> ((&'static str, Paint), String) {
+fn describe_mistake(
+    result: &MistakeResult,
+    scope: MutationScope,
+) -> ((&'static str, Paint), String) {
     match &result.fate {
         MistakeFate::Killed { guarantees } => {
             (GOOD, format!("turns {} red", guarantees.join(", ")))
         }
-        MistakeFate::Survived if scope == Scope::Guarantees => {
+        MistakeFate::Survived if scope == MutationScope::Guarantees => {
             (NOT_COUNTED, format!("no selected guarantee notices: {}", result.change))
         }
-        MistakeFate::Survived if scope == Scope::Selected => {
+        MistakeFate::Survived if scope == MutationScope::Selected => {
             (BAD, format!("no selected guarantee notices: {}", result.change))
         }
         MistakeFate::Survived => (BAD, format!("no guarantee notices: {}", result.change)),
@@ -163,7 +169,7 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
             "  {} {}  {}",
             style.paint(paint, sign),
             guarantee.id,
-            harmless(guarantee.promise)
+            strip_control_chars(guarantee.promise)
         );
     }
 

@@ -43,10 +43,12 @@ use crate::verdicts::{Ending, Exit, Verdict, survival::Event as SurvivalEvent};
 pub use change::Compared;
 pub use demo::Narrator;
 pub use event::{Event, Purpose, Selected};
-pub(crate) use fixed::{FIXED_FORMATS, Fixed, NotFixed, Tried};
-pub(crate) use html::Origin;
-pub use kept::{Stay, Staying, Way, staying_text};
-pub(crate) use listed::{LIST_FORMATS, Listed, Listing, same_redis};
+pub(crate) use fixed::{FIXED_FORMATS, FixReport, NotFixed, VerifiedFix};
+pub(crate) use html::SystemOrigin;
+pub use kept::{
+    InspectableScenario, InspectionCommand, KeptScenarios, Stay, Staying, Way, staying_text,
+};
+pub(crate) use listed::{DeploymentList, LIST_FORMATS, ListedDeployment, same_redis};
 pub use mutants::{mutation_json, mutation_text};
 pub(crate) use mutants::{mutation_run_json, mutation_run_text};
 pub(crate) use predicted::{PREDICTED_FORMATS, Predicted, predictions};
@@ -58,14 +60,14 @@ pub(crate) use saved::WholeReport;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 pub use style::{ColorWhen, Style};
-pub(crate) use style::{Paint, first_large, inert, plural};
+pub(crate) use style::{Paint, capitalize, escape_ci_commands, plural};
 pub use terminal::nearby;
 pub(crate) use terminal::{command_line, shell_words};
 pub(crate) use tour::Tour;
 
 /// A finished run: its options, timing and verdict. Every report format is rendered from it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Run {
+pub struct RunReport {
     /// Names the run in namespaces and folders.
     pub id: String,
     /// Where it ran: `local`.
@@ -99,7 +101,10 @@ pub struct Run {
     pub verdict: Verdict,
 }
 
-impl Run {
+/// The released name.
+pub use self::RunReport as Run;
+
+impl RunReport {
     /// Returns the events that did not run because they run only on request. Empty if the user
     /// limited the run, or if no Redis acknowledged a write.
     fn not_run(&self) -> Vec<SurvivalEvent> {
@@ -138,7 +143,7 @@ impl Run {
             };
         }
 
-        let mut ending = self.verdict.exit_with(self.strict, &self.required);
+        let mut ending = self.verdict.exit_with_required(self.strict, &self.required);
         let passes = ending.exit == Exit::Conformant;
         let ran_nothing = ending.exit == Exit::Undecided && self.verdict.scenarios.is_empty();
         if let Some(reason) = &self.unmeasured
@@ -162,7 +167,7 @@ impl Run {
 
 /// An output format for a result of type `T`.
 #[derive(Debug)]
-pub struct Format<T = Run> {
+pub struct Format<T = RunReport> {
     /// The name that `--report` and `--format` accept.
     pub name: &'static str,
     /// Renders the result. Only formats for terminals use the style.
@@ -177,15 +182,15 @@ pub const HTML: Format =
 pub const FORMATS: &[Format] = &[
     Format {
         name: "text",
-        render: |run, style| inert(&terminal::render(run, style, Extras::default())),
+        render: |run, style| escape_ci_commands(&terminal::render(run, style, Extras::default())),
     },
     Format { name: "json", render: |run, _| json::render(run, &[]) },
     Format { name: "junit", render: junit::render },
     HTML,
     Format { name: "messages", render: messages::render },
-    Format { name: "github", render: |run, _| findings::github(&findings::of_run(run)) },
-    Format { name: "gitlab", render: |run, _| findings::gitlab(&findings::of_run(run)) },
-    Format { name: "sarif", render: |run, _| findings::sarif(&findings::of_run(run)) },
+    Format { name: "github", render: |run, _| findings::github(&findings::annotate_run(run)) },
+    Format { name: "gitlab", render: |run, _| findings::gitlab(&findings::annotate_run(run)) },
+    Format { name: "sarif", render: |run, _| findings::sarif(&findings::annotate_run(run)) },
 ];
 
 /// The formats for the comparison that `gate` makes.
@@ -194,24 +199,33 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
     Format { name: "json", render: change::json },
     Format { name: "junit", render: junit::change },
     Format { name: "markdown", render: change::markdown },
-    Format { name: "github", render: |change, _| findings::github(&findings::of_change(change)) },
-    Format { name: "gitlab", render: |change, _| findings::gitlab(&findings::of_change(change)) },
-    Format { name: "sarif", render: |change, _| findings::sarif(&findings::of_change(change)) },
+    Format {
+        name: "github",
+        render: |change, _| findings::github(&findings::annotate_comparison(change)),
+    },
+    Format {
+        name: "gitlab",
+        render: |change, _| findings::gitlab(&findings::annotate_comparison(change)),
+    },
+    Format {
+        name: "sarif",
+        render: |change, _| findings::sarif(&findings::annotate_comparison(change)),
+    },
 ];
 
-/// Options and data that `verify` adds to the report of a [`Run`].
+/// Options and data that `verify` adds to the report of a [`RunReport`].
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
     pub(crate) coverage: &'a [crate::plan::spec::Coverage],
-    pub(crate) origins: &'a [Origin],
+    pub(crate) origins: &'a [SystemOrigin],
 }
 
 impl Format {
     /// Renders the run with `extras`, which only the text, JSON and HTML formats use.
-    pub(crate) fn render_with(&self, run: &Run, extras: Extras<'_>, style: &Style) -> String {
+    pub(crate) fn render_with(&self, run: &RunReport, extras: Extras<'_>, style: &Style) -> String {
         match self.name {
-            "text" => inert(&terminal::render(run, style, extras)),
+            "text" => escape_ci_commands(&terminal::render(run, style, extras)),
             "json" => json::render(run, extras.coverage),
             "html" => html::render(run, extras),
             _ => (self.render)(run, style),
@@ -226,7 +240,7 @@ impl Format {
 }
 
 #[cfg(test)]
-impl Run {
+impl RunReport {
     /// A run for tests, of nothing.
     fn sample() -> Self {
         Self {

@@ -7,7 +7,7 @@ use super::{
     Style,
     json::{SCHEMA, exit, milliseconds, tool},
     mistakes::{self, BAD, GOOD, NO_VERDICT, NOT_TESTED},
-    style::{Paint, harmless, plural, seconds},
+    style::{Paint, plural, seconds, strip_control_chars},
 };
 use crate::verdicts::{
     Exit, Fate, Mutation,
@@ -56,7 +56,7 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
         }
 
         let ((sign, paint), detail) = describe_fate(&mutant.fate);
-        let detail = fit_detail(&harmless(&detail), &mutant.fate, detail_column, style);
+        let detail = fit_detail(&strip_control_chars(&detail), &mutant.fate, detail_column, style);
         let detail_paint = if paint == Paint::Good { Paint::Quiet } else { paint };
         let _ = writeln!(
             out,
@@ -68,11 +68,12 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
         );
 
         if let Some(finding) = run.findings.get(&index) {
-            let line = style.paint(Paint::Quiet, harmless(&describe_finding(finding)));
+            let line = style.paint(Paint::Quiet, strip_control_chars(&describe_finding(finding)));
             let _ = writeln!(out, "      {line}");
         }
         if !matches!(mutant.fate, Fate::Killed { .. }) {
-            let change = style.paint(Paint::Quiet, format!("change: {}", harmless(&mutant.change)));
+            let change = style
+                .paint(Paint::Quiet, format!("change: {}", strip_control_chars(&mutant.change)));
             let _ = writeln!(out, "{:detail_column$}{change}", "");
         }
     }
@@ -113,7 +114,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     let all_killed = mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. }));
     let paint = match ending.exit {
         Exit::Conformant if all_killed && !has_untested => Paint::Good,
-        Exit::Conformant => Paint::Odd,
+        Exit::Conformant => Paint::Warning,
         _ => Paint::Bad,
     };
 
@@ -125,8 +126,8 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
         plural(mutation.baseline.scenarios.len(), "scenario"),
         seconds(took)
     );
-    let _ = writeln!(out, "{}", ending.line(|words| style.paint(paint, words)));
-    super::inert(&out)
+    let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
+    super::escape_ci_commands(&out)
 }
 
 /// Renders the mutants as JSON, with the target on which they ran.

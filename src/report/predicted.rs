@@ -1,12 +1,12 @@
 //! Renders the result of `check`, which applies the rules to manifests without running anything.
 
 use super::{
-    Format, Listed, Paint, Style,
+    Format, ListedDeployment, Paint, Style,
     applications::first_lines,
-    diagnostic, findings, html, inert, json, junit,
+    diagnostic, escape_ci_commands, findings, html, json, junit,
     problems::SHOWN_WHOLE,
     remarks,
-    shared::{self, Shared},
+    shared::{self, FindingGroup},
     style::plural,
 };
 use crate::verdicts::{Ending, Exit, Reported, finding::Severity};
@@ -26,7 +26,7 @@ pub(crate) struct Predicted {
     /// One for each location.
     pub(crate) findings: Vec<Reported>,
     pub(crate) hints: Vec<Reported>,
-    pub(crate) deployments: Vec<Listed>,
+    pub(crate) deployments: Vec<ListedDeployment>,
     /// A line for each path without a Redis, which says what was searched.
     pub(crate) without_redis: Vec<String>,
     pub(crate) remarks: Vec<String>,
@@ -85,20 +85,20 @@ pub(crate) const PREDICTED_FORMATS: &[Format<Predicted>] = &[
     Format { name: "html", render: html::predicted },
     Format {
         name: "github",
-        render: |predicted, _| findings::github(&findings::of_predicted(predicted)),
+        render: |predicted, _| findings::github(&findings::annotate_prediction(predicted)),
     },
     Format {
         name: "gitlab",
-        render: |predicted, _| findings::gitlab(&findings::of_predicted(predicted)),
+        render: |predicted, _| findings::gitlab(&findings::annotate_prediction(predicted)),
     },
     Format {
         name: "sarif",
-        render: |predicted, _| findings::sarif(&findings::of_predicted(predicted)),
+        render: |predicted, _| findings::sarif(&findings::annotate_prediction(predicted)),
     },
 ];
 
 /// Counts the faults of one system, or of all if `system` is `None`: `1 error, 2 warnings`.
-fn counts(faults: &[Shared<'_>], system: Option<&str>) -> String {
+fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
     let mut errors = 0;
     let mut warnings = 0;
     let mut untested: usize = 0;
@@ -121,9 +121,9 @@ fn counts(faults: &[Shared<'_>], system: Option<&str>) -> String {
 
 /// Renders a line for each deployment and for each of its Redis, followed by its details. A short
 /// report does not repeat what it has shown for an earlier deployment.
-fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
+fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
     let verbose = predicted.verbose;
-    let mut sorted: Vec<&Listed> = predicted.deployments.iter().collect();
+    let mut sorted: Vec<&ListedDeployment> = predicted.deployments.iter().collect();
     // Deployments without a Redis come last, because a finding already describes them.
     sorted.sort_by_key(|deployment| deployment.outlook.is_empty());
     let shows_all = verbose || sorted.len() <= MOST_DEPLOYMENTS + 1;
@@ -144,7 +144,11 @@ fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> S
         if !omits_outlook {
             let lines = deployment.outlook.iter().map(|outlook| outlook.text.clone()).collect();
             for line in first_lines(lines, verbose) {
-                let _ = writeln!(out, "{}", style.wrap(&format!("  {}", inert(&line)), 0, 4));
+                let _ = writeln!(
+                    out,
+                    "{}",
+                    style.wrap(&format!("  {}", escape_ci_commands(&line)), 0, 4)
+                );
             }
         }
         write_details(&mut out, predicted, deployment, &mut shown_details);
@@ -153,18 +157,24 @@ fn deployments(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> S
     if !omitted.is_empty() {
         let _ = writeln!(out, "{} more deployments; -v shows them", omitted.len());
     }
-    out.extend(predicted.without_redis.iter().map(|line| format!("{}\n", inert(line))));
+    out.extend(
+        predicted.without_redis.iter().map(|line| format!("{}\n", escape_ci_commands(line))),
+    );
     out
 }
 
 /// Returns a deployment's title, its counts of faults, and the overlays with the same Redis.
-fn summary_line(deployment: &Listed, faults: &[Shared<'_>], style: &Style) -> String {
+fn summary_line(
+    deployment: &ListedDeployment,
+    faults: &[FindingGroup<'_>],
+    style: &Style,
+) -> String {
     let title = deployment.title(style);
     let counts = counts(faults, Some(&deployment.name));
     let same = if deployment.same.is_empty() {
         String::new()
     } else {
-        format!(" · same Redis in {}", inert(&deployment.same.join(", ")))
+        format!(" · same Redis in {}", escape_ci_commands(&deployment.same.join(", ")))
     };
     format!("{title} · {counts}{same}")
 }
@@ -174,7 +184,7 @@ fn summary_line(deployment: &Listed, faults: &[Shared<'_>], style: &Style) -> St
 fn write_details<'a>(
     out: &mut String,
     predicted: &Predicted,
-    deployment: &'a Listed,
+    deployment: &'a ListedDeployment,
     already_shown: &mut BTreeSet<&'a String>,
 ) {
     let verbose = predicted.verbose;
@@ -195,14 +205,14 @@ fn write_details<'a>(
             }
         }
         for line in first_lines(new_lines, verbose) {
-            let _ = writeln!(out, "  {name}: {}", inert(&line));
+            let _ = writeln!(out, "  {name}: {}", escape_ci_commands(&line));
         }
     }
 }
 
 /// Renders the numbered faults. A long list begins with its counts, and has only a line for each
 /// later fault.
-fn list_of_faults(predicted: &Predicted, faults: &[Shared<'_>], style: &Style) -> String {
+fn list_of_faults(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
     let mut out = String::new();
     if faults.len() > SHOWN_WHOLE {
         let _ = writeln!(out, "{}", counts(faults, None));
@@ -243,7 +253,7 @@ pub(crate) fn predictions(predicted: &Predicted, style: &Style) -> String {
     if !predicted.remarks.is_empty() && (predicted.verbose || has_deployments) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
         for remark in remarks::short(&predicted.distinct_remarks(), predicted.verbose) {
-            let _ = writeln!(out, "  {}", inert(&remark));
+            let _ = writeln!(out, "  {}", escape_ci_commands(&remark));
         }
     }
     out
@@ -254,11 +264,12 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     let Ending { exit, reason } = predicted.exit();
     let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
     let offer = if has_redis {
-        format!("; to test it, run: {}", inert(&predicted.verify))
+        format!("; to test it, run: {}", escape_ci_commands(&predicted.verify))
     } else {
         String::new()
     };
-    let report = format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), inert(&reason));
+    let report =
+        format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), escape_ci_commands(&reason));
     report.trim_start().to_owned()
 }
 

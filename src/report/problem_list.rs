@@ -2,12 +2,12 @@
 //! one in a single line.
 
 use super::{
-    Run, Style,
+    RunReport, Style,
     causes::{Reason, ids, reason_of, sign, step_and_message},
     command_line, diagnostic, nearby,
-    problems::{Problem, SHOWN_WHOLE, Source},
+    problems::{ProblemSource, ReportedProblem, SHOWN_WHOLE},
     shell_words,
-    style::{Paint, harmless},
+    style::{Paint, strip_control_chars},
     violation,
 };
 use crate::{
@@ -19,7 +19,7 @@ use std::{collections::BTreeSet, fmt::Write as _, path::PathBuf};
 /// The file in the evidence folder that has the report as `-v` prints it.
 pub(super) const WHOLE_REPORT: &str = "report.txt";
 /// The column at which the text of a named row begins.
-const ROW: usize = 14;
+const ROW_TEXT_COLUMN: usize = 14;
 /// The most lines of one kind of evidence in an abridged report.
 const EVIDENCE_LINES: usize = 3;
 /// The columns that ` \` takes at the end of a continued shell command.
@@ -36,8 +36,8 @@ pub(super) enum Detail {
 
 /// Renders all problems under their headings, the most urgent first.
 pub(super) fn text(
-    run: &Run,
-    problems: &[Problem<'_, '_>],
+    run: &RunReport,
+    problems: &[ReportedProblem<'_, '_>],
     detail: Detail,
     style: &Style,
 ) -> String {
@@ -75,25 +75,28 @@ pub(super) fn text(
 }
 
 /// Returns the line that says where to find the details that a short report omits.
-fn details_hint(run: &Run) -> String {
+fn details_hint(run: &RunReport) -> String {
     let scenarios = &run.verdict.scenarios;
     let folder = scenarios.iter().find_map(|scenario| scenario.evidence.as_deref()?.parent());
     match folder {
         Some(folder) => {
-            format!("All details are in {}", harmless(&nearby(&folder.join(WHOLE_REPORT))))
+            format!(
+                "All details are in {}",
+                strip_control_chars(&nearby(&folder.join(WHOLE_REPORT)))
+            )
         }
         None => "-v shows all details.".to_owned(),
     }
 }
 
 /// `[1] ✗ HA-2  Sentinel does not start`.
-fn heading(problem: &Problem<'_, '_>, style: &Style) -> String {
+fn heading(problem: &ReportedProblem<'_, '_>, style: &Style) -> String {
     let (standing, ids) = match &problem.source {
-        Source::Finding(fault) => return diagnostic::heading(problem.number, fault, style),
-        Source::Failure(reason) if !reason.scenario.is_blocked() => {
+        ProblemSource::Finding(fault) => return diagnostic::heading(problem.number, fault, style),
+        ProblemSource::Failure(reason) if !reason.scenario.is_blocked() => {
             (reason.standing, format!("{}  ", reason.ids()))
         }
-        Source::Failure(_) | Source::Crash(_) => (Standing::Violated, String::new()),
+        ProblemSource::Failure(_) | ProblemSource::Crash(_) => (Standing::Violated, String::new()),
     };
     let (sign, paint) = sign(standing);
     format!(
@@ -108,8 +111,8 @@ fn heading(problem: &Problem<'_, '_>, style: &Style) -> String {
 /// Writes a problem in full: its heading, its details and the guarantees that it concerns.
 fn write_problem(
     out: &mut String,
-    run: &Run,
-    problem: &Problem<'_, '_>,
+    run: &RunReport,
+    problem: &ReportedProblem<'_, '_>,
     detail: Detail,
     style: &Style,
 ) {
@@ -122,15 +125,15 @@ fn write_problem(
 }
 
 /// Writes the guarantees that the problem blocks or affects, except for those that are named above.
-fn write_other_guarantees(out: &mut String, problem: &Problem<'_, '_>, style: &Style) {
+fn write_other_guarantees(out: &mut String, problem: &ReportedProblem<'_, '_>, style: &Style) {
     let mut named: Vec<&str> = Vec::new();
-    if let Source::Finding(fault) = &problem.source {
+    if let ProblemSource::Finding(fault) = &problem.source {
         named.push(fault.first.finding.id.as_str());
     }
 
     let mut blocked: Vec<&Guarantee<'_>> = Vec::new();
     for source in problem.sources() {
-        let Source::Failure(reason) = source else { continue };
+        let ProblemSource::Failure(reason) = source else { continue };
         for &guarantee in &reason.blocked {
             if !named.contains(&guarantee.id.as_str()) {
                 blocked.push(guarantee);
@@ -154,9 +157,9 @@ fn write_other_guarantees(out: &mut String, problem: &Problem<'_, '_>, style: &S
 /// Writes a further failure or finding that has the same cause as the problem.
 fn write_repeat(
     out: &mut String,
-    run: &Run,
-    problem: &Problem<'_, '_>,
-    source: &Source<'_, '_>,
+    run: &RunReport,
+    problem: &ReportedProblem<'_, '_>,
+    source: &ProblemSource<'_, '_>,
     detail: Detail,
     style: &Style,
 ) {
@@ -167,12 +170,12 @@ fn write_repeat(
     let is_new = has_details || title != problem.source.title();
 
     match source {
-        Source::Failure(reason) if !reason.scenario.is_blocked() => {
+        ProblemSource::Failure(reason) if !reason.scenario.is_blocked() => {
             let headline = reason.headline();
             let first_line = headline.lines().next().unwrap_or_default();
             write_row(out, "violates", &violation::shortened(first_line), style);
         }
-        Source::Finding(fault) if is_new => {
+        ProblemSource::Finding(fault) if is_new => {
             write_row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
         }
         _ => return,
@@ -184,22 +187,22 @@ fn write_repeat(
 
 fn write_details(
     out: &mut String,
-    run: &Run,
-    source: &Source<'_, '_>,
+    run: &RunReport,
+    source: &ProblemSource<'_, '_>,
     detail: Detail,
     style: &Style,
 ) {
     let max_lines = if detail == Detail::Abridged { EVIDENCE_LINES } else { usize::MAX };
     let rows = match source {
-        Source::Finding(fault) => {
+        ProblemSource::Finding(fault) => {
             let scenarios = &run.verdict.scenarios;
             let has_several_systems =
                 scenarios.iter().any(|scenario| scenario.system != scenarios[0].system);
             out.push_str(&diagnostic::body(fault, has_several_systems, max_lines, style));
             return;
         }
-        Source::Crash(scenario) => rows_of_crash(scenario),
-        Source::Failure(reason) => rows_of_failure(run, reason, detail),
+        ProblemSource::Crash(scenario) => rows_of_crash(scenario),
+        ProblemSource::Failure(reason) => rows_of_failure(run, reason, detail),
     };
 
     for (name, text) in rows {
@@ -227,7 +230,7 @@ fn rows_of_crash(scenario: &ScenarioResult) -> Vec<NamedRow> {
 }
 
 /// Returns the rows that describe the scenarios that did not pass for one reason.
-fn rows_of_failure(run: &Run, reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
+fn rows_of_failure(run: &RunReport, reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
     let scenario = reason.scenario;
     let mut violation_rows = violation::rows(scenario);
     let mut rows = if let [guarantee] = &reason.guarantees[..]
@@ -263,7 +266,7 @@ fn scenario_rows(reason: &Reason<'_, '_>, guarantee: &Guarantee<'_>) -> Vec<Name
     let other_names: BTreeSet<&str> = guarantee
         .scenarios
         .iter()
-        .filter(|other| other.scenario != scenario.scenario && reason.is_of(other))
+        .filter(|other| other.scenario != scenario.scenario && reason.is_cause_of(other))
         .map(|other| other.scenario.as_str())
         .collect();
     rows.extend(other_names.into_iter().map(|name| ("also", name.to_owned())));
@@ -278,7 +281,7 @@ fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
         let citation = guarantee
             .scenarios
             .iter()
-            .filter(|scenario| reason.is_of(scenario))
+            .filter(|scenario| reason.is_cause_of(scenario))
             .find_map(|scenario| scenario.citation());
         let Some(citation) = citation else { continue };
         if detail != Detail::Abridged || rows.is_empty() || citation.added_by_us {
@@ -290,20 +293,19 @@ fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
 
 fn write_row(out: &mut String, name: &str, text: &str, style: &Style) {
     let label = format!("    {}  ", style.paint(Paint::Quiet, format!("{name:8}")));
-    let text = harmless(text);
+    let text = strip_control_chars(text);
     let line = match (name, style.width) {
         // YAML must keep its lines.
         ("values", _) => Style::PLAIN.hanging(&label, &text),
-        ("again", Some(width)) => {
-            Style::PLAIN.hanging(&label, &continued(&text, width.saturating_sub(ROW)))
-        }
+        ("again", Some(width)) => Style::PLAIN
+            .hanging(&label, &wrap_command(&text, width.saturating_sub(ROW_TEXT_COLUMN))),
         _ => style.hanging(&label, &text),
     };
     let _ = writeln!(out, "{line}");
 }
 
 /// Breaks a command into lines of at most `width` columns, which a shell joins again.
-fn continued(command: &str, width: usize) -> String {
+fn wrap_command(command: &str, width: usize) -> String {
     if Style::columns(command) <= width {
         return command.to_owned();
     }
@@ -334,7 +336,7 @@ fn stay_together(flag: &str, value: &str, width: usize) -> bool {
 }
 
 /// Returns the command line that runs the scenario's guarantee again.
-fn rerun_command(run: &Run, scenario: &ScenarioResult) -> String {
+fn rerun_command(run: &RunReport, scenario: &ScenarioResult) -> String {
     let mut arguments = vec!["verify", scenario.system.as_str()];
     arguments.extend(run.chosen_by.iter().map(String::as_str));
     arguments.extend(["--guarantee", scenario.guarantee.as_str()]);
@@ -369,7 +371,7 @@ mod tests {
     #[test]
     fn a_shell_reads_a_continued_command_as_the_whole_one() {
         let command = "redis-conformance verify shop --manifests 'my shop/k8s' --guarantee A-1";
-        let lines = continued(command, 40);
+        let lines = wrap_command(command, 40);
         assert_eq!(
             lines,
             "redis-conformance verify shop \\\n--manifests 'my shop/k8s' \\\n--guarantee A-1"

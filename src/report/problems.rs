@@ -5,9 +5,9 @@
 //! module renders nothing.
 
 use super::{
-    causes::{Reason, in_order, reason_of, reasons, without_names},
-    shared::{self, Shared},
-    style::harmless,
+    causes::{Reason, mask_numbered_words, reason_of, reasons, sorted_guarantees},
+    shared::{self, FindingGroup},
+    style::strip_control_chars,
     survival::has_event_table,
 };
 use crate::{
@@ -51,49 +51,49 @@ impl Urgency {
 
 /// A failure or finding that supplies the details of a problem.
 #[derive(Debug)]
-pub(super) enum Source<'g, 'v> {
+pub(super) enum ProblemSource<'g, 'v> {
     /// Scenarios that did not pass.
     Failure(Reason<'g, 'v>),
     /// A scenario that passed without a container that crashes.
     Crash(&'v ScenarioResult),
     /// A finding that is not the cause of a failed scenario.
-    Finding(Shared<'g>),
+    Finding(FindingGroup<'g>),
 }
 
 /// One thing to fix.
 #[derive(Debug)]
-pub(super) struct Problem<'g, 'v> {
+pub(super) struct ReportedProblem<'g, 'v> {
     /// The position in the report, counted from 1.
     pub(super) number: usize,
     pub(super) urgency: Urgency,
     /// The source that says most about the cause.
-    pub(super) source: Source<'g, 'v>,
+    pub(super) source: ProblemSource<'g, 'v>,
     /// Further failures and findings with the same cause.
-    pub(super) repeats: Vec<Source<'g, 'v>>,
+    pub(super) repeats: Vec<ProblemSource<'g, 'v>>,
     /// The guarantees that it violates, blocks or puts a warning on.
     pub(super) affected: Vec<&'g Guarantee<'v>>,
-    /// Indices into [`Results::findings`].
+    /// Indices into [`ProblemInputs::findings`].
     pub(super) findings: Vec<usize>,
 }
 
 /// The guarantees and findings of a run, from which its problems are derived.
-pub(super) struct Results<'v> {
+pub(super) struct ProblemInputs<'v> {
     verdict: &'v Verdict,
     /// In the order of their ids, without those that a table of events shows.
     pub(super) guarantees: Vec<Guarantee<'v>>,
     pub(super) findings: Vec<Reported>,
 }
 
-impl<'v> Results<'v> {
-    pub(super) fn of(verdict: &'v Verdict) -> Self {
-        let mut guarantees = in_order(verdict);
+impl<'v> ProblemInputs<'v> {
+    pub(super) fn new(verdict: &'v Verdict) -> Self {
+        let mut guarantees = sorted_guarantees(verdict);
         guarantees.retain(|guarantee| !has_event_table(guarantee));
         Self { verdict, guarantees, findings: verdict.findings() }
     }
 
     /// Returns the numbered problems, sorted by urgency and then by how many guarantees they
     /// affect.
-    pub(super) fn problems(&self) -> Vec<Problem<'_, 'v>> {
+    pub(super) fn problems(&self) -> Vec<ReportedProblem<'_, 'v>> {
         let mut problems = one_for_each_cause(self.sources());
         for problem in &mut problems {
             for guarantee in &self.guarantees {
@@ -116,28 +116,31 @@ impl<'v> Results<'v> {
         problems
     }
 
-    fn sources(&self) -> Vec<(Urgency, Source<'_, 'v>)> {
+    fn sources(&self) -> Vec<(Urgency, ProblemSource<'_, 'v>)> {
         let mut sources = Vec::new();
         for reason in reasons(&self.guarantees) {
             if let Some(urgency) = urgency_of_reason(&reason, self.verdict.interrupted) {
-                sources.push((urgency, Source::Failure(reason)));
+                sources.push((urgency, ProblemSource::Failure(reason)));
             }
         }
 
         if let Some((scenario, _)) = self.verdict.bypassed_fault() {
-            sources.push((Urgency::Blocker, Source::Crash(scenario)));
+            sources.push((Urgency::Blocker, ProblemSource::Crash(scenario)));
         }
 
         for fault in shared::group(&self.findings) {
             if !fault.all().all(|reported| only_repeats_a_failure(self.verdict, reported)) {
-                sources.push((urgency_of_finding(&fault.first.finding), Source::Finding(fault)));
+                sources.push((
+                    urgency_of_finding(&fault.first.finding),
+                    ProblemSource::Finding(fault),
+                ));
             }
         }
         sources
     }
 
     /// Returns the position of the problem that the finding at `index` belongs to.
-    fn owner_of(&self, index: usize, problems: &[Problem<'_, '_>]) -> Option<usize> {
+    fn owner_of(&self, index: usize, problems: &[ReportedProblem<'_, '_>]) -> Option<usize> {
         for (position, problem) in problems.iter().enumerate() {
             if problem.sources().any(|source| source.has_finding_at(index)) {
                 return Some(position);
@@ -154,16 +157,18 @@ impl<'v> Results<'v> {
 }
 
 /// Merges the sources that have the same cause into one problem each.
-fn one_for_each_cause<'g, 'v>(mut sources: Vec<(Urgency, Source<'g, 'v>)>) -> Vec<Problem<'g, 'v>> {
+fn one_for_each_cause<'g, 'v>(
+    mut sources: Vec<(Urgency, ProblemSource<'g, 'v>)>,
+) -> Vec<ReportedProblem<'g, 'v>> {
     // The first source of a cause represents the others. A warning never represents an error.
     sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
-    let mut problems: Vec<Problem<'g, 'v>> = Vec::new();
+    let mut problems: Vec<ReportedProblem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
         if let Some(known) = problems.iter_mut().find(|known| known.explains(&source)) {
             known.urgency = known.urgency.min(urgency);
             known.repeats.push(source);
         } else {
-            problems.push(Problem {
+            problems.push(ReportedProblem {
                 number: 0,
                 urgency,
                 source,
@@ -177,10 +182,10 @@ fn one_for_each_cause<'g, 'v>(mut sources: Vec<(Urgency, Source<'g, 'v>)>) -> Ve
 }
 
 /// The problem that kept a scenario from passing.
-pub(super) fn of_scenario<'p, 'g, 'v>(
-    problems: &'p [Problem<'g, 'v>],
+pub(super) fn find_for_scenario<'p, 'g, 'v>(
+    problems: &'p [ReportedProblem<'g, 'v>],
     scenario: &ScenarioResult,
-) -> Option<&'p Problem<'g, 'v>> {
+) -> Option<&'p ReportedProblem<'g, 'v>> {
     if let Some(problem) = problems.iter().find(|problem| problem.ends(scenario)) {
         return Some(problem);
     }
@@ -189,21 +194,21 @@ pub(super) fn of_scenario<'p, 'g, 'v>(
         .findings()
         .into_iter()
         .find(|finding| finding.severity == Severity::Error && !finding.repaired_in_copy)?;
-    of_finding(problems, &scenario.system, &error)
+    find_for_finding(problems, &scenario.system, &error)
 }
 
 /// The problem that a finding of this system belongs to.
-pub(super) fn of_finding<'p, 'g, 'v>(
-    problems: &'p [Problem<'g, 'v>],
+pub(super) fn find_for_finding<'p, 'g, 'v>(
+    problems: &'p [ReportedProblem<'g, 'v>],
     system: &str,
     finding: &Finding,
-) -> Option<&'p Problem<'g, 'v>> {
+) -> Option<&'p ReportedProblem<'g, 'v>> {
     let exact = problems.iter().find(|problem| problem.lists_finding(system, finding));
     exact.or_else(|| problems.iter().find(|problem| problem.covers(system, finding)))
 }
 
 /// The number of the problem of each finding, by the index of the finding.
-pub(super) fn numbers(problems: &[Problem<'_, '_>]) -> shared::Numbers {
+pub(super) fn numbers(problems: &[ReportedProblem<'_, '_>]) -> shared::FindingNumbers {
     problems
         .iter()
         .flat_map(|problem| problem.findings.iter().map(|index| (*index, problem.number)))
@@ -267,7 +272,7 @@ fn has_same_fix(first: &Finding, second: &Finding) -> bool {
     }
 }
 
-impl<'v> Source<'_, 'v> {
+impl<'v> ProblemSource<'_, 'v> {
     fn scenario(&self) -> Option<&'v ScenarioResult> {
         match self {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => Some(scenario),
@@ -338,14 +343,14 @@ impl<'v> Source<'_, 'v> {
     /// Whether it kept the scenario from passing as written.
     fn ends(&self, scenario: &ScenarioResult) -> bool {
         match self {
-            Self::Failure(reason) => reason.is_of(scenario),
+            Self::Failure(reason) => reason.is_cause_of(scenario),
             Self::Crash(first) => scenario.system == first.system && scenario.cause == first.cause,
             Self::Finding(_) => false,
         }
     }
 
     pub(super) fn title(&self) -> String {
-        harmless(&match self {
+        strip_control_chars(&match self {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => scenario.title(),
             Self::Finding(fault) => fault.first.finding.title(),
         })
@@ -355,7 +360,7 @@ impl<'v> Source<'_, 'v> {
     pub(super) fn place(&self) -> Option<&Place> {
         match self {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => {
-                scenario.lines().next()
+                scenario.lines_to_edit().next()
             }
             Self::Finding(fault) => fault.first.finding.place.as_ref(),
         }
@@ -379,7 +384,7 @@ fn crash_signature(scenario: &ScenarioResult) -> Option<CrashSignature> {
     let cause = scenario.cause.as_ref()?;
     Some(CrashSignature {
         description: cause.text.to_lowercase(),
-        log: cause.last_words.iter().map(|line| without_names(line)).collect(),
+        log: cause.last_words.iter().map(|line| mask_numbered_words(line)).collect(),
     })
 }
 
@@ -396,7 +401,7 @@ fn is_same_crash(first: &ScenarioResult, second: &ScenarioResult) -> bool {
 /// after a repair, the same container may crash for another reason.
 fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
     let Some(crash) = crash_signature(scenario) else { return false };
-    let text = without_names(&finding.text);
+    let text = mask_numbered_words(&finding.text);
     let quotes_log = crash.log.iter().all(|line| text.contains(line.as_str()));
     let names_crash = finding.text.to_lowercase().contains(&crash.description);
     names_crash && (finding.severity == Severity::Warning || quotes_log)
@@ -417,13 +422,13 @@ fn is_fixed_along_with(warning: &Finding, error: &Finding) -> bool {
     error.place == warning.place && (warning.fix.is_none() || has_same_fix(error, warning))
 }
 
-impl<'g, 'v> Problem<'g, 'v> {
-    pub(super) fn sources(&self) -> impl Iterator<Item = &Source<'g, 'v>> {
+impl<'g, 'v> ReportedProblem<'g, 'v> {
+    pub(super) fn sources(&self) -> impl Iterator<Item = &ProblemSource<'g, 'v>> {
         std::iter::once(&self.source).chain(&self.repeats)
     }
 
     /// Whether `other` adds no cause to one of its sources.
-    fn explains(&self, other: &Source<'g, 'v>) -> bool {
+    fn explains(&self, other: &ProblemSource<'g, 'v>) -> bool {
         self.sources().any(|source| source.explains(other))
     }
 
@@ -456,12 +461,12 @@ impl<'g, 'v> Problem<'g, 'v> {
     /// Returns the cause that a rule found, or else the symptom that the scenario saw.
     pub(super) fn text(&self) -> String {
         let scenario = match &self.source {
-            Source::Finding(fault) => return harmless(&fault.first.finding.text),
-            Source::Failure(reason) => reason.scenario,
-            Source::Crash(scenario) => scenario,
+            ProblemSource::Finding(fault) => return strip_control_chars(&fault.first.finding.text),
+            ProblemSource::Failure(reason) => reason.scenario,
+            ProblemSource::Crash(scenario) => scenario,
         };
         let cause = scenario.causes().next().or(scenario.errors().next());
-        harmless(cause.map_or(reason_of(scenario), |cause| &cause.text))
+        strip_control_chars(cause.map_or(reason_of(scenario), |cause| &cause.text))
     }
 
     pub(super) fn affects(&self, guarantee: &Guarantee<'_>) -> bool {
@@ -500,7 +505,7 @@ mod tests {
 
     fn listed(scenarios: Vec<ScenarioResult>) -> Vec<String> {
         let verdict = Verdict { scenarios, ..Verdict::default() };
-        Results::of(&verdict)
+        ProblemInputs::new(&verdict)
             .problems()
             .iter()
             .map(|problem| format!("{}: {}", ids(&problem.affected), problem.text()))

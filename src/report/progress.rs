@@ -6,10 +6,10 @@
 
 use super::{
     Event, Purpose, Style,
-    causes::{Key, reason_of, sign, word},
+    causes::{CauseKey, reason_of, sign, word},
     pulls::Pulls,
-    style::{Paint, harmless, inert, plural, seconds},
-    survival::so_far,
+    style::{Paint, escape_ci_commands, plural, seconds, strip_control_chars},
+    survival::progress_line,
 };
 use crate::{
     base::wait::Waiting,
@@ -55,25 +55,25 @@ pub struct Progress {
     purpose: Purpose,
     selected: Vec<String>,
     /// By the scenario's index in `selected`.
-    running: BTreeMap<usize, Running>,
+    running: BTreeMap<usize, RunningScenario>,
     pulls: Pulls,
     done: usize,
     /// The number of scenarios with each outcome, except those that a table of events reports.
     finished: BTreeMap<Standing, usize>,
     /// The first guarantee for which each cause was reported.
-    shown: BTreeMap<Key, String>,
+    shown: BTreeMap<CauseKey, String>,
 }
 
 #[derive(Debug)]
-struct Running {
+struct RunningScenario {
     step: String,
     since: Instant,
     waiting: Option<Waiting>,
 }
 
-impl Running {
-    fn of(step: &str, since: Instant) -> Self {
-        Self { step: harmless(step), since, waiting: None }
+impl RunningScenario {
+    fn new(step: &str, since: Instant) -> Self {
+        Self { step: strip_control_chars(step), since, waiting: None }
     }
 
     fn step(&self) -> &str {
@@ -86,13 +86,13 @@ impl Running {
 }
 
 /// A running scenario, and the number of others that are in the same step and wait.
-struct Group<'a> {
+struct ActivityGroup<'a> {
     id: &'a str,
-    running: &'a Running,
+    running: &'a RunningScenario,
     others: usize,
 }
 
-impl Group<'_> {
+impl ActivityGroup<'_> {
     fn name(&self) -> String {
         if self.others == 0 {
             self.id.to_owned()
@@ -103,7 +103,7 @@ impl Group<'_> {
 
     fn line(&self, now: Instant) -> String {
         let wait = match &self.running.waiting {
-            Some(waiting) => format!(" (waits for {}, {})", waiting.what, left(waiting, now)),
+            Some(waiting) => format!(" (waits for {}, {})", waiting.what, time_left(waiting, now)),
             None => String::new(),
         };
         format!("{}  {}{wait}", self.name(), self.running.step())
@@ -114,9 +114,10 @@ impl Group<'_> {
     fn activity_and_time(&self, now: Instant) -> (String, String) {
         let running = self.running;
         match &running.waiting {
-            Some(waiting) => {
-                (format!("{} · waits for {}", running.step(), waiting.what), left(waiting, now))
-            }
+            Some(waiting) => (
+                format!("{} · waits for {}", running.step(), waiting.what),
+                time_left(waiting, now),
+            ),
             None => {
                 (running.step().to_owned(), seconds(now.saturating_duration_since(running.since)))
             }
@@ -125,7 +126,7 @@ impl Group<'_> {
 }
 
 /// The line for the scenarios that are not shown.
-fn not_shown(groups: &[Group<'_>]) -> Option<String> {
+fn not_shown(groups: &[ActivityGroup<'_>]) -> Option<String> {
     let count: usize = groups.iter().skip(SHOWN).map(|group| 1 + group.others).sum();
     (count > 0).then(|| format!("and {count} more"))
 }
@@ -149,15 +150,15 @@ impl Progress {
 
     /// The running scenarios, grouped by their step and what it waits for. The one that has run
     /// longest comes first.
-    fn groups(&self) -> Vec<Group<'_>> {
-        let mut oldest_first: Vec<(&usize, &Running)> = self.running.iter().collect();
+    fn groups(&self) -> Vec<ActivityGroup<'_>> {
+        let mut oldest_first: Vec<(&usize, &RunningScenario)> = self.running.iter().collect();
         oldest_first.sort_by_key(|(_, running)| running.since);
 
-        let mut groups: Vec<Group<'_>> = Vec::new();
+        let mut groups: Vec<ActivityGroup<'_>> = Vec::new();
         for (index, running) in oldest_first {
             match groups.iter_mut().find(|group| group.running.activity() == running.activity()) {
                 Some(group) => group.others += 1,
-                None => groups.push(Group {
+                None => groups.push(ActivityGroup {
                     id: self.selected.get(*index).map_or("", String::as_str),
                     running,
                     others: 0,
@@ -175,7 +176,7 @@ impl Progress {
         let digits = total.to_string().len();
         let number = self.style.paint(Paint::Quiet, format!("[{:digits$}/{total}]", self.done));
         if let Some(survival) = &result.survival {
-            return format!("{number} {}", so_far(survival, standing, &self.style));
+            return format!("{number} {}", progress_line(survival, standing, &self.style));
         }
 
         let (sign, paint) = match result.outcome {
@@ -186,18 +187,18 @@ impl Progress {
         let line = format!(
             "{}  {} {}{}",
             result.guarantee,
-            harmless(&result.scenario),
+            strip_control_chars(&result.scenario),
             seconds(result.took),
             outcome_suffix(result, as_first)
         );
-        format!("{number} {} {}", self.style.paint(paint, sign), harmless(&line))
+        format!("{number} {} {}", self.style.paint(paint, sign), strip_control_chars(&line))
     }
 
     fn start_step(&mut self, index: usize, text: &str, now: Instant) {
         let is_event =
             self.selected.get(index).is_some_and(|name| name.parse::<survival::Event>().is_ok());
         let step = if is_event { phase(text) } else { text };
-        self.running.insert(index, Running::of(step, now));
+        self.running.insert(index, RunningScenario::new(step, now));
     }
 
     /// Counts a finished scenario, and returns its line unless it can wait for the final report.
@@ -223,7 +224,7 @@ impl Progress {
     /// Remembers the scenario's cause. Returns the guarantee for which this cause was first
     /// reported, if that is another guarantee.
     fn record_cause(&mut self, result: &ScenarioResult) -> Option<String> {
-        let cause = Key::of(result)?;
+        let cause = CauseKey::for_scenario(result)?;
         let first = self.shown.entry(cause).or_insert_with(|| result.guarantee.clone());
         if *first == result.guarantee { None } else { Some(first.clone()) }
     }
@@ -243,8 +244,10 @@ impl Progress {
         } else {
             "interrupted; taking everything down. It was doing:"
         };
-        let mut lines = vec![self.style.paint(Paint::Odd, heading)];
-        lines.extend(activities.iter().map(|activity| format!("  {}", harmless(activity))));
+        let mut lines = vec![self.style.paint(Paint::Warning, heading)];
+        lines.extend(
+            activities.iter().map(|activity| format!("  {}", strip_control_chars(activity))),
+        );
         lines
     }
 
@@ -316,25 +319,27 @@ impl Screen for Progress {
                 lines.push(self.style.paint(Paint::Quiet, line));
             }
             Event::ScenarioStarted { index } => {
-                self.running.insert(index, Running::of("", now));
+                self.running.insert(index, RunningScenario::new("", now));
             }
             Event::StepStarted { index, text } => self.start_step(index, &text, now),
             Event::StepWaits { index, waiting } => {
                 if let Some(running) = self.running.get_mut(&index) {
-                    running.waiting =
-                        waiting.map(|waiting| Waiting { what: harmless(&waiting.what), ..waiting });
+                    running.waiting = waiting.map(|waiting| Waiting {
+                        what: strip_control_chars(&waiting.what),
+                        ..waiting
+                    });
                 }
             }
             Event::ScenarioFinished { index, result } => {
                 lines.extend(self.finish_scenario(index, &result));
             }
             Event::ImageComes { image, progress } => {
-                let announcement = self.pulls.take(&image, progress, now);
+                let announcement = self.pulls.record(&image, progress, now);
                 if !self.style.live {
                     lines.extend(announcement);
                 }
             }
-            Event::Remark(remark) if !self.style.live => lines.push(harmless(&remark)),
+            Event::Remark(remark) if !self.style.live => lines.push(strip_control_chars(&remark)),
             Event::Interrupted { doing } => lines.extend(self.interruption_lines(doing, now)),
             Event::ClientsWrote { .. }
             | Event::FaultAnnounced { .. }
@@ -398,7 +403,7 @@ fn phase(step: &str) -> &str {
 }
 
 /// Time left in whole seconds: tenths would only flicker.
-fn left(waiting: &Waiting, now: Instant) -> String {
+fn time_left(waiting: &Waiting, now: Instant) -> String {
     format!("{} s left", waiting.until.saturating_duration_since(now).as_secs())
 }
 
@@ -435,7 +440,7 @@ pub async fn show(
         let frame = if is_live { screen.frame(Instant::now()) } else { Vec::new() };
         let mut output = erase(drawn_lines);
         for line in lines.iter().chain(&frame) {
-            output.push_str(&inert(line));
+            output.push_str(&escape_ci_commands(line));
             output.push('\n');
         }
         drawn_lines = frame.len();

@@ -1,6 +1,6 @@
 //! Tracks the images that are being pulled, for the progress display.
 
-use super::style::harmless;
+use super::style::strip_control_chars;
 use crate::targets::image_store::{Progress, Stage};
 use bytesize::{ByteSize, Display};
 use std::{collections::BTreeMap, time::Instant};
@@ -23,7 +23,7 @@ struct ImagePull {
 impl ImagePull {
     /// Returns the state of the pull, and its speed. The speed is empty if it is not known.
     fn describe(&self, image: &str, now: Instant) -> (String, String) {
-        let image = harmless(image);
+        let image = strip_control_chars(image);
         let total = self.progress.total;
         match self.progress.stage {
             Stage::Unpack => (format!("{image} · unpacks {}", size(total)), String::new()),
@@ -45,7 +45,7 @@ impl ImagePull {
 impl Pulls {
     /// Records the progress of a pull, which is `None` once it has ended. Returns a line to print
     /// if the pull has just begun.
-    pub(super) fn take(
+    pub(super) fn record(
         &mut self,
         image: &str,
         progress: Option<Progress>,
@@ -63,9 +63,9 @@ impl Pulls {
         let pull = ImagePull { since: now, initial_bytes: progress.done, progress };
         self.0.insert(image.to_owned(), pull);
         if progress.total == 0 {
-            return Some(format!("pulling {}", harmless(image)));
+            return Some(format!("pulling {}", strip_control_chars(image)));
         }
-        Some(format!("pulling {}, {}", harmless(image), size(progress.total)))
+        Some(format!("pulling {}, {}", strip_control_chars(image), size(progress.total)))
     }
 
     /// Returns a line for a log about each pull in progress.
@@ -94,18 +94,18 @@ mod tests {
         let (mut pulls, began) = (Pulls::default(), Instant::now());
         let at = |stage, done| Some(Progress { stage, done, total: 15_200_000 });
         assert_eq!(
-            pulls.take("redis:7", at(Stage::Download, 200_000), began).as_deref(),
+            pulls.record("redis:7", at(Stage::Download, 200_000), began).as_deref(),
             Some("pulling redis:7, 15.2 MB")
         );
-        assert_eq!(pulls.take("redis:7", at(Stage::Download, 4_200_000), began), None);
+        assert_eq!(pulls.record("redis:7", at(Stage::Download, 4_200_000), began), None);
         let shown = |pulls: &Pulls| pulls.lines(began + Duration::from_secs(2)).collect::<Vec<_>>();
         assert_eq!(
             shown(&pulls),
             [("redis:7 · 4.2 MB of 15.2 MB".to_owned(), "2.0 MB/s".to_owned())]
         );
-        pulls.take("redis:7", at(Stage::Unpack, 9), began);
+        pulls.record("redis:7", at(Stage::Unpack, 9), began);
         assert_eq!(shown(&pulls), [("redis:7 · unpacks 15.2 MB".to_owned(), String::new())]);
-        pulls.take("redis:7", None, began);
+        pulls.record("redis:7", None, began);
         assert_eq!(shown(&pulls), []);
     }
 }

@@ -26,7 +26,7 @@ const SUBSTITUTES: [&str; 12] = [
     SECOND_DOCUMENT,
 ];
 /// The maximum number of such remarks in a short report.
-const MOST: usize = 8;
+const MAX_SHOWN: usize = 8;
 
 /// Ends the remark on members of a set that have no run of their own. No table shows them, so it is
 /// never left out.
@@ -63,7 +63,8 @@ pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
 pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for remark in remarks {
-        let fits = shown.len() < MOST && SUBSTITUTES.iter().any(|words| remark.contains(words));
+        let fits =
+            shown.len() < MAX_SHOWN && SUBSTITUTES.iter().any(|words| remark.contains(words));
         if verbose || fits || remark.contains(NOT_RESTARTED) {
             shown.push(remark.clone());
         }
@@ -94,12 +95,13 @@ mod tests {
 
     #[test]
     fn members_without_a_run_are_named_after_many_other_remarks() {
-        let mut remarks: Vec<String> =
-            (0..=MOST).map(|number| format!("Secret default/s{number} is in no file")).collect();
+        let mut remarks: Vec<String> = (0..=MAX_SHOWN)
+            .map(|number| format!("Secret default/s{number} is in no file"))
+            .collect();
         let members = format!("StatefulSet default/a is tested in the place of b; {NOT_RESTARTED}");
         remarks.push(members.clone());
 
         let shown = short(&remarks, false);
-        assert_eq!(shown[MOST..], [members.as_str(), "1 more remark; -v shows it"]);
+        assert_eq!(shown[MAX_SHOWN..], [members.as_str(), "1 more remark; -v shows it"]);
     }
 }

@@ -1,13 +1,14 @@
 //! Leaves the whole report in the evidence folder, so that no detail needs a second run.
 
 use super::{
-    Extras, Run, Style,
+    Extras, RunReport, Style,
     change::{self, Compared},
+    escape_ci_commands,
     evidence::EvidenceError,
-    fixed::{self, Fixed},
-    html, inert,
+    fixed::{self, FixReport},
+    html,
     problem_list::WHOLE_REPORT,
-    problems::Results,
+    problems::ProblemInputs,
     terminal,
 };
 use crate::verdicts::Exit;
@@ -25,16 +26,20 @@ pub(crate) struct WholeReport {
 }
 
 impl WholeReport {
-    pub(crate) fn of_verify(run: &Run, extras: Extras<'_>) -> Option<Self> {
-        if Results::of(&run.verdict).problems().is_empty() {
+    pub(crate) fn for_verify(run: &RunReport, extras: Extras<'_>) -> Option<Self> {
+        if ProblemInputs::new(&run.verdict).problems().is_empty() {
             return None;
         }
 
-        let text = inert(&terminal::render(run, &Style::PLAIN, Extras { verbose: true, ..extras }));
+        let text = escape_ci_commands(&terminal::render(
+            run,
+            &Style::PLAIN,
+            Extras { verbose: true, ..extras },
+        ));
         Some(Self { text, page: html::render(run, extras) })
     }
 
-    pub(crate) fn of_gate(compared: &Compared) -> Option<Self> {
+    pub(crate) fn for_gate(compared: &Compared) -> Option<Self> {
         let ending = compared.changes.exit(compared.strict);
         let findings = change::numbered_findings(compared);
         if ending.exit == Exit::Conformant && findings.is_empty() {
@@ -48,7 +53,7 @@ impl WholeReport {
         Some(Self { text, page })
     }
 
-    pub(crate) fn of_fix(fixed: &Fixed) -> Option<Self> {
+    pub(crate) fn for_fix(fixed: &FixReport) -> Option<Self> {
         let passes = fixed.results.iter().all(|(_, ending)| ending.exit == Exit::Conformant);
         if passes && fixed.fixes.is_empty() && fixed.unfixed.is_empty() {
             return None;
@@ -103,13 +108,13 @@ mod tests {
         };
         let mut compared = Compared::default();
         compared.changes.add("k8s", &Verdict::of_events([old()]), &Verdict::of_events([new]));
-        WholeReport::of_gate(&compared)
+        WholeReport::for_gate(&compared)
     }
 
     fn fix(before: Exit) -> Option<WholeReport> {
         let results = [before, Exit::Conformant]
             .map(|exit| (Verdict::default(), Ending { exit, reason: "it ran".into() }));
-        let fixed = Fixed {
+        let fixed = FixReport {
             fixes: Vec::new(),
             unfixed: Vec::new(),
             dropped: Vec::new(),
@@ -117,7 +122,7 @@ mod tests {
             results,
             written: Vec::new(),
         };
-        WholeReport::of_fix(&fixed)
+        WholeReport::for_fix(&fixed)
     }
 
     #[test]

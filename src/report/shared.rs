@@ -8,11 +8,11 @@ use serde::Serialize;
 use std::collections::HashMap;
 
 /// The number under which a report shows each finding, by the index of the finding.
-pub(super) type Numbers = HashMap<usize, usize>;
+pub(super) type FindingNumbers = HashMap<usize, usize>;
 
 /// One fault, with all its locations.
 #[derive(Debug, Serialize)]
-pub(super) struct Shared<'a> {
+pub(super) struct FindingGroup<'a> {
     #[serde(flatten)]
     pub(super) first: &'a Reported,
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "locations")]
@@ -44,8 +44,8 @@ fn locations<S: serde::Serializer>(
 
 /// The faults in the order of their first findings. Findings are one fault if only their subjects,
 /// locations and assumptions differ.
-pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
-    let mut groups: Vec<Shared<'_>> = Vec::new();
+pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
+    let mut groups: Vec<FindingGroup<'_>> = Vec::new();
     let mut positions = HashMap::new();
     for (index, reported) in findings.iter().enumerate() {
         let finding = &reported.finding;
@@ -64,15 +64,15 @@ pub(super) fn group(findings: &[Reported]) -> Vec<Shared<'_>> {
             group.also.push(reported);
             group.indices.push(index);
         } else {
-            groups.push(Shared { first: reported, also: Vec::new(), indices: vec![index] });
+            groups.push(FindingGroup { first: reported, also: Vec::new(), indices: vec![index] });
         }
     }
     groups
 }
 
 /// Numbers the faults from 1, for a report that has only these findings.
-pub(super) fn numbers(findings: &[Reported]) -> Numbers {
-    let mut numbers = Numbers::new();
+pub(super) fn numbers(findings: &[Reported]) -> FindingNumbers {
+    let mut numbers = FindingNumbers::new();
     for (position, fault) in group(findings).into_iter().enumerate() {
         numbers.extend(fault.indices.into_iter().map(|index| (index, position + 1)));
     }
@@ -104,7 +104,7 @@ fn without_subject(reported: &Reported, text: &str) -> String {
     forms.iter().fold(text.to_owned(), |text, form| text.replace(form, ""))
 }
 
-impl Shared<'_> {
+impl FindingGroup<'_> {
     pub(super) fn all(&self) -> impl Iterator<Item = &Reported> {
         std::iter::once(self.first).chain(self.also.iter().copied())
     }

@@ -40,7 +40,7 @@ pub(crate) enum Paint {
     /// Bold red.
     Bad,
     /// Yellow.
-    Odd,
+    Warning,
     /// Dim.
     Quiet,
     /// Bold.
@@ -88,7 +88,7 @@ impl Style {
         let code = match paint {
             Paint::Good => "32",
             Paint::Bad => "1;31",
-            Paint::Odd => "33",
+            Paint::Warning => "33",
             Paint::Quiet => "2",
             Paint::Strong => "1",
         };
@@ -185,7 +185,7 @@ pub(super) fn seconds(time: std::time::Duration) -> String {
 }
 
 /// Converts the first letter to upper case.
-pub(crate) fn first_large(text: &str) -> String {
+pub(crate) fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     match letters.next() {
         Some(first) => first.to_uppercase().chain(letters).collect(),
@@ -202,7 +202,7 @@ pub(crate) fn plural(number: usize, word: &str) -> String {
 /// Control characters are removed.
 pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
     let style = Style { width: Some(width), ..Style::PLAIN };
-    let mut indented = style.hanging(&" ".repeat(indent), &harmless(text));
+    let mut indented = style.hanging(&" ".repeat(indent), &strip_control_chars(text));
     // The caller fills the first line up to `indent`.
     indented.split_off(indent)
 }
@@ -236,13 +236,13 @@ fn unbreakable(line: &str, room: usize) -> Vec<&str> {
 
 /// Removes control characters other than newlines and tabs, so that the output of a program under
 /// test cannot move the user's cursor.
-pub(super) fn harmless(text: &str) -> String {
+pub(super) fn strip_control_chars(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control() || matches!(letter, '\n' | '\t')).collect()
 }
 
 /// Inserts an invisible character into the commands that a GitHub runner would execute from a log:
 /// `::command` at the start of a line, and `##[command]` anywhere.
-pub(crate) fn inert(text: &str) -> String {
+pub(crate) fn escape_ci_commands(text: &str) -> String {
     let mut escaped = String::new();
     for line in text.split_inclusive(['\n', '\r']) {
         if line.trim_start().starts_with("::") {
@@ -324,6 +324,6 @@ mod tests {
 
     #[test]
     fn escape_sequences_of_programs_under_test_do_not_reach_the_terminal() {
-        assert_eq!(harmless("a\x1b[2Jb\nc"), "a[2Jb\nc");
+        assert_eq!(strip_control_chars("a\x1b[2Jb\nc"), "a[2Jb\nc");
     }
 }

@@ -2,10 +2,10 @@
 //! deleted pod or a lost node. The rows refer to numbered findings.
 
 use super::{
-    Run, Style,
+    RunReport, Style,
     diagnostic::references_to,
-    shared::Numbers,
-    style::{Paint, harmless, plural, seconds, wrapped},
+    shared::FindingNumbers,
+    style::{Paint, plural, seconds, strip_control_chars, wrapped},
 };
 use crate::{
     manifest::compose::in_compose_words,
@@ -51,12 +51,12 @@ fn origin(redis: &Survivals<'_>) -> String {
 }
 
 /// Translates Kubernetes terms into those of Docker Compose, if `of_compose` is set.
-pub(super) fn worded(of_compose: bool, text: &str) -> String {
+pub(super) fn translate_if_compose(of_compose: bool, text: &str) -> String {
     if of_compose { in_compose_words(text) } else { text.to_owned() }
 }
 
 /// One row of the table.
-pub(super) struct Row {
+pub(super) struct EventRow {
     pub event: String,
     pub paint: Paint,
     pub words: String,
@@ -70,8 +70,8 @@ pub(super) struct Row {
 
 /// Returns the rows of one Redis. If no event got as far as a write, and all for the same reason,
 /// they share a row.
-pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
-    let mut rows: Vec<Row> = redis
+pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<EventRow> {
+    let mut rows: Vec<EventRow> = redis
         .results
         .iter()
         .map(|(event, result)| event_row(redis, *event, result, findings))
@@ -87,7 +87,7 @@ pub(super) fn rows(redis: &Survivals<'_>, findings: &[Reported]) -> Vec<Row> {
     rows
 }
 
-fn has_same_result(row: &Row, other: &Row) -> bool {
+fn has_same_result(row: &EventRow, other: &EventRow) -> bool {
     row.words == other.words && row.findings == other.findings && row.details == other.details
 }
 
@@ -96,10 +96,10 @@ fn event_row(
     event: Event,
     result: &Outcome<'_>,
     findings: &[Reported],
-) -> Row {
+) -> EventRow {
     let name = in_native_terms(redis, &event.words());
     let label = match result.compose {
-        Some(commands) if commands != name => format!("{} ({name})", harmless(commands)),
+        Some(commands) if commands != name => format!("{} ({name})", strip_control_chars(commands)),
         _ => name,
     };
 
@@ -114,7 +114,7 @@ fn event_row(
     let survival = Survival { details: result.details.clone(), ..result.worst.clone() };
     lines.extend(details(&survival));
 
-    Row {
+    EventRow {
         event: label,
         paint: paint(result.worst, result.standing),
         words: in_native_terms(redis, &words(result.worst, result.standing)),
@@ -280,15 +280,15 @@ fn failover_line(failover: &Failover, stays_down: bool) -> String {
 }
 
 /// Returns the progress line for an event that has just finished.
-pub(super) fn so_far(survival: &Survival, standing: Standing, style: &Style) -> String {
+pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Style) -> String {
     let reason = survival
         .reason
         .as_ref()
-        .map(|reason| format!(": {}", harmless(reason)))
+        .map(|reason| format!(": {}", strip_control_chars(reason)))
         .unwrap_or_default();
     let is_compose = survival.details.of_compose;
-    let event = worded(is_compose, &survival.event.words());
-    let words = worded(is_compose, &(words(survival, standing) + &reason));
+    let event = translate_if_compose(is_compose, &survival.event.words());
+    let words = translate_if_compose(is_compose, &(words(survival, standing) + &reason));
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
@@ -297,11 +297,11 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
         _ if standing >= Standing::Broken || survival.loses() || survival.stays_down() => {
             Paint::Bad
         }
-        _ if survival.doubt().is_some() => Paint::Odd,
+        _ if survival.doubt().is_some() => Paint::Warning,
         Fate::Keeps if standing == Standing::Holds && survival.lost_in_flight().is_none() => {
             Paint::Good
         }
-        _ => Paint::Odd,
+        _ => Paint::Warning,
     }
 }
 
@@ -315,11 +315,11 @@ pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
         lines.push(format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")));
     }
     lines.extend(super::applications::lines(redis));
-    lines.iter().map(|line| in_native_terms(redis, &harmless(line))).collect()
+    lines.iter().map(|line| in_native_terms(redis, &strip_control_chars(line))).collect()
 }
 
 /// Names the events that a default run leaves out.
-pub(super) fn not_run(run: &Run) -> Option<String> {
+pub(super) fn not_run(run: &RunReport) -> Option<String> {
     let names: Vec<&str> = run.not_run().iter().map(|event| event.name()).collect();
     (!names.is_empty()).then(|| format!("Not run: {}. Add --event all.", names.join(", ")))
 }
@@ -348,7 +348,7 @@ fn group_by_outcome(redis: &Survivals<'_>) -> Vec<OutcomeGroup> {
 fn summary(
     redis: &Survivals<'_>,
     findings: &[Reported],
-    numbers: &Numbers,
+    numbers: &FindingNumbers,
     style: &Style,
 ) -> String {
     let groups = group_by_outcome(redis);
@@ -377,15 +377,22 @@ fn summary(
         .filter(|worker| worker.listens.verdict().is_some())
         .max_by_key(|worker| &worker.listens);
     let worker_note = match worst_worker {
-        Some(worker) => format!("; {}", in_native_terms(redis, &harmless(&worker.to_string()))),
+        Some(worker) => {
+            format!("; {}", in_native_terms(redis, &strip_control_chars(&worker.to_string())))
+        }
         None => String::new(),
     };
-    format!("{} {}{worker_note}", harmless(&name(redis)), line.trim_end())
+    format!("{} {}{worker_note}", strip_control_chars(&name(redis)), line.trim_end())
 }
 
 /// Renders the table of each Redis. Several deployments get one line each, unless `verbose` is
 /// set. The text is empty if no event was tested.
-pub(super) fn text(run: &Run, numbers: &Numbers, style: &Style, verbose: bool) -> String {
+pub(super) fn text(
+    run: &RunReport,
+    numbers: &FindingNumbers,
+    style: &Style,
+    verbose: bool,
+) -> String {
     let findings = run.verdict.findings();
     let survivals = run.verdict.survivals();
     let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
@@ -412,7 +419,7 @@ fn write_summaries(
     out: &mut String,
     survivals: &[Survivals<'_>],
     findings: &[Reported],
-    numbers: &Numbers,
+    numbers: &FindingNumbers,
     style: &Style,
 ) {
     let systems: BTreeSet<&str> = survivals.iter().map(|redis| redis.system).collect();
@@ -422,7 +429,7 @@ fn write_summaries(
             .filter(|redis| redis.system == system)
             .map(|redis| summary(redis, findings, numbers, style))
             .collect();
-        let title = style.paint(Paint::Strong, harmless(system));
+        let title = style.paint(Paint::Strong, strip_control_chars(system));
         let _ = writeln!(out, "{title}: {}", summaries.join(" · "));
     }
 }
@@ -431,12 +438,12 @@ fn write_table(
     out: &mut String,
     redis: &Survivals<'_>,
     findings: &[Reported],
-    numbers: &Numbers,
+    numbers: &FindingNumbers,
     style: &Style,
 ) {
     let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
-    let title = style.paint(Paint::Strong, harmless(&name(redis)));
-    let _ = writeln!(out, "\n{title} in {}", harmless(&origin(redis)));
+    let title = style.paint(Paint::Strong, strip_control_chars(&name(redis)));
+    let _ = writeln!(out, "\n{title} in {}", strip_control_chars(&origin(redis)));
 
     let rows = rows(redis, findings);
     let event_width = rows
@@ -454,7 +461,13 @@ fn write_table(
     }
 }
 
-fn write_row(out: &mut String, row: &Row, event_width: usize, numbers: &Numbers, style: &Style) {
+fn write_row(
+    out: &mut String,
+    row: &EventRow,
+    event_width: usize,
+    numbers: &FindingNumbers,
+    style: &Style,
+) {
     let line_width = style.width.unwrap_or(DEFAULT_WIDTH);
     let indent = event_width + 4;
     let next_line = format!("\n{:indent$}", "");
@@ -496,7 +509,7 @@ fn ranked_outcome(result: &Outcome<'_>) -> (u8, &'static str) {
 }
 
 /// Counts the events of every Redis by outcome, in one line. Returns `None` if no event ran.
-pub(super) fn counts(run: &Run) -> Option<String> {
+pub(super) fn counts(run: &RunReport) -> Option<String> {
     let survivals = run.verdict.survivals();
     let mut outcomes: Vec<_> =
         survivals.iter().flat_map(|redis| redis.results.values()).map(ranked_outcome).collect();
@@ -522,7 +535,7 @@ mod tests {
         verdicts::{Verdict, finding::Severity},
     };
 
-    fn run() -> Run {
+    fn run() -> RunReport {
         let mut failover = Survival::sample(Event::Failover, Fate::Keeps, None)
             .losing_in_flight(Some("asynchronous replication"));
         let (fault, old_master, new_master) =
@@ -548,7 +561,7 @@ mod tests {
             .excerpts
             .insert("redis.yaml:23:9".into(), "        command: [démarrer]".into());
         let old = Survival::sample(Event::NodeLost, Fate::Loses, Some("/data is an emptyDir"));
-        Run { verdict: Verdict::of_events([old, split, failover]), ..Run::sample() }
+        RunReport { verdict: Verdict::of_events([old, split, failover]), ..RunReport::sample() }
     }
 
     #[test]
@@ -621,7 +634,7 @@ mod tests {
             new_master,
             ..Failover::default()
         }];
-        let run = Run { verdict: Verdict::of_events([survival]), ..Run::sample() };
+        let run = RunReport { verdict: Verdict::of_events([survival]), ..RunReport::sample() };
 
         let text = (FORMATS[0].render)(&run, &Style::PLAIN);
         assert!(
@@ -642,7 +655,10 @@ mod tests {
             down_ms: None,
             ..Survival::sample(event, Fate::NeverStarts, Some("no such option"))
         };
-        let run = Run { verdict: Verdict::of_events(Event::ALL.iter().map(dead)), ..Run::sample() };
+        let run = RunReport {
+            verdict: Verdict::of_events(Event::ALL.iter().map(dead)),
+            ..RunReport::sample()
+        };
         assert!(
             (FORMATS[0].render)(&run, &Style::PLAIN)
                 .contains("\n  every event  NEVER STARTS [1]\n\n")

@@ -2,14 +2,14 @@
 //! last.
 
 use super::{
-    Extras, Run, Style,
+    Extras, RunReport, Style,
     causes::{Reason, reasons, sign, word},
     caveats, diagnostic,
-    mark::Mark,
+    mark::OutcomeMark,
     problem_list::{self, Detail},
-    problems::{self, Problem, Results, SHOWN_WHOLE},
+    problems::{self, ProblemInputs, ReportedProblem, SHOWN_WHOLE},
     remarks,
-    style::{Paint, harmless, plural, seconds},
+    style::{Paint, plural, seconds, strip_control_chars},
     survival,
 };
 use crate::{
@@ -36,13 +36,13 @@ const MAX_CAVEAT_LINES: usize = 2;
 /// A red report of more guarantees than this is abridged.
 const MANY_GUARANTEES: usize = 12;
 /// The sign and colour of a guarantee that another fault blocks.
-pub(super) const BLOCKED: (&str, Paint) = Mark::Blocked.symbol();
+pub(super) const BLOCKED: (&str, Paint) = OutcomeMark::Blocked.symbol();
 /// The sign and colour of a guarantee that holds with a warning.
-pub(super) const WARNING: (&str, Paint) = Mark::Warning.symbol();
+pub(super) const WARNING: (&str, Paint) = OutcomeMark::Warning.symbol();
 
 /// Writes the whole report; `verbose` adds what was measured.
 pub(super) fn render(
-    run: &Run,
+    run: &RunReport,
     style: &Style,
     Extras { verbose, coverage, .. }: Extras<'_>,
 ) -> String {
@@ -51,7 +51,7 @@ pub(super) fn render(
         write_verdict(&mut out, run, style);
         return out;
     }
-    let results = Results::of(&run.verdict);
+    let results = ProblemInputs::new(&run.verdict);
     let guarantees = &results.guarantees;
     let problems = results.problems();
     let detail = detail(verbose, guarantees, &problems);
@@ -78,7 +78,11 @@ pub(super) fn render(
     out
 }
 
-fn detail(verbose: bool, guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>]) -> Detail {
+fn detail(
+    verbose: bool,
+    guarantees: &[Guarantee<'_>],
+    problems: &[ReportedProblem<'_, '_>],
+) -> Detail {
     let is_red = problems.iter().any(|problem| problem.urgency.is_error());
     let is_long = guarantees.len() > MANY_GUARANTEES || problems.len() > SHOWN_WHOLE;
     if verbose {
@@ -91,11 +95,11 @@ fn detail(verbose: bool, guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '
 }
 
 /// Whether nothing ran, and the last line says why.
-fn has_only_an_ending(run: &Run) -> bool {
+fn has_only_an_ending(run: &RunReport) -> bool {
     run.verdict.scenarios.is_empty() && (run.unmeasured.is_some() || run.verdict.shard.is_some())
 }
 
-fn write_header(out: &mut String, run: &Run, style: &Style) {
+fn write_header(out: &mut String, run: &RunReport, style: &Style) {
     let header = format!("redis-conformance {} · target {}", run.version, run.target);
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, header));
 }
@@ -111,7 +115,7 @@ fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
 fn write_guarantees(
     out: &mut String,
     guarantees: &[Guarantee<'_>],
-    problems: &[Problem<'_, '_>],
+    problems: &[ReportedProblem<'_, '_>],
     common: &BTreeSet<String>,
     detail: Detail,
     style: &Style,
@@ -176,7 +180,7 @@ fn write_notes(
 fn write_blocked(
     out: &mut String,
     blocked: &[&Guarantee<'_>],
-    problems: &[Problem<'_, '_>],
+    problems: &[ReportedProblem<'_, '_>],
     style: &Style,
 ) {
     if blocked.is_empty() {
@@ -188,7 +192,7 @@ fn write_blocked(
         .iter()
         .flat_map(|guarantee| &guarantee.scenarios)
         .filter(|scenario| scenario.is_blocked())
-        .filter_map(|scenario| problems::of_scenario(problems, scenario))
+        .filter_map(|scenario| problems::find_for_scenario(problems, scenario))
         .map(|problem| problem.number);
     let text = format!("blocked by {}: {}", diagnostic::references(numbers), ids.join(", "));
 
@@ -201,7 +205,7 @@ fn write_blocked(
 fn write_folded(
     out: &mut String,
     holding: &[&Guarantee<'_>],
-    problems: &[Problem<'_, '_>],
+    problems: &[ReportedProblem<'_, '_>],
     style: &Style,
 ) {
     let mut lines: Vec<(String, Vec<&Guarantee<'_>>)> = Vec::new();
@@ -222,7 +226,7 @@ fn write_folded(
         let limits = if words.trim().is_empty() {
             String::new()
         } else {
-            format!(": {}", harmless(words.trim()))
+            format!(": {}", strip_control_chars(words.trim()))
         };
         let text =
             format!("{} {verb}{limits}", style.paint(Paint::Strong, sorted_ids(&alike).join(", ")));
@@ -249,7 +253,7 @@ fn write_not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Styl
     write_untested_section(out, "Not tested: more information is needed", &need_input, style);
 }
 
-fn write_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
+fn write_caveats(out: &mut String, run: &RunReport, detail: Detail, style: &Style) {
     let guarantees = run.verdict.guarantees();
     let mut sections: Vec<_> = caveats::sections(&guarantees).collect();
     if detail == Detail::Verbose {
@@ -276,8 +280,13 @@ fn write_caveats(out: &mut String, run: &Run, detail: Detail, style: &Style) {
     }
 }
 
-fn all_remarks(run: &Run, common_notes: BTreeSet<String>, coverage: &[Coverage]) -> Vec<String> {
-    let of_run = run.verdict.remarks.iter().map(|remark| in_native_terms(run, &harmless(remark)));
+fn all_remarks(
+    run: &RunReport,
+    common_notes: BTreeSet<String>,
+    coverage: &[Coverage],
+) -> Vec<String> {
+    let of_run =
+        run.verdict.remarks.iter().map(|remark| in_native_terms(run, &strip_control_chars(remark)));
     of_run.chain(common_notes).chain(super::coverage::remarks(coverage)).collect()
 }
 
@@ -303,7 +312,7 @@ fn write_remarks(
 }
 
 /// Writes the first line: the counts of guarantees, or those of events if there are no guarantees.
-fn write_totals(out: &mut String, run: &Run, guarantees: &[Guarantee<'_>], style: &Style) {
+fn write_totals(out: &mut String, run: &RunReport, guarantees: &[Guarantee<'_>], style: &Style) {
     if guarantees.is_empty()
         && let Some(counts) = survival::counts(run)
     {
@@ -321,7 +330,7 @@ pub(super) fn documents<'g, 'v>(
 }
 
 /// The numbers of the problems that affect a guarantee: `[1] [3]`.
-fn references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
+fn references(guarantee: &Guarantee<'_>, problems: &[ReportedProblem<'_, '_>]) -> String {
     diagnostic::references(
         problems.iter().filter(|problem| problem.affects(guarantee)).map(|problem| problem.number),
     )
@@ -339,7 +348,11 @@ struct Columns {
 }
 
 impl Columns {
-    fn measure(guarantees: &[Guarantee<'_>], problems: &[Problem<'_, '_>], style: &Style) -> Self {
+    fn measure(
+        guarantees: &[Guarantee<'_>],
+        problems: &[ReportedProblem<'_, '_>],
+        style: &Style,
+    ) -> Self {
         let mut id_width = 0;
         let mut longest_text = 0;
         let mut longest_status = 0;
@@ -393,21 +406,22 @@ pub(super) fn common_notes(guarantees: &[Guarantee<'_>]) -> BTreeSet<String> {
 }
 
 fn one_line(text: &str) -> String {
-    harmless(text).replace('\n', " ")
+    strip_control_chars(text).replace('\n', " ")
 }
 
 /// Writes the line of a guarantee: sign, id, text, the time of its longest scenario, and status.
 fn write_guarantee(
     out: &mut String,
     guarantee: &Guarantee<'_>,
-    problems: &[Problem<'_, '_>],
+    problems: &[ReportedProblem<'_, '_>],
     columns: &Columns,
     style: &Style,
 ) {
-    let (sign, paint) = Mark::of(guarantee.standing, &guarantee.scenarios).symbol();
+    let (sign, paint) =
+        OutcomeMark::for_scenarios(guarantee.standing, &guarantee.scenarios).symbol();
     let id = style.paint(Paint::Strong, format!("{:id$}", guarantee.id, id = columns.id_width));
     let prefix = format!("  {} {id}  ", style.paint(paint, sign));
-    let text = harmless(guarantee.promise);
+    let text = strip_control_chars(guarantee.promise);
     let took = longest_time(guarantee);
     let status =
         style.paint(status_paint(guarantee, paint), words_and_references(guarantee, problems));
@@ -447,13 +461,15 @@ fn status_paint(guarantee: &Guarantee<'_>, sign_paint: Paint) -> Paint {
         && guarantee.qualifiers().is_empty();
     match sign_paint {
         _ if holds_without_limits => Paint::Quiet,
-        Paint::Good => Paint::Odd,
+        Paint::Good => Paint::Warning,
         other => other,
     }
 }
 
-fn words_and_references(guarantee: &Guarantee<'_>, problems: &[Problem<'_, '_>]) -> String {
-    format!("{} {}", harmless(&words(guarantee)), references(guarantee, problems)).trim().to_owned()
+fn words_and_references(guarantee: &Guarantee<'_>, problems: &[ReportedProblem<'_, '_>]) -> String {
+    format!("{} {}", strip_control_chars(&words(guarantee)), references(guarantee, problems))
+        .trim()
+        .to_owned()
 }
 
 /// Returns the status of a guarantee: its number of scenarios, its verdict and the verdict's
@@ -557,9 +573,9 @@ fn write_untested_section(
         let ids = style.paint(Paint::Strong, format!("{:width$}", reason.ids()));
         let prefix = format!("  {ids}  ");
         if let Some((intro, snippet)) = reason.snippet() {
-            let intro = style.hanging(&prefix, &harmless(intro));
+            let intro = style.hanging(&prefix, &strip_control_chars(intro));
             // The snippet is not indented, so that it can be pasted into a YAML file.
-            let _ = writeln!(out, "{intro}\n\n{}\n", harmless(snippet));
+            let _ = writeln!(out, "{intro}\n\n{}\n", strip_control_chars(snippet));
         } else {
             let _ =
                 writeln!(out, "{}", style.hanging(&prefix, &untested_explanation(reason, style)));
@@ -576,7 +592,10 @@ fn write_untested_section(
 fn untested_explanation(reason: &Reason<'_, '_>, style: &Style) -> String {
     let capability = match &reason.scenario.outcome {
         Outcome::Unsupported { capability, .. } => {
-            format!("{}: ", style.paint(Paint::Odd, harmless(&capability.to_string())))
+            format!(
+                "{}: ",
+                style.paint(Paint::Warning, strip_control_chars(&capability.to_string()))
+            )
         }
         _ => String::new(),
     };
@@ -584,20 +603,20 @@ fn untested_explanation(reason: &Reason<'_, '_>, style: &Style) -> String {
         reason.guarantees.len() == 1 && reason.guarantees[0].standing == Standing::HoldsInPart;
     let scenario =
         if rest_holds { format!("{}: ", reason.scenario.scenario) } else { String::new() };
-    format!("{capability}{}{}", harmless(&scenario), reason.text())
+    format!("{capability}{}{}", strip_control_chars(&scenario), reason.text())
 }
 
-fn write_guarantee_counts(out: &mut String, run: &Run, style: &Style) {
+fn write_guarantee_counts(out: &mut String, run: &RunReport, style: &Style) {
     let counts = run.verdict.counts();
     let fully_holding = counts.holds - counts.in_part;
     let blocked = run.verdict.blocked();
     let categories = [
         (fully_holding, if fully_holding == 1 { "holds" } else { "hold" }, Paint::Good),
-        (counts.in_part, word(Standing::HoldsInPart), Paint::Odd),
+        (counts.in_part, word(Standing::HoldsInPart), Paint::Warning),
         (counts.violated - blocked, word(Standing::Violated), Paint::Bad),
-        (blocked, "blocked", Paint::Odd),
+        (blocked, "blocked", Paint::Warning),
         (counts.broken, "with no verdict", Paint::Bad),
-        (counts.undecided + counts.not_proven, word(Standing::NotProven), Paint::Odd),
+        (counts.undecided + counts.not_proven, word(Standing::NotProven), Paint::Warning),
     ];
 
     let mut parts: Vec<String> = Vec::new();
@@ -617,16 +636,16 @@ fn write_guarantee_counts(out: &mut String, run: &Run, style: &Style) {
     let _ = writeln!(out, "{}", style.wrap(&line, 0, 2));
 }
 
-fn write_verdict(out: &mut String, run: &Run, style: &Style) {
+fn write_verdict(out: &mut String, run: &RunReport, style: &Style) {
     let ending = run.exit();
     let paint = paint_of(ending.exit, run.verdict.is_fully_tested());
-    let line = ending.line(|words| style.paint(paint, words));
+    let line = ending.summary_line(|words| style.paint(paint, words));
     let _ = writeln!(out, "{}", style.wrap(&in_native_terms(run, &line), 0, 2));
 }
 
 /// Translates `text` into the terms of Docker Compose, if every Redis of the run is a Compose
 /// service.
-fn in_native_terms(run: &Run, text: &str) -> String {
+fn in_native_terms(run: &RunReport, text: &str) -> String {
     let mut text = text.to_owned();
     let mut is_all_compose = true;
     for scenario in &run.verdict.scenarios {
@@ -637,7 +656,7 @@ fn in_native_terms(run: &Run, text: &str) -> String {
             is_all_compose = false;
         }
     }
-    survival::worded(is_all_compose, &text)
+    survival::translate_if_compose(is_all_compose, &text)
 }
 
 /// The colour of how a run ended.
@@ -645,7 +664,7 @@ pub(super) fn paint_of(exit: Exit, is_fully_tested: bool) -> Paint {
     match exit {
         Exit::Conformant if is_fully_tested => Paint::Good,
         Exit::Violated | Exit::Unusable => Paint::Bad,
-        _ => Paint::Odd,
+        _ => Paint::Warning,
     }
 }
 
@@ -683,10 +702,10 @@ mod tests {
             },
         ];
         let chosen_by = vec!["--manifests".into(), "deploy/my shop/overlays/production".into()];
-        let run = Run {
+        let run = RunReport {
             chosen_by,
             verdict: Verdict { scenarios, ..Verdict::default() },
-            ..Run::sample()
+            ..RunReport::sample()
         };
         render(&run, &Style { width, ..Style::PLAIN }, Extras::default())
     }
@@ -711,7 +730,7 @@ mod tests {
 
     /// Seven violations at as many lines, eight ticks and a test that failed itself, in the reverse
     /// order of their ids.
-    fn long_run() -> Run {
+    fn long_run() -> RunReport {
         let mut scenarios = vec![ScenarioResult::sample(
             "A-16",
             Outcome::Broken { step: String::new(), message: "no port is free".into() },
@@ -732,7 +751,7 @@ mod tests {
                 ..ScenarioResult::sample(&format!("A-{line}"), failed)
             });
         }
-        Run { verdict: Verdict { scenarios, ..Verdict::default() }, ..Run::sample() }
+        RunReport { verdict: Verdict { scenarios, ..Verdict::default() }, ..RunReport::sample() }
     }
 
     #[test]

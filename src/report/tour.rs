@@ -7,7 +7,7 @@ use super::{
     demo::conclusion,
     effects::before_and_after,
     pulls::Pulls,
-    style::{Paint, harmless, plural, seconds},
+    style::{Paint, plural, seconds, strip_control_chars},
 };
 use crate::verdicts::{History, Outcome, ScenarioResult, history::EventKind};
 use std::{collections::BTreeMap, time::Instant};
@@ -43,12 +43,12 @@ impl Tour {
 
         let fault_prefix = format!("   {} ", style.paint(Paint::Bad, "▼"));
         for fault in result.steps.iter().filter_map(|step| step.text.strip_prefix("When ")) {
-            lines.extend(style.paragraph(&fault_prefix, None, &harmless(fault)));
+            lines.extend(style.paragraph(&fault_prefix, None, &strip_control_chars(fault)));
         }
 
         let (sign, sign_paint) = sign(result.outcome.standing());
         let (paint, text) = if result.outcome == Outcome::Passed {
-            (None, harmless(&observed(result)))
+            (None, strip_control_chars(&observed(result)))
         } else {
             conclusion(result, style)
         };
@@ -56,7 +56,7 @@ impl Tour {
         lines.extend(style.paragraph(&result_prefix, paint, &text));
 
         for departure in departures(result) {
-            let text = format!("In our example, {}", harmless(departure));
+            let text = format!("In our example, {}", strip_control_chars(departure));
             lines.extend(style.paragraph("     ", Some(Paint::Quiet), &text));
         }
         lines
@@ -136,13 +136,13 @@ impl Screen for Tour {
                 lines
             }
             Event::ImageComes { image, progress } => {
-                let line = self.pulls.take(&image, progress, now);
+                let line = self.pulls.record(&image, progress, now);
                 // A live screen shows the pulls in its frame.
                 if self.style.live { Vec::new() } else { line.into_iter().collect() }
             }
-            Event::Remark(remark) => self.remark(&harmless(&remark)),
+            Event::Remark(remark) => self.remark(&strip_control_chars(&remark)),
             Event::Interrupted { .. } => {
-                vec![self.style.paint(Paint::Odd, "interrupted; taking everything down")]
+                vec![self.style.paint(Paint::Warning, "interrupted; taking everything down")]
             }
             _ => Vec::new(),
         }

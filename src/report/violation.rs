@@ -24,7 +24,7 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     if matches!(scenario.outcome, Outcome::Failed { .. }) {
         let expected = step.split_once(' ').map_or(step, |(_keyword, text)| text);
         // A single location has its own row. Of several offenders, each keeps its location.
-        let seen = match scenario.lines().collect::<Vec<_>>()[..] {
+        let seen = match scenario.lines_to_edit().collect::<Vec<_>>()[..] {
             [place] => reason.strip_suffix(&format!(", at {place}")).unwrap_or(reason),
             _ => reason,
         };
@@ -40,7 +40,7 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     for cause in scenario.causes() {
         rows.push(("cause", format!("{}: {}", cause.label(), cause.text)));
     }
-    rows.extend(scenario.lines().map(|place| ("manifest", place.to_string())));
+    rows.extend(scenario.lines_to_edit().map(|place| ("manifest", place.to_string())));
     for (name, text) in scenario.errors().flat_map(Finding::notes) {
         if matches!(name, "fix" | "caution" | "values") {
             rows.push((name, text.to_owned()));
@@ -62,9 +62,9 @@ pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = Stri
     let is_needed =
         scenario.step_lines.len() > 1 || matches!(scenario.outcome, Outcome::Broken { .. });
     let lines = if is_needed { scenario.step_lines.as_slice() } else { &[] };
-    lines
-        .iter()
-        .map(|line| format!("{}:{}: {}", nearby(&line.place.file), line.place.line, line.step()))
+    lines.iter().map(|line| {
+        format!("{}:{}: {}", nearby(&line.place.file), line.place.line, line.with_keyword())
+    })
 }
 
 /// Cuts the middle out of a long line. The end stays, because errors end with their reason.

@@ -8,7 +8,7 @@ use crate::{
         json::{every_text, labels, list, text},
         roles::{Server, Volume},
     },
-    rules::Facts,
+    rules::ManifestFacts,
 };
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -71,11 +71,11 @@ fn may_be_data_claim(volume_name: &str, volume: &Value) -> bool {
     !words.any(|word| Volume::OTHER_FILES.contains(&word))
 }
 
-impl Facts<'_> {
+impl ManifestFacts<'_> {
     /// Counts the objects that may mount a claim in the server's namespace.
     fn count_claim_users(&self, server: &Server, claim: &str) -> usize {
         let namespace = &server.id.workload.namespace;
-        let objects = self.set.all.objects.iter();
+        let objects = self.set.manifests.objects.iter();
         objects
             // A custom kind may create pods in any namespace.
             .filter(|object| object.namespace() == *namespace || !is_built_in(object.api_version()))
@@ -117,7 +117,7 @@ impl Facts<'_> {
 
     /// Returns the claim that nothing uses, that is named for this server, and whose labels name no
     /// other application. `None` unless there is exactly one.
-    pub(super) fn meant_claim(&self, server: &Server) -> Option<&Object> {
+    pub(super) fn intended_claim(&self, server: &Server) -> Option<&Object> {
         let pod_labels = self.workload(server)?.labels();
         let claims = self.set.of_kind(CLAIM_KIND, &server.id.workload.namespace);
         let mut candidates = claims
@@ -153,7 +153,7 @@ impl Facts<'_> {
     /// mounts, and that is named for no other purpose.
     pub(super) fn unmounted_claim(&self, server: &Server) -> Option<(&str, Place)> {
         let workload = self.workload(server)?;
-        for (name, pointer, volume) in workload.unmounted() {
+        for (name, pointer, volume) in workload.unmounted_volumes() {
             if may_be_data_claim(name, volume) {
                 return Some((name, workload.object.place_of(&pointer)));
             }
@@ -163,7 +163,7 @@ impl Facts<'_> {
 
     /// Returns a clause for a finding that names the unused claim that was meant for the data.
     /// Empty if there is no such claim.
-    pub(super) fn unused_claim(&self, server: &Server) -> String {
+    pub(super) fn unused_claim_note(&self, server: &Server) -> String {
         if let Some((name, place)) = self.unmounted_claim(server) {
             return format!(
                 "; no container mounts the volume {name} ({}:{})",
@@ -172,7 +172,7 @@ impl Facts<'_> {
             );
         }
 
-        let Some(claim) = self.meant_claim(server) else { return String::new() };
+        let Some(claim) = self.intended_claim(server) else { return String::new() };
         format!(
             "; claim {} is mounted by nothing ({}:{})",
             claim.name(),
@@ -231,7 +231,7 @@ impl Facts<'_> {
 #[cfg(test)]
 mod tests {
     use crate::{
-        manifest::{Edit, ManifestSet, Roles, applications::Usage, roles::Volume},
+        manifest::{Edit, ManifestSet, Roles, applications::RedisUsage, roles::Volume},
         rules::{failed_start, repairs},
         verdicts::finding::Finding,
     };
@@ -271,7 +271,8 @@ mod tests {
             id: "data-on-no-volume".into(),
             ..failed_start("Pod default/jobs".into(), String::new(), None)
         };
-        let edits = repairs::edits(&parse(&yaml), &Usage::default(), &finding).expect("a repair");
+        let edits =
+            repairs::edits(&parse(&yaml), &RedisUsage::default(), &finding).expect("a repair");
         let volume = Roles::of(&parse(&Edit::apply(&yaml, &edits).expect("edits that fit")))
             .redis
             .remove(0)

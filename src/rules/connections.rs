@@ -6,19 +6,22 @@
 
 use crate::{
     manifest::{
-        Place, Source,
-        applications::{Connection, Dial, Fault, FaultKind, Login, NEEDLESS_PASSWORD, Via},
+        FactSource, Place,
+        applications::{
+            AppConnection, ClientLogin, ConnectionFault, ConnectionFaultKind, Dial,
+            NEEDLESS_PASSWORD, Via,
+        },
         compose::is_loopback,
         is_kustomization_file, network_policy,
     },
     rules::{
-        Category, Facts, Rule, causes::clients_cannot_connect, draft::Draft,
+        Category, CauseRule, ManifestFacts, causes::clients_cannot_connect, draft::FindingDraft,
         explanation::Explanation,
     },
-    survival::observation::{Attempt, Observation, Reach},
+    survival::observation::{ConnectionAttempt, ConnectionOutcome, EventObservation},
 };
 
-const SWITCHED_OFF: Rule = Rule {
+const SWITCHED_OFF: CauseRule = CauseRule {
     id: "client-switched-off",
     title: "An application has its use of Redis switched off",
     category: Category::Client,
@@ -29,10 +32,10 @@ const SWITCHED_OFF: Rule = Rule {
         "application: {REDIS_HOST: redis, REDIS_ENABLED: 'false'}",
         "application: {REDIS_HOST: redis, REDIS_ENABLED: 'true'}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const URL_INVALID: Rule = Rule {
+const URL_INVALID: CauseRule = CauseRule {
     id: "client-url-invalid",
     title: "An application has an invalid Redis URL",
     category: Category::Client,
@@ -43,10 +46,10 @@ const URL_INVALID: Rule = Rule {
         "application: {REDIS_URL: 'redis://redis:tcp'}",
         "application: {REDIS_URL: 'redis://redis:6379'}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-pub(super) const HOST_NOT_FOUND: Rule = Rule {
+pub(super) const HOST_NOT_FOUND: CauseRule = CauseRule {
     id: "client-host-not-found",
     title: "An application's address leads to no Redis",
     category: Category::Client,
@@ -58,10 +61,10 @@ pub(super) const HOST_NOT_FOUND: Rule = Rule {
         "application: {REDIS_HOST: redis-master}",
         "application: {REDIS_HOST: redis.example.org}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const WRONG_PORT: Rule = Rule {
+const WRONG_PORT: CauseRule = CauseRule {
     id: "client-wrong-port",
     title: "An application connects to the wrong port",
     category: Category::Client,
@@ -72,10 +75,10 @@ const WRONG_PORT: Rule = Rule {
         "application: {REDIS_URL: 'redis://redis:6380'}",
         "application: {REDIS_URL: 'redis://redis:6379'}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const TLS_MISMATCH: Rule = Rule {
+const TLS_MISMATCH: CauseRule = CauseRule {
     id: "client-tls-mismatch",
     title: "An application and Redis disagree about TLS",
     category: Category::Client,
@@ -85,10 +88,10 @@ const TLS_MISMATCH: Rule = Rule {
         "application: {REDIS_URL: 'rediss://redis'}",
         "application: {REDIS_URL: 'redis://redis'}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const BLOCKED: Rule = Rule {
+const BLOCKED: CauseRule = CauseRule {
     id: "client-blocked",
     title: "The network keeps an application from Redis",
     category: Category::Client,
@@ -100,10 +103,10 @@ const BLOCKED: Rule = Rule {
          {tier: backend}}}]}]}",
         "application: {REDIS_HOST: redis}\npolicy: {ingress: [{from: [{podSelector: {}}]}]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const CANNOT_LOG_IN: Rule = Rule {
+const CANNOT_LOG_IN: CauseRule = CauseRule {
     id: "client-cannot-log-in",
     title: "An application cannot log in to Redis",
     category: Category::Client,
@@ -113,10 +116,10 @@ const CANNOT_LOG_IN: Rule = Rule {
         "application: {REDIS_URL: 'redis://redis'}\nredis.conf: requirepass example",
         "application: {REDIS_URL: 'redis://:example@redis'}\nredis.conf: requirepass example",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const WRONG_DATABASE: Rule = Rule {
+const WRONG_DATABASE: CauseRule = CauseRule {
     id: "client-wrong-database",
     title: "An application selects a database that does not exist",
     category: Category::Client,
@@ -127,10 +130,10 @@ const WRONG_DATABASE: Rule = Rule {
         "application: {REDIS_URL: 'redis://redis/16'}",
         "application: {REDIS_URL: 'redis://redis/15'}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const ACL_USER_LOST: Rule = Rule {
+const ACL_USER_LOST: CauseRule = CauseRule {
     id: "acl-user-lost",
     title: "An ACL user exists only in the running process",
     explanation: "`ACL SETUSER` changes only the running process. Neither the append-only file \
@@ -144,10 +147,10 @@ const ACL_USER_LOST: Rule = Rule {
         "application: {REDIS_URL: 'redis://shop:example@redis'}\njob: redis-cli -h redis ACL \
          SETUSER shop on\nredis.conf: user shop on >example ~* +@all",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const REACHES_REPLICA: Rule = Rule {
+const REACHES_REPLICA: CauseRule = CauseRule {
     id: "client-reaches-replica",
     title: "An application can reach a replica, which refuses writes",
     category: Category::Client,
@@ -161,10 +164,10 @@ const REACHES_REPLICA: Rule = Rule {
         "application: {REDIS_SENTINELS: 'redis-0.redis:26379'}\nservice: {clusterIP: \
          None}\nsentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-pub(super) const RULES: &[Rule] = &[
+pub(super) const RULES: &[CauseRule] = &[
     SWITCHED_OFF,
     URL_INVALID,
     HOST_NOT_FOUND,
@@ -178,25 +181,28 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 /// Returns the rule for a kind of fault. `None` stands for a failure without a known cause.
-fn rule_for(kind: Option<FaultKind>) -> &'static Rule {
+fn rule_for(kind: Option<ConnectionFaultKind>) -> &'static CauseRule {
     match kind {
-        Some(FaultKind::SwitchedOff) => &SWITCHED_OFF,
-        Some(FaultKind::Url) => &URL_INVALID,
-        Some(FaultKind::Host) => &HOST_NOT_FOUND,
-        Some(FaultKind::Port) => &WRONG_PORT,
-        Some(FaultKind::Tls) => &TLS_MISMATCH,
-        Some(FaultKind::Blocked) => &BLOCKED,
-        Some(FaultKind::Login) => &CANNOT_LOG_IN,
-        Some(FaultKind::Database) => &WRONG_DATABASE,
-        Some(FaultKind::UserLost) => &ACL_USER_LOST,
-        Some(FaultKind::Replica) => &REACHES_REPLICA,
+        Some(ConnectionFaultKind::SwitchedOff) => &SWITCHED_OFF,
+        Some(ConnectionFaultKind::Url) => &URL_INVALID,
+        Some(ConnectionFaultKind::Host) => &HOST_NOT_FOUND,
+        Some(ConnectionFaultKind::Port) => &WRONG_PORT,
+        Some(ConnectionFaultKind::Tls) => &TLS_MISMATCH,
+        Some(ConnectionFaultKind::Blocked) => &BLOCKED,
+        Some(ConnectionFaultKind::Login) => &CANNOT_LOG_IN,
+        Some(ConnectionFaultKind::Database) => &WRONG_DATABASE,
+        Some(ConnectionFaultKind::UserLost) => &ACL_USER_LOST,
+        Some(ConnectionFaultKind::Replica) => &REACHES_REPLICA,
         None => &clients_cannot_connect::RULE,
     }
 }
 
 /// Returns a draft for each connection that failed in the observation. Without an observation,
 /// returns one for each connection that would fail.
-pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Draft> {
+pub(super) fn drafts(
+    facts: &ManifestFacts<'_>,
+    observation: Option<&EventObservation>,
+) -> Vec<FindingDraft> {
     let mut failures = Vec::new();
     let mut undecided = Vec::new();
     for (index, connection) in facts.usage.connections.iter().enumerate() {
@@ -228,15 +234,17 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Ve
 
 /// Returns the draft for the connection with this index, from the run's attempts to use it.
 fn draft_from_run(
-    connection: &Connection,
+    connection: &AppConnection,
     index: usize,
-    observation: &Observation,
-) -> Option<Draft> {
-    let attempts: Vec<&Attempt> =
+    observation: &EventObservation,
+) -> Option<FindingDraft> {
+    let attempts: Vec<&ConnectionAttempt> =
         observation.connections.iter().filter(|attempt| attempt.connection == index).collect();
 
     let mut draft = match attempts.iter().find(|attempt| attempt.result.fails()) {
-        Some(attempt) if attempt.result == Reach::Faulty => predicted_failure(connection)?,
+        Some(attempt) if attempt.result == ConnectionOutcome::Faulty => {
+            predicted_failure(connection)?
+        }
         Some(attempt) => observed_failure(connection, attempt, observation)?,
         None if prediction_stands(connection, &attempts, observation) => {
             predicted_failure(connection)?
@@ -249,32 +257,32 @@ fn draft_from_run(
 
 /// Whether the predicted fault is reported although none of the attempts failed.
 fn prediction_stands(
-    connection: &Connection,
-    attempts: &[&Attempt],
-    observation: &Observation,
+    connection: &AppConnection,
+    attempts: &[&ConnectionAttempt],
+    observation: &EventObservation,
 ) -> bool {
     if attempts.is_empty() {
         return false;
     }
 
     // A working attempt does not refute this fault: the master may be the same pod again.
-    if connection.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::Replica) {
+    if connection.fault.as_ref().is_some_and(|fault| fault.kind == ConnectionFaultKind::Replica) {
         return true;
     }
 
     // An unhealthy deployment has a finding of its own.
     let was_healthy = observation.before.problems.is_empty();
-    was_healthy && attempts.iter().all(|attempt| attempt.result == Reach::NotTried)
+    was_healthy && attempts.iter().all(|attempt| attempt.result == ConnectionOutcome::NotTried)
 }
 
 /// Whether the connection's port may only seem wrong, because the API server cannot read the
 /// Service of Redis. That is an error of its own.
-fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
+fn has_unreadable_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> bool {
     let Some(fault) = &connection.fault else { return false };
     let Some(dial) = &connection.dial else { return false };
 
     let is_about_port_of_redis =
-        fault.kind == FaultKind::Port && dial.server == facts.redis.server.id.workload;
+        fault.kind == ConnectionFaultKind::Port && dial.server == facts.redis.server.id.workload;
     is_about_port_of_redis
         && facts.set.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
 }
@@ -282,13 +290,13 @@ fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
 /// Returns a draft if a network plugin's own policy may block the connection. A run says nothing
 /// about such a connection, because it does not enforce that policy.
 fn plugin_policy_draft(
-    connection: &Connection,
-    observation: Option<&Observation>,
-) -> Option<Draft> {
+    connection: &AppConnection,
+    observation: Option<&EventObservation>,
+) -> Option<FindingDraft> {
     let policy = connection.plugin_policy.as_ref()?;
     let remedy = "Check that the policy admits the application. If it does, let a rule name its \
                   pods by their labels. `verify --with FILE` can supply such a copy.";
-    let source = Source::left_to_plugin(&policy.title, remedy);
+    let source = FactSource::left_to_plugin(&policy.title, remedy);
 
     let why = format!(
         "{}: the files do not show that {} admits it",
@@ -300,25 +308,29 @@ fn plugin_policy_draft(
         .predicted()
         .fails(source);
 
-    let mut draft = connection_draft(connection, Some(FaultKind::Blocked), explanation);
+    let mut draft = connection_draft(connection, Some(ConnectionFaultKind::Blocked), explanation);
     draft.finding.events = Vec::from_iter(observation.and_then(|observation| observation.event));
     Some(draft)
 }
 
 /// Returns advice that fits these manifests, or `None` to keep the rule's general advice.
-fn exact_fix(facts: &Facts<'_>, connection: &Connection, draft: &Draft) -> Option<String> {
-    if draft.is(&BLOCKED) {
+fn exact_fix(
+    facts: &ManifestFacts<'_>,
+    connection: &AppConnection,
+    draft: &FindingDraft,
+) -> Option<String> {
+    if draft.is_from_rule(&BLOCKED) {
         Some(fix_for_blocked(facts, connection))
-    } else if draft.is(&WRONG_PORT) {
+    } else if draft.is_from_rule(&WRONG_PORT) {
         fix_for_port(facts, connection)
-    } else if draft.is(&HOST_NOT_FOUND) {
+    } else if draft.is_from_rule(&HOST_NOT_FOUND) {
         fix_for_host(facts, connection)
     } else {
         None
     }
 }
 
-fn fix_for_blocked(facts: &Facts<'_>, connection: &Connection) -> String {
+fn fix_for_blocked(facts: &ManifestFacts<'_>, connection: &AppConnection) -> String {
     if connection.fault.as_ref().is_some_and(|fault| is_added_label(facts, &fault.place)) {
         network_policy::FIX_FOR_ADDED_LABEL.into()
     } else if facts.is_compose(&facts.redis.server) {
@@ -329,7 +341,7 @@ fn fix_for_blocked(facts: &Facts<'_>, connection: &Connection) -> String {
 }
 
 /// Advises changing the Service, if it selects the Redis under test but does not lead to its port.
-fn fix_for_port(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+fn fix_for_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {
     let server = &facts.redis.server;
     let dial = connection.dial.as_ref()?;
     if facts.is_compose(server) || !facts.sentinels().is_empty() {
@@ -344,11 +356,11 @@ fn fix_for_port(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
     Some(format!("Set the `targetPort` of Service {} to {}.", dial.service.name, server.port))
 }
 
-fn fix_for_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+fn fix_for_host(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {
     let fault = connection.fault.as_ref()?;
 
     // Any other host may be that of a Redis which other files deploy.
-    let means_this_redis = fault.source == Source::Written
+    let means_this_redis = fault.source == FactSource::Written
         || connection.address.split(':').next().is_some_and(is_loopback);
     if means_this_redis && let Some(host) = host_of_only_redis(facts, connection) {
         return Some(format!("Use the host `{host}`."));
@@ -361,22 +373,22 @@ fn fix_for_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
 }
 
 /// Whether this line of a kustomization adds a label to a selector of a policy.
-fn is_added_label(facts: &Facts<'_>, place: &Place) -> bool {
-    let mut fields = facts.set.all.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
+fn is_added_label(facts: &ManifestFacts<'_>, place: &Place) -> bool {
+    let mut fields = facts.set.manifests.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
     is_kustomization_file(&place.file)
         && fields.any(|(pointer, origin)| origin == place && pointer.contains("/matchLabels/"))
 }
 
 /// Returns the host by which this client would reach the Redis under test. `None` unless that is a
 /// single pod and the only server of its namespace: a Service of several pods may lead to replicas.
-fn host_of_only_redis(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+fn host_of_only_redis(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {
     let server = &facts.redis.server;
     let namespace = &server.id.workload.namespace;
     let has_other_server = facts
         .roles
         .servers()
         .any(|other| other.id.workload.namespace == *namespace && other.id != server.id);
-    if facts.pods() != 1 || has_other_server {
+    if facts.pod_count() != 1 || has_other_server {
         return None;
     }
     if facts.is_compose(server) {
@@ -398,20 +410,20 @@ fn host_of_only_redis(facts: &Facts<'_>, connection: &Connection) -> Option<Stri
 }
 
 /// Returns the draft for the fault that the manifests show, or `None` if they show none.
-fn predicted_failure(connection: &Connection) -> Option<Draft> {
-    let Fault { kind, why, place, source } = connection.fault.as_ref()?;
+fn predicted_failure(connection: &AppConnection) -> Option<FindingDraft> {
+    let ConnectionFault { kind, why, place, source } = connection.fault.as_ref()?;
     let (verb, when) = match kind {
-        FaultKind::SwitchedOff => ("does not use", ""),
-        FaultKind::UserLost => ("would lose", " at a restart"),
-        FaultKind::Replica => ("would lose", " at a failover"),
+        ConnectionFaultKind::SwitchedOff => ("does not use", ""),
+        ConnectionFaultKind::UserLost => ("would lose", " at a restart"),
+        ConnectionFaultKind::Replica => ("would lose", " at a failover"),
         _ => ("cannot use", ""),
     };
     let why = format!("{}{when}: {why}", opening_clause(connection, verb));
 
     let explanation = Explanation { why, ..Explanation::default() }.at(place.clone()).predicted();
     let explanation = match kind {
-        FaultKind::SwitchedOff => explanation.rests_on(source.clone()),
-        _ if kind.needs_event() => explanation,
+        ConnectionFaultKind::SwitchedOff => explanation.rests_on(source.clone()),
+        _ if kind.needs_restart_or_failover() => explanation,
         _ => explanation.fails(source.clone()),
     };
     Some(connection_draft(connection, Some(*kind), explanation))
@@ -419,16 +431,16 @@ fn predicted_failure(connection: &Connection) -> Option<Draft> {
 
 /// Returns the draft for a failed attempt. It names the predicted fault if that fits the failure.
 fn observed_failure(
-    connection: &Connection,
-    attempt: &Attempt,
-    observation: &Observation,
-) -> Option<Draft> {
+    connection: &AppConnection,
+    attempt: &ConnectionAttempt,
+    observation: &EventObservation,
+) -> Option<FindingDraft> {
     let dial = connection.dial.as_ref()?;
-    if attempt.result == Reach::ReadOnly && is_reported_for_service(dial, observation) {
+    if attempt.result == ConnectionOutcome::ReadOnly && is_reported_for_service(dial, observation) {
         return None;
     }
 
-    let has_user = matches!(dial.login, Login::Given { user: Some(_), .. });
+    let has_user = matches!(dial.login, ClientLogin::Given { user: Some(_), .. });
     let has_worked = has_ever_worked(connection, dial, attempt, observation);
     let observed = ObservedFault::from_attempt(attempt, has_user && has_worked);
     let predicted = connection.fault.as_ref();
@@ -445,7 +457,9 @@ fn observed_failure(
     // A change that gives a working client another user means that user to be sent.
     let has_new_user = has_user && !has_worked && !connection.old_logins.is_empty();
     let source = match known_cause {
-        Some(fault) if !has_new_user || fault.kind != FaultKind::Login => fault.source.clone(),
+        Some(fault) if !has_new_user || fault.kind != ConnectionFaultKind::Login => {
+            fault.source.clone()
+        }
         _ => attempt_source(attempt),
     };
 
@@ -464,51 +478,60 @@ fn observed_failure(
 
 /// Whether the client reached Redis as this user before an upgrade, or in another attempt.
 fn has_ever_worked(
-    connection: &Connection,
+    connection: &AppConnection,
     dial: &Dial,
-    attempt: &Attempt,
-    observation: &Observation,
+    attempt: &ConnectionAttempt,
+    observation: &EventObservation,
 ) -> bool {
     let mut attempts =
         observation.connections.iter().filter(|other| other.connection == attempt.connection);
     connection.old_logins.iter().any(|old| old.user() == dial.login.user())
-        || attempts.any(|other| other.result == Reach::Works)
+        || attempts.any(|other| other.result == ConnectionOutcome::Works)
 }
 
 /// Returns how the failure of an attempt is known. That a needless password makes the application
 /// fail is a guess about its client library.
-pub(super) fn attempt_source(attempt: &Attempt) -> Source {
-    if attempt.result == Reach::NeedlessPassword {
-        Source::inferred(NEEDLESS_PASSWORD[1])
+pub(super) fn attempt_source(attempt: &ConnectionAttempt) -> FactSource {
+    if attempt.result == ConnectionOutcome::NeedlessPassword {
+        FactSource::inferred(NEEDLESS_PASSWORD[1])
     } else {
-        Source::Observed
+        FactSource::Observed
     }
 }
 
 /// The fault that a failed attempt suggests by itself.
 struct ObservedFault {
     /// `None` if the attempt does not show the cause.
-    kind: Option<FaultKind>,
+    kind: Option<ConnectionFaultKind>,
     why: &'static str,
 }
 
 impl ObservedFault {
     /// `had_working_user` says whether the client logs in as an ACL user that once worked.
-    fn from_attempt(attempt: &Attempt, had_working_user: bool) -> Self {
+    fn from_attempt(attempt: &ConnectionAttempt, had_working_user: bool) -> Self {
         let error = attempt.reason.as_deref().unwrap_or_default();
         let (kind, why) = match attempt.result {
-            Reach::ReadOnly if attempt.after_event => {
-                (Some(FaultKind::Replica), "it stays with the old master, which is a replica")
+            ConnectionOutcome::ReadOnly if attempt.after_event => (
+                Some(ConnectionFaultKind::Replica),
+                "it stays with the old master, which is a replica",
+            ),
+            ConnectionOutcome::ReadOnly => {
+                (Some(ConnectionFaultKind::Replica), "its address leads to a replica")
             }
-            Reach::ReadOnly => (Some(FaultKind::Replica), "its address leads to a replica"),
-            Reach::LoginRefused if had_working_user => {
-                (Some(FaultKind::UserLost), "Redis no longer has its ACL user")
+            ConnectionOutcome::LoginRefused if had_working_user => {
+                (Some(ConnectionFaultKind::UserLost), "Redis no longer has its ACL user")
             }
-            Reach::LoginRefused => (Some(FaultKind::Login), "Redis refuses its login"),
-            Reach::NeedlessPassword => (Some(FaultKind::Login), NEEDLESS_PASSWORD[0]),
-            Reach::Unresolved => (Some(FaultKind::Host), "its host has no address"),
+            ConnectionOutcome::LoginRefused => {
+                (Some(ConnectionFaultKind::Login), "Redis refuses its login")
+            }
+            ConnectionOutcome::NeedlessPassword => {
+                (Some(ConnectionFaultKind::Login), NEEDLESS_PASSWORD[0])
+            }
+            ConnectionOutcome::Unresolved => {
+                (Some(ConnectionFaultKind::Host), "its host has no address")
+            }
             _ if error.contains("DB index") || error.contains("SELECT is not allowed") => {
-                (Some(FaultKind::Database), "Redis does not have its database")
+                (Some(ConnectionFaultKind::Database), "Redis does not have its database")
             }
             _ => (None, "Redis is running, and this connection fails"),
         };
@@ -517,15 +540,15 @@ impl ObservedFault {
 
     /// Whether the fault in the manifests is the cause of what the run saw. It is not if it only
     /// predicts something for later.
-    fn is_explained_by(&self, fault: &Fault) -> bool {
-        let strikes_before_login = fault.kind < FaultKind::Login;
+    fn is_explained_by(&self, fault: &ConnectionFault) -> bool {
+        let strikes_before_login = fault.kind < ConnectionFaultKind::Login;
         let is_same_kind = self.kind == Some(fault.kind);
-        strikes_before_login || (is_same_kind && fault.kind != FaultKind::Replica)
+        strikes_before_login || (is_same_kind && fault.kind != ConnectionFaultKind::Replica)
     }
 }
 
 /// Whether the rule `service-selects-replicas` already reports that the Service leads to a replica.
-fn is_reported_for_service(dial: &Dial, observation: &Observation) -> bool {
+fn is_reported_for_service(dial: &Dial, observation: &EventObservation) -> bool {
     let service = &dial.service.name;
     let has_read_only_sample = observation
         .services
@@ -543,19 +566,19 @@ fn is_reported_for_service(dial: &Dial, observation: &Observation) -> bool {
 }
 
 /// Returns the start of a finding's text: `Deployment shop/web cannot use redis:6379 (REDIS_URL)`.
-fn opening_clause(connection: &Connection, verb: &str) -> String {
+fn opening_clause(connection: &AppConnection, verb: &str) -> String {
     let address = if connection.address.is_empty() { "its URL" } else { &connection.address };
-    format!("{} {verb} {address} ({})", connection.client(), connection.setting)
+    format!("{} {verb} {address} ({})", connection.describe_clients(), connection.setting)
 }
 
 /// Makes a draft that blames the client's workload, under the rule for this kind of fault.
 fn connection_draft(
-    connection: &Connection,
-    kind: Option<FaultKind>,
+    connection: &AppConnection,
+    kind: Option<ConnectionFaultKind>,
     mut explanation: Explanation,
-) -> Draft {
+) -> FindingDraft {
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
-    explanation.sources.extend(connection.sources.of(kind).cloned());
-    Draft::new(rule_for(kind), explanation.hint_if(connection.is_assumed))
+    explanation.sources.extend(connection.sources.relevant_to(kind).cloned());
+    FindingDraft::new(rule_for(kind), explanation.hint_if(connection.is_assumed))
 }

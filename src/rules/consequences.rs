@@ -5,13 +5,13 @@
 
 use crate::{
     rules::{
-        Rule,
-        causes::{self, last_error},
-        context::Context,
+        CauseRule,
+        causes::{self, last_replication_error},
+        context::SymptomContext,
     },
     survival::{
         result::SymptomKind,
-        view::{Member, Monitor, Problem, ProblemKind as Kind},
+        view::{HealthProblem, Member, MonitoredMaster, ProblemKind as Kind},
         wordings::Logged,
     },
 };
@@ -46,7 +46,7 @@ pub(super) enum SymptomRank {
 
 /// Returns a key that sorts causes before their consequences. Symptoms from before the event come
 /// first.
-pub(super) fn order(context: &Context<'_>) -> (bool, SymptomRank) {
+pub(super) fn sort_key(context: &SymptomContext<'_>) -> (bool, SymptomRank) {
     let rank = match context.problem().map(|problem| problem.kind) {
         Some(Kind::Crash | Kind::Protected | Kind::Unschedulable) => SymptomRank::CannotRun,
         Some(Kind::NotReady) if context.member().is_some_and(Member::answers) => {
@@ -69,9 +69,13 @@ pub(super) fn order(context: &Context<'_>) -> (bool, SymptomRank) {
 
 /// Whether `effect` follows from `root`, which sorts earlier. `rule` is the rule that confirms a
 /// cause of `effect` if that symptom is taken alone.
-pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Rule>) -> bool {
+pub(super) fn follows(
+    effect: &SymptomContext<'_>,
+    root: &SymptomContext<'_>,
+    rule: Option<&CauseRule>,
+) -> bool {
     let Some(cause) = root.problem() else {
-        return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
+        return root.is_not_promoted() && effect.has_problem(&[Kind::NoMaster]);
     };
     if sentinels_act_alone(root) && follows_from_rival_failovers(effect, rule) {
         return true;
@@ -88,10 +92,14 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Ru
 
 /// Whether a symptom that is no health problem, such as lost writes, follows from the root's
 /// problem `cause`.
-fn outcome_follows(effect: &Context<'_>, root: &Context<'_>, cause: &Problem) -> bool {
+fn outcome_follows(
+    effect: &SymptomContext<'_>,
+    root: &SymptomContext<'_>,
+    cause: &HealthProblem,
+) -> bool {
     match effect.symptom.kind {
         SymptomKind::NotPromoted { .. } => {
-            let prevents_failover = root.is(&[
+            let prevents_failover = root.has_problem(&[
                 Kind::ReplicaNotSynced,
                 Kind::SentinelWithoutMaster,
                 Kind::SentinelWithoutPeers,
@@ -108,10 +116,10 @@ fn outcome_follows(effect: &Context<'_>, root: &Context<'_>, cause: &Problem) ->
 
 /// Whether the effect's health problem follows from the root's problem `cause`.
 fn problem_follows(
-    effect: &Context<'_>,
-    problem: &Problem,
-    root: &Context<'_>,
-    cause: &Problem,
+    effect: &SymptomContext<'_>,
+    problem: &HealthProblem,
+    root: &SymptomContext<'_>,
+    cause: &HealthProblem,
 ) -> bool {
     let sentinels = &root.facts.roles.sentinels;
     let root_is_sentinel = sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
@@ -126,7 +134,7 @@ fn problem_follows(
     let master_down = redis_down && effect.view().masters().next().is_none();
     let no_single_master = sidecar_hides_pod
         || master_down
-        || root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
+        || root.has_problem(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
 
     let sentinel_delays_redis = sentinel_down && waits_for_a_pod(root) && same_workload;
     let lacks_replica = redis_down || sentinel_delays_redis || cause.kind == Kind::ReplicaNotSynced;
@@ -149,14 +157,14 @@ fn problem_follows(
         }
         Kind::RefusesWrites => {
             lacks_redis
-                && (effect.refusal("NOREPLICAS").is_some()
-                    || effect.refusal("CLUSTERDOWN").is_some())
+                && (effect.write_error_with_code("NOREPLICAS").is_some()
+                    || effect.write_error_with_code("CLUSTERDOWN").is_some())
         }
         Kind::SentinelWithoutPeers => {
             lacks_redis || sentinel_down || cause.kind == Kind::SentinelWithoutMaster
         }
         Kind::ClientsFail => {
-            effect.refusal("READONLY").is_none()
+            effect.write_error_with_code("READONLY").is_none()
                 && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
         }
     }
@@ -164,7 +172,7 @@ fn problem_follows(
 
 /// Whether the server's workload is a StatefulSet with a pod that is not ready. It then creates no
 /// further pod.
-fn waits_for_a_pod(context: &Context<'_>) -> bool {
+fn waits_for_a_pod(context: &SymptomContext<'_>) -> bool {
     let workload = &context.server().id.workload;
     if workload.kind != "StatefulSet" {
         return false;
@@ -178,8 +186,8 @@ fn waits_for_a_pod(context: &Context<'_>) -> bool {
 }
 
 /// Whether this replica cannot connect to the master that the Sentinel in its pod monitors.
-fn cannot_reach_monitored_master(replica: &Context<'_>) -> bool {
-    if !replica.is(&[Kind::ReplicaNotSynced]) {
+fn cannot_reach_monitored_master(replica: &SymptomContext<'_>) -> bool {
+    if !replica.has_problem(&[Kind::ReplicaNotSynced]) {
         return false;
     }
     let Some(member) = replica.member() else { return false };
@@ -191,13 +199,14 @@ fn cannot_reach_monitored_master(replica: &Context<'_>) -> bool {
         .monitors()
         .filter(|(sentinel, _)| sentinel.pod == member.pod)
         .any(|(_, monitor)| unreachable_master == Some(&monitor.host));
-    is_monitored && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
+    is_monitored
+        && last_replication_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
 }
 
 /// Whether, before the event, several Sentinels could each fail over on their own.
-fn sentinels_act_alone(root: &Context<'_>) -> bool {
+fn sentinels_act_alone(root: &SymptomContext<'_>) -> bool {
     if !root.is_before_event()
-        || !root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
+        || !root.has_problem(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
     {
         return false;
     }
@@ -212,13 +221,13 @@ fn sentinels_act_alone(root: &Context<'_>) -> bool {
 }
 
 /// Whether a Sentinel knows a replica but no other Sentinel, and needs no other vote.
-fn can_fail_over_alone(monitor: &Monitor) -> bool {
+fn can_fail_over_alone(monitor: &MonitoredMaster) -> bool {
     monitor.quorum == 1 && monitor.other_sentinels == 0 && !monitor.reachable_replicas.is_empty()
 }
 
 /// Whether failovers that contradict each other explain the symptom. `rule` is the rule that
 /// confirms a cause if the symptom is taken alone.
-fn follows_from_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
+fn follows_from_rival_failovers(effect: &SymptomContext<'_>, rule: Option<&CauseRule>) -> bool {
     // At an upgrade, the Sentinels were those of the old manifests.
     if effect.observation.is_upgrade() {
         return false;
@@ -226,7 +235,7 @@ fn follows_from_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bo
 
     let view = effect.view();
     let has_wrong_roles = match effect.symptom.kind {
-        SymptomKind::NotRecovered(_) if effect.is(&ROLE_PROBLEMS) => {
+        SymptomKind::NotRecovered(_) if effect.has_problem(&ROLE_PROBLEMS) => {
             view.masters().count() != 1
                 || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
         }
@@ -236,7 +245,7 @@ fn follows_from_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bo
     };
 
     match rule {
-        Some(rule) => has_wrong_roles && causes::OF_ROLES.contains(&rule.id),
+        Some(rule) => has_wrong_roles && causes::WRONG_ROLE_RULE_IDS.contains(&rule.id),
         None => true,
     }
 }

@@ -9,24 +9,26 @@ use crate::{
         Place,
         roles::{Redis, Server},
     },
-    rules::{Facts, explanation::Explanation},
+    rules::{ManifestFacts, explanation::Explanation},
     survival::{
         Capacity,
-        events::Master,
-        observation::{Crash, Fault, Log, Observation, Shard, WriteOutcome},
-        result::{Limit, Symptom, SymptomKind},
-        view::{Member, Monitor, Problem, ProblemKind, Topology, View},
+        events::MasterFault,
+        observation::{
+            ContainerLog, CrashRecord, EventObservation, InjectedFault, ShardRecord, WriteOutcome,
+        },
+        result::{CapacityLimit, Symptom, SymptomKind},
+        view::{HealthProblem, HealthView, Member, MonitoredMaster, ProblemKind, RedisTopology},
     },
 };
 
 /// A symptom that the rules try to explain.
-pub(super) struct Context<'a> {
-    pub(super) facts: &'a Facts<'a>,
-    pub(super) observation: &'a Observation,
+pub(super) struct SymptomContext<'a> {
+    pub(super) facts: &'a ManifestFacts<'a>,
+    pub(super) observation: &'a EventObservation,
     pub(super) symptom: &'a Symptom,
 }
 
-impl<'a> Context<'a> {
+impl<'a> SymptomContext<'a> {
     /// Starts an explanation that blames the server with the symptom.
     pub(super) fn explain(&self, why: impl Into<String>) -> Explanation {
         Explanation::new(self.server(), why)
@@ -45,7 +47,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the health problem, if the symptom is one from before or after the event.
-    pub(super) fn problem(&self) -> Option<&'a Problem> {
+    pub(super) fn problem(&self) -> Option<&'a HealthProblem> {
         match &self.symptom.kind {
             SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) => Some(problem),
             _ => None,
@@ -53,17 +55,17 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the health problem, if it is of one of these kinds.
-    pub(super) fn problem_of(&self, kinds: &[ProblemKind]) -> Option<&'a Problem> {
+    pub(super) fn problem_of(&self, kinds: &[ProblemKind]) -> Option<&'a HealthProblem> {
         self.problem().filter(|problem| kinds.contains(&problem.kind))
     }
 
     /// Whether the symptom is a health problem of one of these kinds.
-    pub(super) fn is(&self, kinds: &[ProblemKind]) -> bool {
+    pub(super) fn has_problem(&self, kinds: &[ProblemKind]) -> bool {
         self.problem_of(kinds).is_some()
     }
 
     /// Returns the event's measurements, if the symptom is that it ran into this limit.
-    pub(super) fn limit(&self, limit: Limit) -> Option<&'a Capacity> {
+    pub(super) fn capacity_at_limit(&self, limit: CapacityLimit) -> Option<&'a Capacity> {
         if self.symptom.kind != SymptomKind::Limit(limit) {
             return None;
         }
@@ -95,7 +97,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the injected fault, if the symptom is about the failover that it should cause.
-    pub(super) fn fault(&self) -> Option<&'a Fault> {
+    pub(super) fn fault(&self) -> Option<&'a InjectedFault> {
         match self.symptom.kind {
             SymptomKind::NotPromoted { fault } | SymptomKind::NoMajority { fault, .. } => {
                 self.observation.faults.get(fault)
@@ -105,7 +107,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the shard that lost writes, or `None` for any other symptom.
-    pub(super) fn shard(&self) -> Option<&'a Shard> {
+    pub(super) fn shard(&self) -> Option<&'a ShardRecord> {
         match self.symptom.kind {
             SymptomKind::Lost { shard } | SymptomKind::LostInFlight { shard, .. } => {
                 self.observation.shards.get(shard)
@@ -115,11 +117,11 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the shard that lost writes, if a restart can explain the loss.
-    pub(super) fn restarted_shard(&self) -> Option<&'a Shard> {
+    pub(super) fn restarted_shard(&self) -> Option<&'a ShardRecord> {
         // If only processes from before the event were master, the disk played no part.
         let has_restarted_master = self
             .later_views()
-            .flat_map(View::masters)
+            .flat_map(HealthView::masters)
             .any(|(master, _)| !self.ran_before_event(master));
         if !has_restarted_master {
             return None;
@@ -140,7 +142,7 @@ impl<'a> Context<'a> {
 
     /// Returns the shard that lost earlier writes at an upgrade, first as it was before the upgrade
     /// and then with its new master.
-    pub(super) fn upgraded_shard(&self) -> Option<(&'a Shard, &'a Shard)> {
+    pub(super) fn upgraded_shard(&self) -> Option<(&'a ShardRecord, &'a ShardRecord)> {
         let old = self.restarted_shard()?;
         if !self.lost_earlier_writes() {
             return None;
@@ -168,12 +170,12 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the views since the event began.
-    pub(super) fn later_views(&self) -> impl Iterator<Item = &'a View> {
+    pub(super) fn later_views(&self) -> impl Iterator<Item = &'a HealthView> {
         self.observation.views.iter().chain(self.observation.after.iter().map(|after| &after.view))
     }
 
     /// Returns the state of the deployment when the symptom was seen.
-    pub(super) fn view(&self) -> &'a View {
+    pub(super) fn view(&self) -> &'a HealthView {
         if let Some(election) = self.fault().and_then(|fault| fault.election.as_ref()) {
             return &election.view;
         }
@@ -226,7 +228,7 @@ impl<'a> Context<'a> {
 
     /// Returns the line of one of the server's settings.
     pub(super) fn setting(&self, name: &str) -> Option<Place> {
-        Facts::setting(self.server(), name)
+        ManifestFacts::setting(self.server(), name)
     }
 
     /// Returns the line of a field of the server's container or pod.
@@ -241,7 +243,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the member's logs, oldest first.
-    pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'a Log> {
+    pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'a ContainerLog> {
         let member = self.member();
         self.observation.logs.iter().filter(move |log| {
             member.is_some_and(|member| log.pod == member.pod && log.container == member.container)
@@ -249,12 +251,12 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the log of the process that the event hit.
-    pub(super) fn old_log(&self) -> Option<&'a Log> {
+    pub(super) fn old_log(&self) -> Option<&'a ContainerLog> {
         self.logs().rfind(|log| log.before_event)
     }
 
     /// Returns the log of the process that replaced the shard's master.
-    pub(super) fn new_log(&self) -> Option<&'a Log> {
+    pub(super) fn new_log(&self) -> Option<&'a ContainerLog> {
         let pod = self.read_back_pod()?;
         let container = &self.server().id.name;
         let successor_logs = self
@@ -266,7 +268,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the details of the crash, if the symptom is one.
-    pub(super) fn crash(&self) -> Option<&'a Crash> {
+    pub(super) fn crash(&self) -> Option<&'a CrashRecord> {
         let problem = self.problem_of(&[ProblemKind::Crash])?;
         self.observation
             .crashes
@@ -276,7 +278,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the error that writes get, if the symptom is that they fail with this error code.
-    pub(super) fn refusal(&self, code: &str) -> Option<&'a str> {
+    pub(super) fn write_error_with_code(&self, code: &str) -> Option<&'a str> {
         let problem = self.problem_of(&[ProblemKind::RefusesWrites, ProblemKind::ClientsFail])?;
         if let Some(error) = error_with_code(&problem.text, code) {
             return Some(error);
@@ -299,7 +301,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns a `CLUSTERDOWN` reply of any node.
-    pub(super) fn cluster_down(&self) -> Option<&'a str> {
+    pub(super) fn cluster_down_error(&self) -> Option<&'a str> {
         self.view()
             .redis()
             .filter_map(|(_, redis)| redis.refuses.as_deref())
@@ -309,18 +311,21 @@ impl<'a> Context<'a> {
 
     /// Whether a Redis Cluster that was whole before the event did not form again.
     pub(super) fn is_cluster_broken(&self) -> bool {
-        if self.observation.topology != Topology::Cluster || !self.is_not_recovered() {
+        if self.observation.topology != RedisTopology::Cluster || !self.is_not_recovered() {
             return false;
         }
-        self.is(&[ProblemKind::ClusterSplit, ProblemKind::NoMaster, ProblemKind::ReplicaNotSynced])
-            || self.refusal("CLUSTERDOWN").is_some()
+        self.has_problem(&[
+            ProblemKind::ClusterSplit,
+            ProblemKind::NoMaster,
+            ProblemKind::ReplicaNotSynced,
+        ]) || self.write_error_with_code("CLUSTERDOWN").is_some()
     }
 
     /// Counts the Sentinels that could vote. Those that were isolated with the master could not.
-    pub(super) fn voters(&self) -> u64 {
+    pub(super) fn voter_count(&self) -> u64 {
         let event = self.observation.event;
         let isolates_master =
-            event.is_some_and(|event| event.traits().master == Some(Master::Isolated));
+            event.is_some_and(|event| event.traits().master == Some(MasterFault::Isolated));
         let isolated_pods: &[String] = match self.fault() {
             Some(fault) if isolates_master => &fault.pods,
             _ => &[],
@@ -332,7 +337,7 @@ impl<'a> Context<'a> {
 
     /// Returns the monitored masters as the Sentinel with the problem reports them. If the problem
     /// names no Sentinel, returns the reports of all Sentinels.
-    pub(super) fn monitors(&self) -> impl Iterator<Item = (&'a Member, &'a Monitor)> {
+    pub(super) fn monitors(&self) -> impl Iterator<Item = (&'a Member, &'a MonitoredMaster)> {
         let sentinel = self.member().filter(|member| member.is_sentinel);
         self.view()
             .monitors()

@@ -3,12 +3,13 @@
 
 use super::{
     logs::message,
-    stand_ins::{Lack, StandIn},
+    stand_ins::{ImageStandIn, StandInGap},
 };
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{
-        Index, Maker, ManifestSet, Object, Place, Reference, Roles, Workload,
+        ManifestSet, Object, ObjectIndex, Place, Roles, SecretGenerator, Workload,
+        WorkloadReference,
         compose::prepares_volume,
         json::{every_text, list, text},
         roles::{Config, Server, Setting},
@@ -27,18 +28,18 @@ pub(crate) struct FailedPod<'a> {
     pub(crate) roles: &'a Roles,
     pub(crate) applied: &'a Applied,
     pub(crate) obstacle: &'a Obstacle,
-    /// The log of the container that exits, as [`end_of`] shortens it.
+    /// The log of the container that exits, as [`log_excerpt`] shortens it.
     pub(crate) log: Vec<String>,
 }
 
 /// Why a container does not start.
-pub(crate) enum Diagnosis {
+pub(crate) enum CrashDiagnosis {
     /// The kubelet does not create the container.
     NotCreated { cause: Cause, place: Place },
     /// The container's program exits or cannot run.
     Exits { cause: Cause, place: Place },
     /// The stand-in for the container's image lacks something.
-    StandIn { lack: Lack, place: Place },
+    StandIn { lack: StandInGap, place: Place },
     /// Our own init container of a Compose service needs a tool that the image lacks.
     NoTools { image: String, place: Place },
     /// Our own runtime failed.
@@ -54,7 +55,7 @@ struct FailedPart<'a> {
 }
 
 impl FailedPod<'_> {
-    pub(crate) fn diagnose(&self) -> Diagnosis {
+    pub(crate) fn diagnose(&self) -> CrashDiagnosis {
         let error = self.obstacle.words.trim_end_matches([':', ' ']);
         let part = self.failed_part();
         let cause = Cause {
@@ -67,30 +68,30 @@ impl FailedPod<'_> {
             let place = first_quoted(error)
                 .and_then(|name| place_of_value(self.workload, name))
                 .unwrap_or_else(|| self.workload.place.clone());
-            return Diagnosis::NotCreated { cause, place };
+            return CrashDiagnosis::NotCreated { cause, place };
         };
 
         // Docker can make any mount point, so a Compose file is not to blame for this.
         let lacks_mount_point =
             self.workload.is_of_compose() && error.contains("making the mount point");
         if lacks_mount_point || error.contains(": starting the container: ") {
-            return Diagnosis::Runtime(cause.text);
+            return CrashDiagnosis::Runtime(cause.text);
         }
 
         let (image, place) = image_of(self.workload, container)
             .unwrap_or_else(|| (String::new(), self.workload.place.clone()));
-        if let Some(stand_in) = StandIn::applied(self.applied, &image)
+        if let Some(stand_in) = ImageStandIn::applied(self.applied, &image)
             && let Some(lack) = stand_in.lacks_to_start(error, &self.log)
         {
-            return Diagnosis::StandIn { lack, place };
+            return CrashDiagnosis::StandIn { lack, place };
         }
         if self.is_generated_init_container(container) && self.misses_a_program() {
-            return Diagnosis::NoTools { image, place };
+            return CrashDiagnosis::NoTools { image, place };
         }
 
         let refused_line =
             part.server.and_then(|server| place_of_directive(&server.config, &self.log));
-        Diagnosis::Exits { cause, place: refused_line.unwrap_or(place) }
+        CrashDiagnosis::Exits { cause, place: refused_line.unwrap_or(place) }
     }
 
     /// Whether this is the init container that we add to prepare a volume of a Compose service. The
@@ -142,14 +143,14 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
 
 /// Returns an assumption if the kubelet's error names a key that an operator adds to a Secret of
 /// the files. Such an error says nothing about production.
-pub(crate) fn key_of_an_operator(
+pub(crate) fn operator_key_assumption(
     written: &ManifestSet,
     workload: &Object,
     error: &str,
 ) -> Option<Assumption> {
-    let index = Index::of(written);
-    let makers = Maker::all_of(written);
-    let references = Reference::all_of(&index, &Workload::of(workload)?);
+    let index = ObjectIndex::new(written);
+    let makers = SecretGenerator::find_all(written);
+    let references = WorkloadReference::for_workload(&index, &Workload::of(workload)?);
     if references.iter().any(|reference| reference.is_met(&index, &makers) == Some(false)) {
         return None;
     }
@@ -162,7 +163,11 @@ pub(crate) fn key_of_an_operator(
                 "an operator adds the key {entry} to {}; pass the whole Secret with --with FILE",
                 reference.to
             );
-            return Some(Assumption::hindering(Kind::Ignored, reference.to.to_string(), text));
+            return Some(Assumption::hindering(
+                AssumptionKind::Ignored,
+                reference.to.to_string(),
+                text,
+            ));
         }
     }
     None
@@ -170,7 +175,7 @@ pub(crate) fn key_of_an_operator(
 
 /// Returns the few lines of a log that show why a program exited, without time stamps. They begin
 /// at a known error, or else they are the last lines.
-pub(crate) fn end_of(log: &str) -> Vec<String> {
+pub(crate) fn log_excerpt(log: &str) -> Vec<String> {
     let mut lines: Vec<&str> = log.lines().map(message).filter(|line| !line.is_empty()).collect();
 
     // A Go program, such as the exporter, prints its whole help after the wrong flag.
@@ -349,9 +354,9 @@ spec:
             roles: &roles,
             applied: &applied,
             obstacle: &obstacle,
-            log: end_of(log),
+            log: log_excerpt(log),
         };
-        assert_eq!(matches!(failed.diagnose(), Diagnosis::NoTools { .. }), is_ours);
+        assert_eq!(matches!(failed.diagnose(), CrashDiagnosis::NoTools { .. }), is_ours);
     }
 
     #[test]
@@ -359,18 +364,18 @@ spec:
         let log = "7:X 21 Dec 2026 07:36:00.123 # Sentinel started\n\n*** FATAL CONFIG FILE ERROR \
                    (Redis 7.2.4) ***\nReading the configuration file, at line 4\n";
         assert_eq!(
-            end_of(log),
+            log_excerpt(log),
             [
                 "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***",
                 "Reading the configuration file, at line 4"
             ]
         );
         assert_eq!(
-            end_of("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"),
+            log_excerpt("7:X 21 Dec 2026 07:36:00.123 # Can't open  the log\n"),
             ["Can't open  the log"]
         );
         assert_eq!(
-            end_of("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"),
+            log_excerpt("unknown flag: -x\nUsage of /redis_exporter:\n  -version\n"),
             ["unknown flag: -x"]
         );
     }
@@ -383,7 +388,7 @@ spec:
             let log: String =
                 (0..6).map(|digit| PARTS[number / PARTS.len().pow(digit) % PARTS.len()]).collect();
             let log = log.repeat(3);
-            let end = end_of(&log);
+            let end = log_excerpt(&log);
             assert!(
                 end.len() <= LOG_LINES && end.iter().all(|line| log.contains(line.as_str())),
                 "{log:?}: {end:?}"

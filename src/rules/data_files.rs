@@ -6,10 +6,10 @@
 use crate::{
     base::{glob::Glob, products},
     manifest::{
-        normal,
-        roles::{Command, Script, Server, commands_of},
+        normalize_path,
+        roles::{Script, ScriptCommand, Server, commands_of},
     },
-    rules::Facts,
+    rules::ManifestFacts,
 };
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,7 @@ const HARMLESS_CLI_ARGUMENTS: &[&str] = &[
 
 /// The effect of a command on the data files. The mildest comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Effect {
+pub(super) enum DataFileEffect {
     None,
     /// The program or one of its paths is not understood, or it may write a data file.
     Unknown,
@@ -56,7 +56,7 @@ pub(super) struct DataFiles {
 
 /// Returns the names of the append-only files, both of Redis 6 and of later versions. They are
 /// relative to the data directory.
-pub(super) fn append_only(server: &Server) -> Vec<String> {
+pub(super) fn append_only_files(server: &Server) -> Vec<String> {
     let file = server.config.value("appendfilename").unwrap_or("appendonly.aof");
     let folder = server.config.value("appenddirname").unwrap_or("appendonlydir");
     let parts =
@@ -68,7 +68,7 @@ impl DataFiles {
     /// Locates the named files of a directory of the server in the script's container. `None` if
     /// that container does not mount them.
     pub(super) fn named(
-        facts: &Facts<'_>,
+        facts: &ManifestFacts<'_>,
         server: &Server,
         directory: &str,
         names: &[String],
@@ -95,73 +95,80 @@ impl DataFiles {
     }
 
     /// Locates all data files of the Redis under test in the script's container.
-    pub(super) fn all(facts: &Facts<'_>, script: &Script) -> Option<Self> {
+    pub(super) fn all(facts: &ManifestFacts<'_>, script: &Script) -> Option<Self> {
         let server = &facts.redis.server;
-        let mut names = append_only(server);
+        let mut names = append_only_files(server);
         names.push(server.config.value("dbfilename").unwrap_or("dump.rdb").to_owned());
         Self::named(facts, server, &facts.redis.data.dir, &names, script)
     }
 
     /// Returns the worst effect of the command's program and of the redirection of its output.
-    pub(super) fn effect_of(&self, command: &Command) -> Effect {
+    pub(super) fn effect_of(&self, command: &ScriptCommand) -> DataFileEffect {
         let by_program = self.program_effect(command);
-        let by_redirection = self.on_paths(command, command.output.as_slice(), Effect::Unknown);
+        let by_redirection =
+            self.on_paths(command, command.output.as_slice(), DataFileEffect::Unknown);
         by_program.max(by_redirection)
     }
 
-    fn program_effect(&self, command: &Command) -> Effect {
+    fn program_effect(&self, command: &ScriptCommand) -> DataFileEffect {
         // The commands of the script or function that it calls are listed too.
         if command.is_followed {
-            return Effect::None;
+            return DataFileEffect::None;
         }
 
         let operands: Vec<String> =
             command.arguments().iter().filter(|word| !word.starts_with('-')).cloned().collect();
         match command.program() {
-            "rm" | "unlink" => self.on_paths(command, &operands, Effect::Removes),
+            "rm" | "unlink" => self.on_paths(command, &operands, DataFileEffect::Removes),
             // The repair that turns on the append-only file converts the snapshot in this way.
-            "mv" if operands == ["temp.rdb", "appendonly.aof"] => Effect::None,
+            "mv" if operands == ["temp.rdb", "appendonly.aof"] => DataFileEffect::None,
             "mv" | "cp" | "ln" | "install" => self.copy_effect(command, &operands),
             "trap" => self.trap_effect(operands.first().map_or("", String::as_str)),
-            "command" if command.has_argument("-v") => Effect::None,
-            "docker-entrypoint.sh" if self.entry_point_starts_server(command) => Effect::None,
+            "command" if command.has_argument("-v") => DataFileEffect::None,
+            "docker-entrypoint.sh" if self.entry_point_starts_server(command) => {
+                DataFileEffect::None
+            }
             "sed" if may_edit_in_place(command) => {
                 let edited_file = operands.last().cloned();
-                self.on_paths(command, edited_file.as_slice(), Effect::Unknown)
+                self.on_paths(command, edited_file.as_slice(), DataFileEffect::Unknown)
             }
-            "sed" => Effect::None,
+            "sed" => DataFileEffect::None,
             "tee" | "truncate" | "openssl" | "sort" => {
-                self.on_paths(command, &operands, Effect::Unknown)
+                self.on_paths(command, &operands, DataFileEffect::Unknown)
             }
             "find" => self.find_effect(command),
-            "xargs" if operands.first().is_some_and(|program| is_harmless(program)) => Effect::None,
-            program if is_harmless_cli_call(command) || is_harmless(program) => Effect::None,
-            _ => Effect::Unknown,
+            "xargs" if operands.first().is_some_and(|program| is_harmless(program)) => {
+                DataFileEffect::None
+            }
+            program if is_harmless_cli_call(command) || is_harmless(program) => {
+                DataFileEffect::None
+            }
+            _ => DataFileEffect::Unknown,
         }
     }
 
     /// Whether this call of `docker-entrypoint.sh` runs the official script, and starts the server.
-    fn entry_point_starts_server(&self, command: &Command) -> bool {
+    fn entry_point_starts_server(&self, command: &ScriptCommand) -> bool {
         self.has_official_entry_point
             && command.arguments().first().is_none_or(|first| is_for_server(first))
     }
 
-    fn trap_effect(&self, action: &str) -> Effect {
+    fn trap_effect(&self, action: &str) -> DataFileEffect {
         // One word names a function, whose commands are listed.
         if !action.contains([' ', '/']) {
-            return Effect::None;
+            return DataFileEffect::None;
         }
 
         let commands = commands_of(&["sh", "-c", action].map(serde_json::Value::from));
-        let is_harmless = commands
-            .iter()
-            .all(|command| command.program() != "trap" && self.effect_of(command) == Effect::None);
-        if is_harmless { Effect::None } else { Effect::Unknown }
+        let is_harmless = commands.iter().all(|command| {
+            command.program() != "trap" && self.effect_of(command) == DataFileEffect::None
+        });
+        if is_harmless { DataFileEffect::None } else { DataFileEffect::Unknown }
     }
 
     /// Returns the effect of `mv`, `cp`, `ln` or `install`.
-    fn copy_effect(&self, command: &Command, operands: &[String]) -> Effect {
-        let Some((target, sources)) = operands.split_last() else { return Effect::None };
+    fn copy_effect(&self, command: &ScriptCommand, operands: &[String]) -> DataFileEffect {
+        let Some((target, sources)) = operands.split_last() else { return DataFileEffect::None };
 
         // The target may be a folder or a file.
         let mut written: Vec<String> = sources
@@ -172,34 +179,34 @@ impl DataFiles {
         written.push(target.clone());
 
         let on_sources = if command.program() == "mv" {
-            self.on_paths(command, sources, Effect::Moves)
+            self.on_paths(command, sources, DataFileEffect::Moves)
         } else {
-            Effect::None
+            DataFileEffect::None
         };
-        on_sources.max(self.on_paths(command, &written, Effect::Unknown))
+        on_sources.max(self.on_paths(command, &written, DataFileEffect::Unknown))
     }
 
     /// Returns the effect of `find FOLDER …`. Only `-name`, `-type f`, `-mindepth 1` and `-delete`
     /// are understood.
-    fn find_effect(&self, command: &Command) -> Effect {
+    fn find_effect(&self, command: &ScriptCommand) -> DataFileEffect {
         let words: Vec<&str> = command.arguments().iter().map(String::as_str).collect();
         let runs_program =
             words.windows(2).any(|pair| pair[0].starts_with("-exec") && !is_harmless(pair[1]));
         if !runs_program && !command.has_argument("-delete") {
-            return Effect::None;
+            return DataFileEffect::None;
         }
 
         let folder = words[0];
-        let mut effect = Effect::Removes;
+        let mut effect = DataFileEffect::Removes;
         for option in words[1..].chunks(2) {
             match option {
                 ["-name", pattern] if pattern.contains('$') => {
-                    return self.on_path(command, folder, Effect::Unknown);
+                    return self.on_path(command, folder, DataFileEffect::Unknown);
                 }
                 ["-name", pattern] if self.has_name_matching(pattern) => {}
-                ["-name", _] => effect = Effect::None,
+                ["-name", _] => effect = DataFileEffect::None,
                 ["-type", "f"] | ["-mindepth", "1"] | ["-delete"] => {}
-                _ => return self.on_path(command, folder, Effect::Unknown),
+                _ => return self.on_path(command, folder, DataFileEffect::Unknown),
             }
         }
         self.on_path(command, folder, effect)
@@ -214,43 +221,57 @@ impl DataFiles {
     }
 
     /// Returns the worst result of [`Self::on_path`] for these words.
-    fn on_paths(&self, command: &Command, words: &[String], effect: Effect) -> Effect {
+    fn on_paths(
+        &self,
+        command: &ScriptCommand,
+        words: &[String],
+        effect: DataFileEffect,
+    ) -> DataFileEffect {
         words
             .iter()
             .flat_map(|word| expand_braces(word))
             .map(|word| self.on_path(command, &word, effect))
             .max()
-            .unwrap_or(Effect::None)
+            .unwrap_or(DataFileEffect::None)
     }
 
     /// Returns `effect` if the word is a path or a pattern for a data file. If that depends on a
     /// variable, the effect is at most unknown.
-    fn on_path(&self, command: &Command, word: &str, effect: Effect) -> Effect {
+    fn on_path(
+        &self,
+        command: &ScriptCommand,
+        word: &str,
+        effect: DataFileEffect,
+    ) -> DataFileEffect {
         if word.is_empty() {
-            return Effect::None;
+            return DataFileEffect::None;
         }
 
         let directory = command.directory.as_deref().unwrap_or_default();
         let written = Path::new(directory).join(word);
-        let path = normal(&self.working_directory.join(&written)).display().to_string();
+        let path = normalize_path(&self.working_directory.join(&written)).display().to_string();
 
         if let Some((known_prefix, _)) = path.split_once(['$', '{']) {
             let may_be_anywhere =
                 word.starts_with('$') || written.to_string_lossy().starts_with('$');
             let may_match = may_be_anywhere
                 || self.paths.iter().any(|file| file.to_string_lossy().starts_with(known_prefix));
-            return if may_match { effect.min(Effect::Unknown) } else { Effect::None };
+            return if may_match {
+                effect.min(DataFileEffect::Unknown)
+            } else {
+                DataFileEffect::None
+            };
         }
 
         let glob = Glob::shell(&path);
         let is_match = |candidate: &Path| glob.matches(&candidate.to_string_lossy());
-        let affects_folders = effect == Effect::Moves || is_recursive(command);
+        let affects_folders = effect == DataFileEffect::Moves || is_recursive(command);
         let hits_data_file = if affects_folders {
             self.paths.iter().flat_map(|file| file.ancestors()).any(is_match)
         } else {
             self.paths.iter().map(PathBuf::as_path).any(is_match)
         };
-        if hits_data_file { effect } else { Effect::None }
+        if hits_data_file { effect } else { DataFileEffect::None }
     }
 }
 
@@ -259,16 +280,16 @@ fn is_harmless(program: &str) -> bool {
         || ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program, suffix))
 }
 
-fn is_harmless_cli_call(command: &Command) -> bool {
+fn is_harmless_cli_call(command: &ScriptCommand) -> bool {
     command.is_redis_cli() && HARMLESS_CLI_ARGUMENTS.iter().any(|word| command.has_argument(word))
 }
 
 /// Whether `sed` has an option that may be `-i`.
-fn may_edit_in_place(command: &Command) -> bool {
+fn may_edit_in_place(command: &ScriptCommand) -> bool {
     command.arguments().iter().any(|word| word.starts_with('-') && word.contains('i'))
 }
 
-fn is_recursive(command: &Command) -> bool {
+fn is_recursive(command: &ScriptCommand) -> bool {
     let mut short_options = command
         .arguments()
         .iter()

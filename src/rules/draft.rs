@@ -3,12 +3,12 @@
 //! In between it is a draft, which can still be merged with another or change its impact.
 
 use crate::{
-    manifest::Source,
+    manifest::FactSource,
     rules::{
-        Category, Rule,
+        Category, CauseRule,
         explanation::Explanation,
         push_new,
-        severity::{Impact, severity},
+        severity::{FindingImpact, severity},
     },
     verdicts::finding::{ASSUMES, Basis, Finding, Fix},
 };
@@ -19,16 +19,16 @@ const CAPITALIZED_WORDS: [&str; 9] =
     ["the ", "a ", "no ", "two ", "clients ", "nothing ", "drains ", "after ", "user "];
 
 /// A finding that has no severity yet.
-pub(super) struct Draft {
+pub(super) struct FindingDraft {
     /// [`Self::finish`] overwrites its severity.
     pub(super) finding: Finding,
     pub(super) category: Category,
-    pub(super) impact: Impact,
-    sources: Vec<Source>,
+    pub(super) impact: FindingImpact,
+    sources: Vec<FactSource>,
 }
 
-impl Draft {
-    pub(super) fn new(rule: &Rule, explanation: Explanation) -> Self {
+impl FindingDraft {
+    pub(super) fn new(rule: &CauseRule, explanation: Explanation) -> Self {
         let text = sentence(&explanation.why, explanation.quote.as_deref());
         let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
         let fix =
@@ -51,12 +51,12 @@ impl Draft {
     }
 
     /// Whether this rule made the draft.
-    pub(super) fn is(&self, rule: &Rule) -> bool {
+    pub(super) fn is_from_rule(&self, rule: &CauseRule) -> bool {
         self.finding.id == rule.id
     }
 
     /// Adds a fact that shows at least this impact.
-    pub(super) fn raise(&mut self, impact: Impact, source: Source) {
+    pub(super) fn raise(&mut self, impact: FindingImpact, source: FactSource) {
         self.impact = self.impact.max(impact);
         push_new(&mut self.sources, source);
     }
@@ -104,17 +104,17 @@ impl Draft {
     pub(super) fn finish(self) -> Finding {
         let mut finding = Finding {
             severity: severity(self.impact, &self.sources),
-            is_hint: self.impact == Impact::Hint,
-            is_failure: self.impact == Impact::Failure,
+            is_hint: self.impact == FindingImpact::Hint,
+            is_failure: self.impact == FindingImpact::Failure,
             ..self.finding
         };
 
         let mut guesses = Vec::new();
         for source in self.sources {
             match source {
-                Source::Observed | Source::Written => {}
-                Source::Inferred(guess) => push_new(&mut guesses, guess),
-                Source::Assumed { record, remedy } => {
+                FactSource::Observed | FactSource::Written => {}
+                FactSource::Inferred(guess) => push_new(&mut guesses, guess),
+                FactSource::Assumed { record, remedy } => {
                     let (first_letter, rest) =
                         record.text.split_at_checked(1).unwrap_or(("", &record.text));
                     finding.text.extend([" ", &first_letter.to_uppercase(), rest, "."]);

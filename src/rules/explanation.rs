@@ -2,9 +2,9 @@
 //! each fact is known. A rule builds it with the methods here, and it then becomes a finding.
 
 use crate::{
-    manifest::{Object, Place, Source, roles::Server},
-    rules::{logs, severity::Impact},
-    survival::{Event, view::View},
+    manifest::{FactSource, Object, Place, roles::Server},
+    rules::{logs, severity::FindingImpact},
+    survival::{Event, view::HealthView},
     verdicts::{finding::FixKind, survival::Cause},
 };
 
@@ -26,13 +26,13 @@ pub(super) struct Explanation {
     pub(super) endangers_data: bool,
     /// Whether the cause is predicted rather than observed in a run.
     pub(super) predicted: bool,
-    pub(super) impact: Impact,
+    pub(super) impact: FindingImpact,
     /// How each fact is known. The weakest source limits the severity.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<FactSource>,
     /// The event that the cause depends on.
     pub(super) event: Option<Event>,
     /// The entry for the report's `causes`. `None` means that `why` and `place` are used.
-    pub(super) released: Option<Cause>,
+    pub(super) reported_cause: Option<Cause>,
 }
 
 impl Explanation {
@@ -66,7 +66,7 @@ impl Explanation {
     }
 
     /// Adds the state of each Redis and Sentinel to the evidence.
-    pub(super) fn roles(mut self, view: &View) -> Self {
+    pub(super) fn with_roles(mut self, view: &HealthView) -> Self {
         self.evidence.extend(view.members.iter().map(ToString::to_string));
         self
     }
@@ -95,12 +95,12 @@ impl Explanation {
 
     /// Marks the cause as a failure: the manifests do not do what they set out to do. `source`
     /// says how that is known.
-    pub(super) fn fails(self, source: Source) -> Self {
-        Self { impact: Impact::Failure, ..self.rests_on(source) }
+    pub(super) fn fails(self, source: FactSource) -> Self {
+        Self { impact: FindingImpact::Failure, ..self.rests_on(source) }
     }
 
     /// Adds the source of a further fact.
-    pub(super) fn rests_on(mut self, source: Source) -> Self {
+    pub(super) fn rests_on(mut self, source: FactSource) -> Self {
         self.sources.push(source);
         self
     }
@@ -108,17 +108,17 @@ impl Explanation {
     /// Lowers the impact to a hint if `is_hint`, that is, if nothing shows that the cause matters
     /// for this Redis.
     pub(super) fn hint_if(self, is_hint: bool) -> Self {
-        if is_hint { Self { impact: Impact::Hint, ..self } } else { self }
+        if is_hint { Self { impact: FindingImpact::Hint, ..self } } else { self }
     }
 
     /// Names the event that would show the cause.
-    pub(super) fn of_event(self, event: Event) -> Self {
+    pub(super) fn for_event(self, event: Event) -> Self {
         Self { event: Some(event), ..self }
     }
 
     /// Returns the entry for the report's `causes`.
     pub(super) fn cause(&self) -> Cause {
-        self.released.clone().unwrap_or_else(|| Cause {
+        self.reported_cause.clone().unwrap_or_else(|| Cause {
             text: self.why.clone(),
             place: self.place.clone().filter(|place| place.line > 0),
         })

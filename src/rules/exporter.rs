@@ -2,8 +2,8 @@
 //! password. The file must be a JSON map of addresses to passwords.
 
 use crate::{
-    manifest::{Container, Source, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId},
-    rules::{Facts, explanation::Explanation},
+    manifest::{Container, FactSource, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId},
+    rules::{ManifestFacts, explanation::Explanation},
 };
 
 /// The first major and minor version that is known to need the map. Early versions ignore the file,
@@ -11,7 +11,7 @@ use crate::{
 const JSON_SINCE: [u32; 2] = [1, 20];
 
 /// Explains the first exporter of the Redis under test that has a bare password in its file.
-pub(super) fn bare_password_file(facts: &Facts<'_>) -> Option<Explanation> {
+pub(super) fn bare_password_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     facts
         .roles
         .exporters
@@ -22,7 +22,7 @@ pub(super) fn bare_password_file(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Whether an exporter runs in the pods of the Redis under test, or in a workload without Redis in
 /// the same namespace.
-fn may_export_tested_redis(facts: &Facts<'_>, id: &ContainerId) -> bool {
+fn may_export_tested_redis(facts: &ManifestFacts<'_>, id: &ContainerId) -> bool {
     let tested = &facts.redis.server.id.workload;
     if id.workload.namespace != tested.namespace {
         return false;
@@ -31,7 +31,7 @@ fn may_export_tested_redis(facts: &Facts<'_>, id: &ContainerId) -> bool {
         || facts.roles.redis.iter().all(|redis| redis.server.id.workload != id.workload)
 }
 
-fn explain(facts: &Facts<'_>, id: &ContainerId) -> Option<Explanation> {
+fn explain(facts: &ManifestFacts<'_>, id: &ContainerId) -> Option<Explanation> {
     if !needs_json(id) {
         return None;
     }
@@ -59,7 +59,7 @@ fn explain(facts: &Facts<'_>, id: &ContainerId) -> Option<Explanation> {
         .about(object, &id.pointer)
         .fix("Give the exporter `REDIS_PASSWORD` instead of a password file.");
     let keeps_redis_unready = id.workload == facts.redis.server.id.workload;
-    Some(if keeps_redis_unready { explanation.fails(Source::Written) } else { explanation })
+    Some(if keeps_redis_unready { explanation.fails(FactSource::Written) } else { explanation })
 }
 
 /// Whether the image is known to need the map. A tag without a version counts as recent.
@@ -76,7 +76,7 @@ fn needs_json(id: &ContainerId) -> bool {
 
 /// Returns the path of the password file that the exporter reads. It reads none if it has a
 /// password, which a script or `envFrom` may give it.
-fn password_file(facts: &Facts<'_>, container: &Container<'_>) -> Option<String> {
+fn password_file(facts: &ManifestFacts<'_>, container: &Container<'_>) -> Option<String> {
     let environment = facts.set.environment(container);
     let variable = |name: &str| environment.iter().find(|variable| variable.name == name);
     let arguments: Vec<&str> = container

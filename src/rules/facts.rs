@@ -3,15 +3,15 @@
 
 use crate::{
     manifest::{
-        Container, Index, Object, Place, Roles, Workload,
-        applications::Usage,
-        compose::{Names, in_compose_words},
+        Container, Object, ObjectIndex, Place, Roles, Workload,
+        applications::RedisUsage,
+        compose::{ComposeNames, in_compose_words},
         roles,
-        roles::{Command, Script, Server, Setting},
+        roles::{Script, ScriptCommand, Server, Setting},
     },
     rules::logs,
     survival::{
-        observation::{Observation, Shard},
+        observation::{EventObservation, ShardRecord},
         view::Member,
     },
     verdicts::finding::Finding,
@@ -23,23 +23,23 @@ const COMMAND_FIELDS: [&str; 4] =
     ["command", "args", "lifecycle/postStart/exec/command", "lifecycle/preStop/exec/command"];
 
 /// The manifests of one run.
-pub(crate) struct Facts<'a> {
-    pub(crate) set: &'a Index<'a>,
+pub(crate) struct ManifestFacts<'a> {
+    pub(crate) set: &'a ObjectIndex<'a>,
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
     /// How applications use the Redis under test.
-    pub(crate) usage: &'a Usage,
+    pub(crate) usage: &'a RedisUsage,
     /// The scripts of the Redis under test. They are cached because many rules ask for them.
     own_scripts: OnceLock<Arc<[Script]>>,
 }
 
-impl<'a> Facts<'a> {
+impl<'a> ManifestFacts<'a> {
     pub(crate) fn new(
-        set: &'a Index<'a>,
+        set: &'a ObjectIndex<'a>,
         roles: &'a Roles,
         redis: &'a roles::Redis,
-        usage: &'a Usage,
+        usage: &'a RedisUsage,
     ) -> Self {
         Self { set, roles, redis, usage, own_scripts: OnceLock::new() }
     }
@@ -58,7 +58,10 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns each shard with the server that was its master before the event.
-    pub(super) fn masters<'o>(&self, observation: &'o Observation) -> Vec<(&'o Shard, &'a Server)> {
+    pub(super) fn masters<'o>(
+        &self,
+        observation: &'o EventObservation,
+    ) -> Vec<(&'o ShardRecord, &'a Server)> {
         let view = &observation.before.view;
         let mut masters = Vec::new();
         for shard in &observation.shards {
@@ -82,12 +85,12 @@ impl<'a> Facts<'a> {
     }
 
     /// Rewrites a finding in the terms of Compose, if the Redis under test is a Compose service.
-    pub(super) fn reword(&self, finding: &mut Finding) {
+    pub(super) fn reword_for_compose(&self, finding: &mut Finding) {
         if !self.is_compose(&self.redis.server) {
             return;
         }
 
-        let names = Names::of(self.set.all);
+        let names = ComposeNames::for_set(self.set.manifests);
         let translate = |text: &str| in_compose_words(&names.restore(text));
         finding.text = translate(&finding.text);
         if let Some(title) = &mut finding.title {
@@ -100,7 +103,7 @@ impl<'a> Facts<'a> {
 
     /// Finds a Service by its name, preferably in the namespace under test.
     pub(super) fn service(&self, name: &str) -> Option<&'a Object> {
-        let named = self.set.all.of_kind("Service").filter(|service| service.name() == name);
+        let named = self.set.manifests.of_kind("Service").filter(|service| service.name() == name);
         named.min_by_key(|service| service.namespace() != self.redis.server.id.workload.namespace)
     }
 
@@ -153,14 +156,18 @@ impl<'a> Facts<'a> {
 
     fn parse_scripts(&self, server: &Server) -> Arc<[Script]> {
         let scripts = match self.container(server) {
-            Some(container) => Script::up_to(self.set, &container),
+            Some(container) => Script::read_up_to(self.set, &container),
             None => Vec::new(),
         };
         Arc::from(scripts)
     }
 
     /// Whether a matching command runs, or may run, when the pod of a server starts.
-    pub(super) fn may_run(&self, server: &Server, is_wanted: impl Fn(&Command) -> bool) -> bool {
+    pub(super) fn may_run(
+        &self,
+        server: &Server,
+        is_wanted: impl Fn(&ScriptCommand) -> bool,
+    ) -> bool {
         self.scripts(server).iter().flat_map(Script::at_start).any(is_wanted)
     }
 
@@ -201,7 +208,7 @@ impl<'a> Facts<'a> {
 
 /// Returns the lines of one container. Each command line comes word by word, and then joined. The
 /// lines of inline scripts and of mounted files follow.
-fn container_lines(set: &Index<'_>, container: &Container<'_>) -> Vec<(String, Place)> {
+fn container_lines(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<(String, Place)> {
     let object = container.workload.object;
     let mut lines = Vec::new();
     let mut multiline_texts = Vec::new();

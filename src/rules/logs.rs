@@ -1,6 +1,6 @@
 //! Searches the logs of Redis and Sentinel.
 
-use crate::survival::{observation::Log, wordings::Logged};
+use crate::survival::{observation::ContainerLog, wordings::Logged};
 
 /// A line in the log format of Redis: `1:M 25 Dec 2026 12:42:48.123 * Ready`.
 struct StampedLine<'l> {
@@ -38,7 +38,7 @@ pub(super) fn has_any(line: &str, texts: &[&str]) -> bool {
 }
 
 /// Returns the line that reports a complete snapshot at shutdown.
-pub(super) fn final_save(log: &Log) -> Option<&str> {
+pub(super) fn final_save(log: &ContainerLog) -> Option<&str> {
     log.lines
         .iter()
         .map(String::as_str)
@@ -48,14 +48,14 @@ pub(super) fn final_save(log: &Log) -> Option<&str> {
 
 /// The time in which one Redis process accepted connections, between two lines of its log.
 struct ServingPeriod<'l> {
-    log: &'l Log,
+    log: &'l ContainerLog,
     ready_line: &'l str,
     end_line: &'l str,
 }
 
 impl<'l> ServingPeriod<'l> {
     /// Returns `None` if the Redis never became ready.
-    fn from_log(log: &'l Log) -> Option<Self> {
+    fn from_log(log: &'l ContainerLog) -> Option<Self> {
         let ready_line = log.find(Logged::Ready)?;
 
         // A Redis that was killed ran at least until its last line.
@@ -73,7 +73,9 @@ impl<'l> ServingPeriod<'l> {
 
 /// Finds two pods whose Redis served at the same time. Returns the log of the old Redis, and that
 /// of the new one, which became ready while the old one accepted connections.
-pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Log; 2]> {
+pub(crate) fn overlap<'l>(
+    logs: impl Iterator<Item = &'l ContainerLog>,
+) -> Option<[&'l ContainerLog; 2]> {
     let periods: Vec<_> = logs.filter_map(ServingPeriod::from_log).collect();
     for old in &periods {
         for new in &periods {
@@ -87,17 +89,17 @@ pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Lo
 
 #[cfg(test)]
 mod tests {
-    use super::{Log, overlap};
+    use super::{ContainerLog, overlap};
     use rstest::rstest;
 
-    fn log(pod: &str, ready: u8, later: &[(u8, &str)]) -> Log {
+    fn log(pod: &str, ready: u8, later: &[(u8, &str)]) -> ContainerLog {
         let line = |(ms, text): (u8, &str)| format!("1:M 25 Dec 2026 12:42:48.{ms:03} * {text}");
         let lines = [(ready, "Ready to accept connections tcp")]
             .into_iter()
             .chain(later.iter().copied())
             .map(line)
             .collect();
-        Log { pod: pod.into(), lines, ..Log::default() }
+        ContainerLog { pod: pod.into(), lines, ..ContainerLog::default() }
     }
 
     #[rstest]

@@ -1,17 +1,17 @@
 //! Writes the documentation of each rule, for the `explain` command and `docs/reference/rules.md`.
 
-use crate::rules::Rule;
+use crate::rules::CauseRule;
 
 /// Returns the ids of all rules, sorted.
 pub(crate) fn ids() -> Vec<&'static str> {
-    let mut ids: Vec<&str> = Rule::all().map(|rule| rule.id).collect();
+    let mut ids: Vec<&str> = CauseRule::all().map(|rule| rule.id).collect();
     ids.sort_unstable();
     ids
 }
 
 /// Returns a rule's reason, example and fix as Markdown, or `None` if no rule has this id.
 pub(crate) fn explain(id: &str) -> Option<String> {
-    let rule = Rule::with_id(id)?;
+    let rule = CauseRule::with_id(id)?;
 
     let mut text = format!("## {id}\n\n{}\n", rule.explanation);
     if let Some([example, near_miss]) = rule.example {

@@ -1,7 +1,7 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
 //!
 //! An observation is the record of one run, and a symptom is something that went wrong in it, such
-//! as lost writes. A rule that applies returns an [`Explanation`]. That becomes a [`Draft`], which
+//! as lost writes. A rule that applies returns an [`Explanation`]. That becomes a [`FindingDraft`], which
 //! is weighed by what the Redis is used for and then reported as a [`Finding`]. Many rules can also
 //! predict their cause from the manifests alone.
 
@@ -35,34 +35,34 @@ mod uses;
 mod workers;
 
 use crate::{
-    manifest::{Edit, LooseEnd, Place, Source, roles::Redis},
+    manifest::{Edit, FactSource, LooseEnd, Place, roles::Redis},
     rules::{
-        context::Context,
-        draft::Draft,
+        context::SymptomContext,
+        draft::FindingDraft,
         explanation::Explanation,
-        severity::Impact,
-        signs::{Account, Sign},
+        severity::FindingImpact,
+        signs::{Sign, SignOrigin},
     },
-    survival::{Event, events::Replacement, observation::Observation, result::Symptom},
+    survival::{Event, events::PodReplacement, observation::EventObservation, result::Symptom},
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 pub(crate) use category::Category;
 pub(crate) use causes::{Exposure, container_does_not_start::crash_advice, loopback_bind};
-pub(crate) use checks::{check, predict, without_redis};
-pub(crate) use facts::Facts;
+pub(crate) use checks::{check, check_without_redis, predict};
+pub(crate) use facts::ManifestFacts;
 pub(crate) use manual::{explain, ids};
 pub(crate) use repairs::{
-    Reader, Shift, advise_corrections, advise_values, concerned, guard, is_of_sentinel,
-    new_findings, repair, repaired, try_advice,
+    LineShift, TrialDeployment, advise_corrections, advise_values, apply_repair_to_copy,
+    concerned_redis, guard, is_sentinel_option, new_findings, repair, try_advice,
 };
-pub(crate) use stand_ins::{Lack, StandIn};
+pub(crate) use stand_ins::{ImageStandIn, StandInGap};
 pub(crate) use start::{refused_service, repaired_build, repaired_in_copy};
 pub(crate) use start_script::ADVICE as START_SCRIPT_ADVICE;
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
-pub(crate) use workers::of_worker;
+pub(crate) use workers::worker_finding;
 
 /// A known cause of failures, with the functions that detect and repair it.
-struct Rule {
+struct CauseRule {
     /// Stable across releases.
     id: &'static str,
     /// The headline of the rule's findings. It must fit both observed and predicted ones.
@@ -73,22 +73,22 @@ struct Rule {
     /// The usual fix. An [`Explanation`] may have a more exact one.
     fix: &'static str,
     /// Returns the risks that the manifests alone show.
-    predict: fn(&Facts<'_>) -> Vec<Explanation>,
+    predict: fn(&ManifestFacts<'_>) -> Vec<Explanation>,
     /// Explains a symptom, if the observation has the evidence.
-    confirm: fn(&Context<'_>) -> Option<Explanation>,
+    confirm: fn(&SymptomContext<'_>) -> Option<Explanation>,
     /// Returns the warnings that an observation shows without a symptom.
-    inspect: fn(&Facts<'_>, &Observation) -> Vec<Explanation>,
+    inspect: fn(&ManifestFacts<'_>, &EventObservation) -> Vec<Explanation>,
     /// Explains a failed hook, a kill, a restart or a warning event that neither the fault nor a
     /// symptom explains.
-    explain_sign: fn(&Facts<'_>, &Sign<'_>) -> Option<Explanation>,
+    explain_sign: fn(&ManifestFacts<'_>, &Sign<'_>) -> Option<Explanation>,
     /// Returns a risk that only the `check` command reports. `verify` learns by running whether
     /// the risk is real.
-    check: fn(&Facts<'_>) -> Option<Explanation>,
+    check: fn(&ManifestFacts<'_>) -> Option<Explanation>,
     /// Like `check`, for something that the manifests declare at one end only.
-    explain_end: fn(&Facts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
+    explain_end: fn(&ManifestFacts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
     /// Returns the part of `check` that timing or the scheduler decides, with its event. A run of
     /// that event cannot refute this risk.
-    race: fn(&Facts<'_>) -> Option<Explanation>,
+    race: fn(&ManifestFacts<'_>) -> Option<Explanation>,
     /// The events at which only a run can show that Redis keeps its data, if this cause is
     /// predicted.
     doubts: &'static [Event],
@@ -96,16 +96,16 @@ struct Rule {
     /// nearly does. See `checks/tests/mod.rs`.
     example: Option<[&'static str; 2]>,
     /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
-    repair: Option<Repair>,
+    repair: Option<RepairFn>,
     /// Edits that follow the advice where `fix` knows none. They are only tried in memory, so they
     /// may invent a value.
-    sketch: Option<Repair>,
+    sketch: Option<RepairFn>,
 }
 
 /// Returns the edits that remove the cause of a finding, or `None` if it knows none.
-type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
+type RepairFn = fn(&ManifestFacts<'_>, &Finding) -> Option<Vec<Edit>>;
 
-impl Rule {
+impl CauseRule {
     /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
     const UNKNOWN: Self = Self {
         id: rule_ids::CAUSE_UNKNOWN,
@@ -142,7 +142,7 @@ impl Rule {
 
 /// The result of applying all rules to one observation.
 #[derive(Debug, Default)]
-pub(crate) struct Diagnosis {
+pub(crate) struct ObservationDiagnosis {
     pub(crate) findings: Vec<Finding>,
     /// Why writes were lost or pods did not start.
     pub(crate) causes: Vec<Cause>,
@@ -150,10 +150,14 @@ pub(crate) struct Diagnosis {
     pub(crate) race: Option<&'static str>,
 }
 
-impl Diagnosis {
+impl ObservationDiagnosis {
     /// Adds the risks of a Redis that has no run of its own, unless their cause is reported
     /// already.
-    pub(crate) fn add_predictions(&mut self, facts: &Facts<'_>, observation: &Observation) {
+    pub(crate) fn add_predictions(
+        &mut self,
+        facts: &ManifestFacts<'_>,
+        observation: &EventObservation,
+    ) {
         let mut drafts = Vec::new();
         add_risks(facts, observation, &mut drafts);
         drafts.retain(|draft| self.findings.iter().all(|known| known.id != draft.finding.id));
@@ -163,34 +167,39 @@ impl Diagnosis {
 
 /// Gives each symptom a finding, and adds the warnings that need no symptom.
 pub(crate) fn diagnose(
-    facts: &Facts<'_>,
-    observation: &Observation,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
     symptoms: &[Symptom],
-) -> Diagnosis {
+) -> ObservationDiagnosis {
     let (mut drafts, causes) = explain_symptoms(facts, observation, symptoms);
     explain_signs(facts, observation, symptoms, &mut drafts);
     add_risks(facts, observation, &mut drafts);
-    let findings = conclude(facts, drafts, Some(observation));
+    let findings = finalize_findings(facts, drafts, Some(observation));
 
     let race = findings
         .iter()
         .filter(|finding| !finding.is_hint)
-        .filter_map(|finding| Rule::with_id(&finding.id))
+        .filter_map(|finding| CauseRule::with_id(&finding.id))
         .find(|rule| can_lose_by_race(rule, facts, observation))
         .map(|rule| rule.id);
-    Diagnosis { findings, causes, race }
+    ObservationDiagnosis { findings, causes, race }
 }
 
 /// Returns the race that a rule predicts, unless it is only a hint.
-fn predict_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
+fn predict_race(
+    rule: &CauseRule,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Option<Explanation> {
     let mut race = (rule.race)(facts)?;
-    if race.impact == Impact::Hint {
+    if race.impact == FindingImpact::Hint {
         return None;
     }
 
     // An upgrade replaces the pods as a rollout does, and can lose data in the same way.
-    let happens_at_rollout =
-        race.event.is_some_and(|event| event.traits().replacement == Some(Replacement::ByStrategy));
+    let happens_at_rollout = race
+        .event
+        .is_some_and(|event| event.traits().replacement == Some(PodReplacement::ByStrategy));
     if happens_at_rollout && observation.is_upgrade() && rule.category == Category::DataRisk {
         race.event = observation.event;
     }
@@ -198,7 +207,11 @@ fn predict_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Op
 }
 
 /// Whether the rule predicts a race that can lose writes at the observed event.
-fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> bool {
+fn can_lose_by_race(
+    rule: &CauseRule,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> bool {
     rule.category == Category::DataRisk
         && predict_race(rule, facts, observation)
             .is_some_and(|race| race.event == observation.event)
@@ -206,22 +219,22 @@ fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -
 
 /// A symptom that already has a draft.
 struct ExplainedSymptom<'a> {
-    context: &'a Context<'a>,
+    context: &'a SymptomContext<'a>,
     draft_index: usize,
 }
 
 /// Gives each symptom a draft. A symptom that only follows from another one joins that one's draft.
 /// Also returns the causes of lost writes and of servers that are down.
 fn explain_symptoms(
-    facts: &Facts<'_>,
-    observation: &Observation,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
     symptoms: &[Symptom],
-) -> (Vec<Draft>, Vec<Cause>) {
+) -> (Vec<FindingDraft>, Vec<Cause>) {
     let mut contexts: Vec<_> =
-        symptoms.iter().map(|symptom| Context { facts, observation, symptom }).collect();
-    contexts.sort_by_key(consequences::order);
+        symptoms.iter().map(|symptom| SymptomContext { facts, observation, symptom }).collect();
+    contexts.sort_by_key(consequences::sort_key);
 
-    let mut drafts: Vec<Draft> = Vec::new();
+    let mut drafts: Vec<FindingDraft> = Vec::new();
     let mut causes = Vec::new();
     let mut explained = Vec::new();
     for context in &contexts {
@@ -236,8 +249,8 @@ fn explain_symptoms(
                 root_index
             }
             None => {
-                let (rule, explanation) =
-                    confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, explain_unknown_cause(context)));
+                let (rule, explanation) = confirmed
+                    .unwrap_or_else(|| (&CauseRule::UNKNOWN, explain_unknown_cause(context)));
                 if context.is_down() || context.lost_earlier_writes() {
                     push_new(&mut causes, explanation.cause());
                 }
@@ -246,7 +259,7 @@ fn explain_symptoms(
         };
 
         let draft = &mut drafts[draft_index];
-        draft.raise(uses::impact(context), Source::Observed);
+        draft.raise(uses::impact(context), FactSource::Observed);
         push_new(&mut draft.finding.evidence, context.symptom.text.clone());
         explained.push(ExplainedSymptom { context, draft_index });
     }
@@ -254,7 +267,7 @@ fn explain_symptoms(
 }
 
 /// Returns the first rule that confirms its cause for the symptom, and that rule's explanation.
-fn first_confirmation(context: &Context<'_>) -> Option<(&'static Rule, Explanation)> {
+fn first_confirmation(context: &SymptomContext<'_>) -> Option<(&'static CauseRule, Explanation)> {
     for rule in causes::RULES {
         if let Some(explanation) = (rule.confirm)(context) {
             return Some((rule, explanation));
@@ -265,10 +278,10 @@ fn first_confirmation(context: &Context<'_>) -> Option<(&'static Rule, Explanati
 
 /// Returns the index of the draft of an earlier symptom from which this symptom follows.
 fn find_root_draft(
-    context: &Context<'_>,
-    confirming_rule: Option<&Rule>,
+    context: &SymptomContext<'_>,
+    confirming_rule: Option<&CauseRule>,
     explained: &[ExplainedSymptom<'_>],
-    drafts: &[Draft],
+    drafts: &[FindingDraft],
 ) -> Option<usize> {
     for root in explained {
         // A known cause is never folded into an unknown one.
@@ -287,12 +300,16 @@ fn cause_from_finding(finding: &Finding) -> Cause {
 }
 
 /// Makes a draft that says what happened, why, and whether a rollback helps.
-fn draft_for_symptom(context: &Context<'_>, rule: &Rule, explanation: Explanation) -> Draft {
+fn draft_for_symptom(
+    context: &SymptomContext<'_>,
+    rule: &CauseRule,
+    explanation: Explanation,
+) -> FindingDraft {
     let why = format!("{}{}", context.headline(), explanation.why);
     let explanation = Explanation { why, event: context.observation.event, ..explanation }
-        .rests_on(stand_ins::source(context));
+        .rests_on(stand_ins::symptom_source(context));
 
-    let mut draft = Draft::new(rule, explanation);
+    let mut draft = FindingDraft::new(rule, explanation);
     if let Some(note) = rollback_note(context) {
         draft.finding.text.push_str(&note);
     }
@@ -301,37 +318,44 @@ fn draft_for_symptom(context: &Context<'_>, rule: &Rule, explanation: Explanatio
 
 /// Adds a draft for each sign that neither the fault nor a symptom accounts for.
 fn explain_signs(
-    facts: &Facts<'_>,
-    observation: &Observation,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
     symptoms: &[Symptom],
-    drafts: &mut Vec<Draft>,
+    drafts: &mut Vec<FindingDraft>,
 ) {
     for sign in signs::all(observation) {
-        if sign.account(symptoms) == Account::Open {
+        if sign.origin(symptoms) == SignOrigin::Unexplained {
             draft_for_sign(facts, &sign).add_to(drafts);
         }
     }
 }
 
-fn draft_for_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Draft {
+fn draft_for_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> FindingDraft {
     for rule in causes::RULES {
         if let Some(explanation) = (rule.explain_sign)(facts, sign) {
-            return Draft::new(rule, explanation);
+            return FindingDraft::new(rule, explanation);
         }
     }
-    Draft::new(&Rule::UNKNOWN, sign.explain(facts, sign.seen()))
+    FindingDraft::new(&CauseRule::UNKNOWN, sign.explain(facts, sign.description()))
 }
 
 /// Returns the findings that the image tags alone show, for a Redis that could not be tested. `old`
 /// is the Redis that an upgrade replaces.
-pub(crate) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> Vec<Finding> {
-    let drafts = causes::of_tags(facts, old)
-        .map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
+pub(crate) fn findings_from_image_tags(
+    facts: &ManifestFacts<'_>,
+    old: Option<&Redis>,
+) -> Vec<Finding> {
+    let drafts = causes::predict_from_image_tags(facts, old)
+        .map(|(rule, explanation)| FindingDraft::new(rule, explanation.predicted()));
     weigh_and_finish(facts, drafts.collect(), Vec::new())
 }
 
 /// Adds the risks that the manifests or the observation show without a symptom.
-fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draft>) {
+fn add_risks(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+    drafts: &mut Vec<FindingDraft>,
+) {
     let confirmed_count = drafts.len();
     for rule in causes::RULES {
         let mut risks = predictions(rule, facts, observation);
@@ -340,7 +364,7 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
         for mut risk in risks {
             let is_confirmed = drafts[..confirmed_count]
                 .iter()
-                .any(|draft| draft.is(rule) && draft.finding.subject == risk.subject);
+                .any(|draft| draft.is_from_rule(rule) && draft.finding.subject == risk.subject);
             if is_confirmed || !is_reported_with(rule, &risk, observation) {
                 continue;
             }
@@ -348,15 +372,19 @@ fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draf
             // A risk fails the event that shows it, and not this one. A missing login depends on no
             // event.
             if rule.category != Category::OpenLogin {
-                risk.impact = risk.impact.min(Impact::Risk);
+                risk.impact = risk.impact.min(FindingImpact::Risk);
             }
-            Draft::new(rule, risk).add_to(drafts);
+            FindingDraft::new(rule, risk).add_to(drafts);
         }
     }
 }
 
 /// Returns the predictions of a rule that stand although a run did not show them.
-fn predictions(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn predictions(
+    rule: &CauseRule,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Vec<Explanation> {
     // An operator configures its servers while they run, so their manifests predict nothing.
     if observation.operator.is_some() {
         return Vec::new();
@@ -371,7 +399,7 @@ fn predictions(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec
 }
 
 /// Whether a risk belongs in the findings of this observation.
-fn is_reported_with(rule: &Rule, risk: &Explanation, observation: &Observation) -> bool {
+fn is_reported_with(rule: &CauseRule, risk: &Explanation, observation: &EventObservation) -> bool {
     match risk.event {
         // An event that runs only on request is predicted where it has not run.
         Some(event) if event.is_on_request() && observation.event == Some(event) => {
@@ -385,13 +413,13 @@ fn is_reported_with(rule: &Rule, risk: &Explanation, observation: &Observation) 
 
 /// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds the
 /// findings about its connections.
-fn conclude(
-    facts: &Facts<'_>,
-    drafts: Vec<Draft>,
-    observation: Option<&Observation>,
+fn finalize_findings(
+    facts: &ManifestFacts<'_>,
+    drafts: Vec<FindingDraft>,
+    observation: Option<&EventObservation>,
 ) -> Vec<Finding> {
-    let mut finished = of_connections(facts, observation);
-    if let Some(draft) = causes::policy_blocks_replication::undecided(facts) {
+    let mut finished = connection_findings(facts, observation);
+    if let Some(draft) = causes::policy_blocks_replication::warn_of_plugin_policy(facts) {
         finished.push(draft.finish());
     }
     weigh_and_finish(facts, drafts, finished)
@@ -406,15 +434,15 @@ pub(crate) fn is_about_connection(finding: &Finding) -> bool {
 /// Weighs the drafts by the use of Redis and turns them into findings. Appends the `finished`
 /// findings, which are not weighed, and prepares all for the report.
 fn weigh_and_finish(
-    facts: &Facts<'_>,
-    mut drafts: Vec<Draft>,
+    facts: &ManifestFacts<'_>,
+    mut drafts: Vec<FindingDraft>,
     finished: Vec<Finding>,
 ) -> Vec<Finding> {
     for draft in &mut drafts {
         uses::weigh(facts, draft);
     }
     let mut findings: Vec<Finding> =
-        drafts.into_iter().map(Draft::finish).chain(finished).collect();
+        drafts.into_iter().map(FindingDraft::finish).chain(finished).collect();
 
     let server = &facts.redis.server;
     for finding in &mut findings {
@@ -425,24 +453,27 @@ fn weigh_and_finish(
             finding.related.push(server.id.place.clone());
         }
         repairs::add_cautions(facts, finding);
-        facts.reword(finding);
+        facts.reword_for_compose(finding);
     }
     findings
 }
 
 /// Returns a finding for each connection that failed in the observation. Without an observation,
 /// returns one for each connection that would fail.
-pub(crate) fn of_connections(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Finding> {
+pub(crate) fn connection_findings(
+    facts: &ManifestFacts<'_>,
+    observation: Option<&EventObservation>,
+) -> Vec<Finding> {
     let mut drafts = connections::drafts(facts, observation);
     if let Some(observation) = observation {
         drafts.extend(not_restarted::drafts(facts, observation));
     }
-    drafts.into_iter().map(Draft::finish).collect()
+    drafts.into_iter().map(FindingDraft::finish).collect()
 }
 
 /// Returns a sentence that says whether a rollback recovers the data. `None` unless an upgrade lost
 /// writes or left a server down, and something is known about the rollback.
-fn rollback_note(context: &Context<'_>) -> Option<String> {
+fn rollback_note(context: &SymptomContext<'_>) -> Option<String> {
     let upgrade = context.observation.upgrade.as_ref()?;
     if !context.is_down() && !context.lost_earlier_writes() {
         return None;
@@ -462,7 +493,7 @@ fn rollback_note(context: &Context<'_>) -> Option<String> {
 
 /// Whether no rule found the cause.
 pub(crate) fn is_unexplained(finding: &Finding) -> bool {
-    finding.id == Rule::UNKNOWN.id
+    finding.id == CauseRule::UNKNOWN.id
 }
 
 /// Whether the finding says that the API server refuses to update an object.
@@ -478,7 +509,7 @@ pub(crate) fn is_unformed_cluster(finding: &Finding) -> bool {
 /// Returns the category of the rule with this id. An id without a rule, such as a guarantee's, is
 /// general.
 pub(crate) fn category(id: &str) -> Category {
-    Rule::with_id(id).map_or(Category::General, |rule| rule.category)
+    CauseRule::with_id(id).map_or(Category::General, |rule| rule.category)
 }
 
 /// Gives a finding the id and title under which `check` reports manifests that the API server
@@ -490,19 +521,19 @@ pub(crate) fn blame_refusal(finding: &mut Finding) {
 
 /// Returns the title of the rule with this id, or `None` if there is no such rule.
 pub(crate) fn title(id: &str) -> Option<String> {
-    Rule::with_id(id).map(|rule| rule.title.to_owned())
+    CauseRule::with_id(id).map(|rule| rule.title.to_owned())
 }
 
 /// Whether the manifests alone can show this rule's cause.
 pub(crate) fn needs_no_run(id: &str) -> bool {
-    Rule::with_id(id).is_some_and(|rule| rule.example.is_some())
+    CauseRule::with_id(id).is_some_and(|rule| rule.example.is_some())
 }
 
 /// Returns the finding for manifests that did not start, so that there is no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
     let explanation =
-        Explanation { subject, place, ..Explanation::default() }.fails(Source::Observed);
-    Finding { text, ..Draft::new(&start::RULE, explanation).finish() }
+        Explanation { subject, place, ..Explanation::default() }.fails(FactSource::Observed);
+    Finding { text, ..FindingDraft::new(&start::RULE, explanation).finish() }
 }
 
 /// Whether the finding says that one setting overrides another.
@@ -511,7 +542,7 @@ pub(crate) fn is_override(finding: &Finding) -> bool {
 }
 
 /// Returns the finding for a crash-looping container that is not part of any observation.
-pub(crate) fn crashed(
+pub(crate) fn crash_loop_finding(
     subject: String,
     crash: &crate::verdicts::Cause,
     place: Option<Place>,
@@ -524,22 +555,23 @@ pub(crate) fn crashed(
         fix: crash_advice(&crash.last_words.join("\n")),
         ..Explanation::default()
     };
-    Draft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(Source::Observed)).finish()
+    FindingDraft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(FactSource::Observed))
+        .finish()
 }
 
 /// Describes a symptom that no rule confirms, with the roles and the end of the log as evidence.
-fn explain_unknown_cause(context: &Context<'_>) -> Explanation {
+fn explain_unknown_cause(context: &SymptomContext<'_>) -> Explanation {
     const LOG_LINES: usize = 5;
 
     let mut explanation = context
         .explain(format!("cause unknown; seen: {}", context.symptom.text))
-        .roles(context.view());
+        .with_roles(context.view());
     if let Some(log) = context.logs().next_back() {
         let start = log.lines.len().saturating_sub(LOG_LINES);
         explanation.evidence.extend_from_slice(&log.lines[start..]);
     }
     if context.shard().is_some() {
-        explanation.released = Some(Cause { text: "cause unknown".to_owned(), place: None });
+        explanation.reported_cause = Some(Cause { text: "cause unknown".to_owned(), place: None });
     }
     explanation
 }

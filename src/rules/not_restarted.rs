@@ -3,18 +3,21 @@
 
 use crate::{
     manifest::{
-        Source,
-        applications::{Connection, FaultKind, Outdated},
+        FactSource,
+        applications::{AppConnection, ConnectionFaultKind, Outdated},
     },
-    rules::{Facts, Rule, connections::attempt_source, draft::Draft, explanation::Explanation},
+    rules::{
+        CauseRule, ManifestFacts, connections::attempt_source, draft::FindingDraft,
+        explanation::Explanation,
+    },
     survival::{
         Event,
-        observation::{Attempt, Observation, Reach, Upgrade},
+        observation::{ConnectionAttempt, ConnectionOutcome, EventObservation, Upgrade},
     },
     verdicts::rule_ids::WORKLOAD_NOT_RESTARTED,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: WORKLOAD_NOT_RESTARTED,
     title: "The change does not restart a workload that it affects",
     explanation: "A container reads its variables once, at its start. A changed Secret or \
@@ -24,11 +27,14 @@ pub(super) const RULE: Rule = Rule {
     fix: "Restart Redis and its clients together: put a checksum of the Secret or ConfigMap into \
           the annotations of each pod template. If a chart generates the password, set a fixed \
           one or keep it with `lookup`.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Returns a draft for each client and each server that an upgrade leaves with old settings.
-pub(super) fn drafts(facts: &Facts<'_>, observation: &Observation) -> Vec<Draft> {
+pub(super) fn drafts(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Vec<FindingDraft> {
     let Some(upgrade) = &observation.upgrade else { return Vec::new() };
 
     let clients = explain_failed_connections(facts, observation, upgrade);
@@ -39,14 +45,14 @@ pub(super) fn drafts(facts: &Facts<'_>, observation: &Observation) -> Vec<Draft>
     clients
         .into_iter()
         .chain(servers)
-        .map(|explanation| Draft::new(&RULE, explanation.of_event(Event::Upgrade)))
+        .map(|explanation| FindingDraft::new(&RULE, explanation.for_event(Event::Upgrade)))
         .collect()
 }
 
 /// Explains the failed connections that a restart would fix.
 fn explain_failed_connections(
-    facts: &Facts<'_>,
-    observation: &Observation,
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
     upgrade: &Upgrade,
 ) -> Vec<Explanation> {
     let mut failures = Vec::new();
@@ -77,25 +83,28 @@ fn explain_failed_connections(
 }
 
 /// Blames a Redis or Sentinel workload that keeps the old password.
-fn explain_old_password(facts: &Facts<'_>, workload: &str) -> Option<Explanation> {
+fn explain_old_password(facts: &ManifestFacts<'_>, workload: &str) -> Option<Explanation> {
     let server = facts.roles.servers().find(|server| server.id.workload.to_string() == workload)?;
     let why = format!(
         "{workload} is not restarted and would keep the old password, while the rest of this \
          Redis gets the new one"
     );
-    Some(Explanation::new(server, why).predicted().fails(Source::Written))
+    Some(Explanation::new(server, why).predicted().fails(FactSource::Written))
 }
 
 /// Blames the end of a connection that was not restarted. `None` if both ends are up to date.
 fn explain_connection(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     upgrade: &Upgrade,
-    connection: &Connection,
-    attempt: &Attempt,
+    connection: &AppConnection,
+    attempt: &ConnectionAttempt,
 ) -> Option<Explanation> {
-    let client = connection.client();
+    let client = connection.describe_clients();
     let redis = &facts.redis.server.id.workload;
-    let is_login_failure = matches!(attempt.result, Reach::LoginRefused | Reach::NeedlessPassword);
+    let is_login_failure = matches!(
+        attempt.result,
+        ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
+    );
 
     let mut explanation = match connection.outdated? {
         Outdated::Client => {
@@ -126,8 +135,8 @@ fn explain_connection(
         }
     };
 
-    let fault_kind = is_login_failure.then_some(FaultKind::Login);
+    let fault_kind = is_login_failure.then_some(ConnectionFaultKind::Login);
     explanation.quote.clone_from(&attempt.reason);
-    explanation.sources.extend(connection.sources.of(fault_kind).cloned());
+    explanation.sources.extend(connection.sources.relevant_to(fault_kind).cloned());
     Some(explanation.fails(attempt_source(attempt)))
 }

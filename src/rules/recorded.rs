@@ -1,29 +1,29 @@
 //! Tests the checker and the rules on the observations that `ci/record-survival` recorded.
 
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Usage},
+    manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage},
     rules::{
-        Facts, diagnose, signs,
-        signs::{Account, SignKind},
+        ManifestFacts, diagnose, signs,
+        signs::{SignKind, SignOrigin},
     },
     survival::{
         Capacity, Event, Fate, Severity,
         check::check,
-        observation::Observation,
+        observation::EventObservation,
         result::{Symptom, SymptomKind},
-        topology::Expected,
-        view::{ProblemKind, State},
+        topology::HealthExpectations,
+        view::{MemberState, ProblemKind},
     },
     verdicts::{
         finding::{Basis, Finding},
-        outlook::Kept,
+        outlook::KeptWrites,
     },
 };
 use std::{collections::BTreeSet, fs, path::Path};
 
 const FOLDER: &str = "fixtures/survival";
 
-fn recorded(set: &str, event: &str) -> Observation {
+fn recorded(set: &str, event: &str) -> EventObservation {
     serde_json::from_slice(
         &fs::read(format!("{FOLDER}/observations/{set}.{event}.json")).expect("recorded"),
     )
@@ -49,7 +49,12 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
             "{case}: {checked:#?}"
         );
         let mut findings = diagnose(
-            &Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()),
+            &ManifestFacts::new(
+                &ObjectIndex::new(&set),
+                &roles,
+                &roles.redis[0],
+                &RedisUsage::default(),
+            ),
             &observation,
             &checked.symptoms,
         )
@@ -89,12 +94,12 @@ async fn each_recorded_case_has_its_fate_and_one_finding_at_the_right_line() {
     }
 }
 
-async fn findings(name: &str, observation: &Observation) -> Vec<Finding> {
+async fn findings(name: &str, observation: &EventObservation) -> Vec<Finding> {
     let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
     let roles = Roles::of(&set);
-    let index = Index::of(&set);
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+    let index = ObjectIndex::new(&set);
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
     diagnose(&facts, observation, &check(observation).symptoms).findings
 }
 
@@ -105,9 +110,9 @@ async fn sentinels_that_count_too_many_for_a_step_count_dead_ones() {
         Roles::of(&set),
         Symptom { kind: SymptomKind::Miscounts, severity: Severity::Error, text: String::new() },
     );
-    let index = Index::of(&set);
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+    let index = ObjectIndex::new(&set);
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
     let mut findings =
         diagnose(&facts, &recorded("sentinel-ghosts", "failover"), &[symptom]).findings;
     findings.retain(|finding| finding.severity == Severity::Error);
@@ -151,18 +156,18 @@ async fn all_that_a_run_saw_is_explained_by_a_finding_or_by_the_fault() {
                 .find(|finding| finding.evidence.contains(seen) && !super::is_unexplained(finding))
         };
         for sign in signs {
-            let (account, seen) = (sign.account(&symptoms), sign.seen());
+            let (account, seen) = (sign.origin(&symptoms), sign.description());
             assert!(
-                account == Account::Fault || !name.starts_with("control-"),
+                account == SignOrigin::Fault || !name.starts_with("control-"),
                 "{file} is healthy: {seen}"
             );
             let finding = match account {
-                Account::Fault | Account::OtherManifests => continue,
-                Account::Symptom => symptoms
+                SignOrigin::Fault | SignOrigin::OtherManifests => continue,
+                SignOrigin::Symptom => symptoms
                     .iter()
                     .filter(|symptom| sign.is_part_of(symptom))
                     .find_map(|symptom| citing(&symptom.text)),
-                Account::Open => citing(&seen),
+                SignOrigin::Unexplained => citing(&seen),
             };
             rules.insert(
                 finding.unwrap_or_else(|| panic!("{file}: nothing explains {seen}")).id.clone(),
@@ -186,7 +191,7 @@ async fn all_that_a_run_saw_is_explained_by_a_finding_or_by_the_fault() {
 #[case("empty-master-valkey", "Valkey 9.")]
 #[tokio::test]
 async fn the_roles_show_wiped_replicas_without_any_log(#[case] name: &str, #[case] version: &str) {
-    let observation = Observation { logs: Vec::new(), ..recorded(name, "container-killed") };
+    let observation = EventObservation { logs: Vec::new(), ..recorded(name, "container-killed") };
     assert!(observation.shards[0].version.as_ref().is_some_and(|ran| ran.starts_with(version)));
     assert_eq!(findings(name, &observation).await[0].id, "empty-master-wipes-replicas");
 }
@@ -223,7 +228,7 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
             ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set"),
             recorded(name, event),
         );
-        let (index, roles) = (Index::of(&set), Roles::of(&set));
+        let (index, roles) = (ObjectIndex::new(&set), Roles::of(&set));
         let errors = |findings: Vec<Finding>| -> BTreeSet<String> {
             findings
                 .into_iter()
@@ -231,11 +236,11 @@ async fn check_and_verify_agree_on_what_the_files_decide() {
                 .map(|finding| finding.id)
                 .collect()
         };
-        let usage = Usage::default();
-        let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+        let usage = RedisUsage::default();
+        let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
         let observed =
             errors(diagnose(&facts, &observation, &check(&observation).symptoms).findings);
-        let all = super::check(&index, &roles, |_| Usage::default());
+        let all = super::check(&index, &roles, |_| RedisUsage::default());
         decided += all.iter().filter(|finding| observed.contains(&finding.id)).count();
         let predicted = errors(all);
         assert!(
@@ -280,7 +285,9 @@ async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
             recorded(name, event),
         );
         let outlook =
-            super::predict(&Index::of(&set), &Roles::of(&set), |_| Usage::default()).1.remove(0);
+            super::predict(&ObjectIndex::new(&set), &Roles::of(&set), |_| RedisUsage::default())
+                .1
+                .remove(0);
         let kept = match event.parse::<Event>().expect("an event") {
             Event::ContainerTerminated => outlook.restart,
             Event::ContainerKilled | Event::NodeRebooted => outlook.kill,
@@ -288,16 +295,16 @@ async fn the_line_of_check_agrees_with_each_run_or_says_unknown() {
             _ => continue,
         };
         let expected = match kept {
-            Kept::All => Fate::Keeps,
-            Kept::LastSnapshot | Kept::Nothing => Fate::Loses,
-            Kept::Unknown => continue,
+            KeptWrites::All => Fate::Keeps,
+            KeptWrites::LastSnapshot | KeptWrites::Nothing => Fate::Loses,
+            KeptWrites::Unknown => continue,
         };
         assert_eq!(check(&observation).fate, expected, "{file}: {}", outlook.text);
         agreed.push(kept);
     }
     assert!(
         agreed.len() >= 8
-            && [Kept::All, Kept::LastSnapshot, Kept::Nothing]
+            && [KeptWrites::All, KeptWrites::LastSnapshot, KeptWrites::Nothing]
                 .iter()
                 .all(|kept| agreed.contains(kept)),
         "{agreed:?}"
@@ -329,15 +336,15 @@ fn each_failover_has_its_new_master_and_what_became_of_the_old_one() {
 #[test]
 fn a_cluster_is_not_healthy_while_a_replica_has_an_old_epoch_of_its_master() {
     let mut view = recorded("cluster-six", "failover").before.view;
-    assert_eq!(view.problems(&Expected::default()), []);
-    let State::Redis(master) = &mut view.members[0].state else { panic!("{view}") };
+    assert_eq!(view.problems(&HealthExpectations::default()), []);
+    let MemberState::Redis(master) = &mut view.members[0].state else { panic!("{view}") };
     master
         .cluster
         .iter_mut()
         .filter(|node| node.flags == "myself,master")
         .for_each(|node| node.epoch += 1);
     assert_eq!(
-        view.problems(&Expected::default())[0].text,
+        view.problems(&HealthExpectations::default())[0].text,
         "redis-1 has outdated slots or an outdated epoch of redis-0"
     );
 }
@@ -345,7 +352,7 @@ fn a_cluster_is_not_healthy_while_a_replica_has_an_old_epoch_of_its_master() {
 #[test]
 fn an_isolated_master_may_lose_writes_for_min_replicas_max_lag_and_no_longer() {
     let mut observation = recorded("control-sentinel", "master-isolated");
-    let allowed_by = |observation: &Observation| {
+    let allowed_by = |observation: &EventObservation| {
         check(observation).in_flight.filter(|writes| writes.lost > 0).expect("a loss").allowed_by
     };
     assert_eq!(allowed_by(&observation).as_deref(), Some("min-replicas-max-lag"));
@@ -410,7 +417,12 @@ async fn a_failover_that_passes_by_luck_warns_of_the_fixed_master() {
         let set = ManifestSet::load(&Path::new(FOLDER).join(name)).await.expect("a set");
         let roles = Roles::of(&set);
         let findings = diagnose(
-            &Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()),
+            &ManifestFacts::new(
+                &ObjectIndex::new(&set),
+                &roles,
+                &roles.redis[0],
+                &RedisUsage::default(),
+            ),
             &passed,
             &[],
         )
@@ -433,9 +445,9 @@ async fn two_masters_are_reported_without_a_lost_write(
     observation.shards[0].config.insert(setting.into(), value.into());
     let set = ManifestSet::load(&Path::new(FOLDER).join("control-sentinel")).await.expect("a set");
     let roles = Roles::of(&set);
-    let index = Index::of(&set);
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+    let index = ObjectIndex::new(&set);
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
     let findings = diagnose(&facts, &observation, &[]).findings;
     assert_eq!(
         findings

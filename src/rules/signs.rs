@@ -5,12 +5,12 @@
 
 use crate::{
     manifest::{Container, Place},
-    rules::{Facts, explanation::Explanation},
+    rules::{ManifestFacts, explanation::Explanation},
     survival::{
         events::Destroys,
-        observation::{Log, Observation, Warning},
+        observation::{ContainerLog, EventObservation, Warning},
         result::{Symptom, SymptomKind},
-        view::{Member, Restarted, View},
+        view::{HealthView, Member, Restarted},
         wordings::Logged,
     },
 };
@@ -52,7 +52,7 @@ pub(super) enum SignKind<'o> {
 
 /// The explanation for a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Account {
+pub(super) enum SignOrigin {
     /// Deploying or the injected fault causes the sign in any deployment.
     Fault,
     /// The sign belongs to the manifests that an upgrade replaced, or to a pod without Redis.
@@ -60,13 +60,13 @@ pub(super) enum Account {
     /// The finding of a symptom covers the sign.
     Symptom,
     /// Nothing explains the sign, so it needs a finding of its own.
-    Open,
+    Unexplained,
 }
 
 /// A warning event, a failed hook, a kill or the restarts of one container.
 pub(super) struct Sign<'o> {
     pub(super) kind: SignKind<'o>,
-    pub(super) observation: &'o Observation,
+    pub(super) observation: &'o EventObservation,
     /// A Redis or Sentinel in the sign's pod, preferably the one in the sign's container. `None` if
     /// the sign is about any other object.
     pub(super) member: Option<&'o Member>,
@@ -75,17 +75,17 @@ pub(super) struct Sign<'o> {
 }
 
 /// Returns the members of every view, oldest view first. A member occurs once for each view.
-fn members_of_all_views(observation: &Observation) -> impl Iterator<Item = &Member> {
+fn members_of_all_views(observation: &EventObservation) -> impl Iterator<Item = &Member> {
     let last_view = observation.after.iter().map(|after| &after.view);
     [&observation.before.view]
         .into_iter()
         .chain(&observation.views)
         .chain(last_view)
-        .flat_map(|view: &View| &view.members)
+        .flat_map(|view: &HealthView| &view.members)
 }
 
 /// Returns all signs of an observation: first events and hooks, then kills, then restarts.
-pub(super) fn all(observation: &Observation) -> Vec<Sign<'_>> {
+pub(super) fn all(observation: &EventObservation) -> Vec<Sign<'_>> {
     let mut signs = Vec::new();
     for warning in &observation.warnings {
         let kind = match warning.reason.as_str() {
@@ -110,7 +110,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Sign<'_>> {
 }
 
 /// Returns a sign for each container that restarted, with its latest restart count.
-fn restart_signs(observation: &Observation) -> Vec<Sign<'_>> {
+fn restart_signs(observation: &EventObservation) -> Vec<Sign<'_>> {
     let mut latest = BTreeMap::new();
     for member in members_of_all_views(observation) {
         for restarted in restarted_containers(member) {
@@ -148,7 +148,7 @@ fn restarted_containers(member: &Member) -> Vec<Restarted> {
 impl<'o> Sign<'o> {
     fn new(
         kind: SignKind<'o>,
-        observation: &'o Observation,
+        observation: &'o EventObservation,
         pod: &str,
         container: Option<String>,
     ) -> Self {
@@ -159,15 +159,15 @@ impl<'o> Sign<'o> {
     }
 
     /// Decides what explains the sign.
-    pub(super) fn account(&self, symptoms: &[Symptom]) -> Account {
+    pub(super) fn origin(&self, symptoms: &[Symptom]) -> SignOrigin {
         if self.is_caused_by_fault() {
-            Account::Fault
+            SignOrigin::Fault
         } else if self.belongs_to_other_manifests() {
-            Account::OtherManifests
+            SignOrigin::OtherManifests
         } else if symptoms.iter().any(|symptom| self.is_part_of(symptom)) {
-            Account::Symptom
+            SignOrigin::Symptom
         } else {
-            Account::Open
+            SignOrigin::Unexplained
         }
     }
 
@@ -219,7 +219,7 @@ impl<'o> Sign<'o> {
                 SignKind::Restarts(_),
                 SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem),
             ) => {
-                problem.kind.is_of_a_pod()
+                problem.kind.is_pod_problem()
                     && self.member.is_some_and(|member| member.workload == problem.workload)
             }
             (SignKind::Restarts(_), SymptomKind::StuckRollout | SymptomKind::Limit(_))
@@ -321,7 +321,7 @@ impl<'o> Sign<'o> {
     }
 
     /// Names the container for a message: `Redis`, `Sentinel` or `the container metrics`.
-    pub(super) fn who(&self) -> String {
+    pub(super) fn container_label(&self) -> String {
         match (self.server(), &self.container) {
             (Some(server), _) if server.is_sentinel => "Sentinel".to_owned(),
             (Some(_), _) => "Redis".to_owned(),
@@ -331,7 +331,7 @@ impl<'o> Sign<'o> {
     }
 
     /// Returns the logs of the container, oldest first.
-    pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'o Log> {
+    pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'o ContainerLog> {
         let pod = self.member.map(|member| &member.pod);
         self.observation.logs.iter().filter(move |log| {
             Some(&log.pod) == pod && Some(&log.container) == self.container.as_ref()
@@ -339,13 +339,13 @@ impl<'o> Sign<'o> {
     }
 
     /// Returns the log of the process that the event hit.
-    pub(super) fn log(&self) -> Option<&'o Log> {
+    pub(super) fn log(&self) -> Option<&'o ContainerLog> {
         self.logs().rfind(|log| log.before_event)
     }
 
     /// Returns the container in the manifests. If the event of a failed hook names no container,
     /// this is the first one with such a hook.
-    pub(super) fn spec<'a>(&self, facts: &Facts<'a>) -> Option<Container<'a>> {
+    pub(super) fn spec<'a>(&self, facts: &ManifestFacts<'a>) -> Option<Container<'a>> {
         let server = facts.server_of(self.member?);
         let mut containers = facts.workload(server)?.containers();
         match (&self.container, &self.kind) {
@@ -359,23 +359,23 @@ impl<'o> Sign<'o> {
 
     /// Returns the line of a field of the container, such as `/lifecycle`, or of the nearest field
     /// above it.
-    pub(super) fn field(&self, facts: &Facts<'_>, pointer: &str) -> Option<Place> {
+    pub(super) fn field(&self, facts: &ManifestFacts<'_>, pointer: &str) -> Option<Place> {
         let container = self.spec(facts)?;
         Some(container.workload.object.place_of(&format!("{}{pointer}", container.pointer)))
     }
 
     /// Starts an explanation that blames the container, with the sign as its evidence.
-    pub(super) fn explain(&self, facts: &Facts<'_>, why: String) -> Explanation {
+    pub(super) fn explain(&self, facts: &ManifestFacts<'_>, why: String) -> Explanation {
         let server = self.member.map_or(&facts.redis.server, |member| facts.server_of(member));
         Explanation {
             event: self.observation.event,
-            evidence: vec![self.seen()],
+            evidence: vec![self.description()],
             ..Explanation::new(server, why).at(self.field(facts, ""))
         }
     }
 
     /// Describes the sign in one line, without a cause.
-    pub(super) fn seen(&self) -> String {
+    pub(super) fn description(&self) -> String {
         let pod = self.member.map_or("", |member| &member.pod);
         let container = self.container.as_deref().unwrap_or_default();
         match &self.kind {

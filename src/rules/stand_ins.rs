@@ -5,11 +5,11 @@
 //! it as an assumption. `base::assumption` decides what follows for the result.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
-    manifest::{ImageRef, Place, Readable, Source},
-    rules::{causes::meant_setting, context::Context},
+    base::assumption::{Assumption, AssumptionKind},
+    manifest::{FactSource, FileCompatibility, ImageRef, Place},
+    rules::{causes::meant_setting, context::SymptomContext},
     survival::{
-        observation::Observation,
+        observation::EventObservation,
         view::{Member, ProblemKind},
         wordings::{Logged, refused_lines},
     },
@@ -21,36 +21,36 @@ const STOP_EXIT_CODES: [i32; 3] = [0, 137, 143];
 
 /// The programs that may have run in the place of an image.
 #[derive(Clone, Copy)]
-pub(crate) struct StandIn<'a> {
+pub(crate) struct ImageStandIn<'a> {
     image: &'a str,
     /// Whether the stand-in's Redis has a version that the image's tag does not stand for.
     is_other_version: bool,
 }
 
 /// Something that a stand-in lacks, and that the real image may have.
-pub(crate) struct Lack {
+pub(crate) struct StandInGap {
     pub(crate) record: Assumption,
     /// The line of output that shows what is missing.
     line: String,
     remedy: String,
 }
 
-impl Lack {
+impl StandInGap {
     /// Returns a message that says why the container at this location was not tested, and what to
     /// do about it.
-    pub(crate) fn at(&self, place: &Place) -> String {
+    pub(crate) fn message_at(&self, place: &Place) -> String {
         format!("{}: {}, at {place}. {}", self.record.text, self.line, self.remedy)
     }
 }
 
-impl From<Lack> for Source {
-    fn from(Lack { mut record, remedy, .. }: Lack) -> Self {
+impl From<StandInGap> for FactSource {
+    fn from(StandInGap { mut record, remedy, .. }: StandInGap) -> Self {
         record.text.push_str(", which the image may have");
         Self::assumed(record, remedy)
     }
 }
 
-impl<'a> StandIn<'a> {
+impl<'a> ImageStandIn<'a> {
     /// Returns the stand-in for an image of applied manifests, or `None` if the image itself runs.
     pub(crate) fn applied(applied: &Applied, image: &'a str) -> Option<Self> {
         if applied.pulled.contains(image) {
@@ -60,7 +60,7 @@ impl<'a> StandIn<'a> {
     }
 
     /// Returns the stand-in for an image of an observed run, or `None` if the image itself ran.
-    pub(super) fn observed(observation: &Observation, image: &'a str) -> Option<Self> {
+    pub(super) fn observed(observation: &EventObservation, image: &'a str) -> Option<Self> {
         if observation.pulled.contains(image) {
             return None;
         }
@@ -69,7 +69,7 @@ impl<'a> StandIn<'a> {
 
     /// Finds what the stand-in lacks to start a container, from the kubelet's error and the end of
     /// the container's log.
-    pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<Lack> {
+    pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<StandInGap> {
         if error.contains("no such file or directory") {
             return Some(self.lack("a program", error));
         }
@@ -92,24 +92,24 @@ impl<'a> StandIn<'a> {
     }
 
     /// Finds a missing Python or Node library that the image would bring.
-    fn lacks_library(self, log: &[String]) -> Option<Lack> {
+    fn lacks_library(self, log: &[String]) -> Option<StandInGap> {
         let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
         let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
 
         if line.contains("'/usr/local/bin/") {
             let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is \
                           `$(dirname \"$(readlink -f \"$0\")\")`.";
-            return Some(Lack { remedy: remedy.to_owned(), ..self.lack("a file", line) });
+            return Some(StandInGap { remedy: remedy.to_owned(), ..self.lack("a file", line) });
         }
 
         let remedy = "Put the libraries into the folder of the program, and start it from its \
                       virtual environment if it has one.";
-        Some(Lack { remedy: remedy.to_owned(), ..self.lack("a library", line) })
+        Some(StandInGap { remedy: remedy.to_owned(), ..self.lack("a library", line) })
     }
 
     /// Blames every crash of PostgreSQL on the stand-in. It has another version and fewer
     /// extensions, so none of its crashes says anything about the image.
-    fn lacks_postgres_feature(self, log: &[String]) -> Option<Lack> {
+    fn lacks_postgres_feature(self, log: &[String]) -> Option<StandInGap> {
         if !Programs::is_postgres(self.image) {
             return None;
         }
@@ -117,7 +117,10 @@ impl<'a> StandIn<'a> {
     }
 
     /// Finds a command that a start script could not find. The image may have it at any path.
-    pub(crate) fn lacks_program<'l>(self, log: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
+    pub(crate) fn lacks_program<'l>(
+        self,
+        log: impl IntoIterator<Item = &'l str>,
+    ) -> Option<StandInGap> {
         for line in log {
             if let Some(lack) = self.lacks_tool([line]) {
                 return Some(lack);
@@ -132,7 +135,10 @@ impl<'a> StandIn<'a> {
     /// Finds a command or a shell feature that a probe or a hook could not use. A command counts
     /// only if it has no path or is in a `bin` folder: any other script must come from the
     /// manifests.
-    pub(super) fn lacks_tool<'l>(self, output: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
+    pub(super) fn lacks_tool<'l>(
+        self,
+        output: impl IntoIterator<Item = &'l str>,
+    ) -> Option<StandInGap> {
         for line in output {
             if self.lacks_shell_feature(line) {
                 return Some(self.lack("a shell feature", line));
@@ -141,7 +147,7 @@ impl<'a> StandIn<'a> {
                 && (!tool.contains('/') || tool.contains("bin/"))
             {
                 let remedy = self.remedy_for_tool(tool, line);
-                return Some(Lack { remedy, ..self.lack(tool, line) });
+                return Some(StandInGap { remedy, ..self.lack(tool, line) });
             }
         }
         None
@@ -173,7 +179,7 @@ impl<'a> StandIn<'a> {
     }
 
     /// Finds a setting that the stand-in refuses, and that the image's Redis may know.
-    fn lacks_setting(self, log: &[String]) -> Option<Lack> {
+    fn lacks_setting(self, log: &[String]) -> Option<StandInGap> {
         let error = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
         let refused_names: Vec<&str> = log
             .iter()
@@ -195,12 +201,12 @@ impl<'a> StandIn<'a> {
     }
 
     /// Records that the stand-in lacks something, with the usual remedy.
-    fn lack(self, missing: &str, line: &str) -> Lack {
+    fn lack(self, missing: &str, line: &str) -> StandInGap {
         let remedy = "Run with access to the registry, or name a program under `images:` in the \
                       config file.";
         let text = format!("the stand-in for {} lacks {missing}", self.image);
-        let record = Assumption::hindering(Kind::StandIn, self.image, text);
-        Lack { record, line: line.to_owned(), remedy: remedy.to_owned() }
+        let record = Assumption::hindering(AssumptionKind::StandIn, self.image, text);
+        StandInGap { record, line: line.to_owned(), remedy: remedy.to_owned() }
     }
 }
 
@@ -231,19 +237,19 @@ fn missing_command(line: &str) -> Option<&str> {
 
 /// Returns how a symptom is known. It counts as observed unless a stand-in, or a policy that the
 /// run does not enforce, may have caused it.
-pub(super) fn source(context: &Context<'_>) -> Source {
+pub(super) fn symptom_source(context: &SymptomContext<'_>) -> FactSource {
     let lack = missing_probe_tool(context)
         .or_else(|| unsupported_data_format(context))
         .or_else(|| stricter_protected_mode(context));
     match lack {
-        Some(lack) => Source::from(lack),
-        None => unenforced_policy(context).unwrap_or(Source::Observed),
+        Some(lack) => FactSource::from(lack),
+        None => unenforced_policy(context).unwrap_or(FactSource::Observed),
     }
 }
 
 /// Detects a stand-in that refuses other hosts where the image may admit them. Before Redis 7 a
 /// `bind` admits them, and a vendor's image has its own default.
-fn stricter_protected_mode(context: &Context<'_>) -> Option<Lack> {
+fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
 
@@ -257,20 +263,20 @@ fn stricter_protected_mode(context: &Context<'_>) -> Option<Lack> {
     }
 
     let image = context.facts.container(server)?.json["image"].as_str()?;
-    let stand_in = StandIn::observed(context.observation, image)?;
+    let stand_in = ImageStandIn::observed(context.observation, image)?;
     Some(stand_in.lack("an exception from protected mode", &problem.text))
 }
 
 /// Detects servers that never reached each other, although a policy that the run does not enforce
 /// may allow their traffic.
-fn unenforced_policy(context: &Context<'_>) -> Option<Source> {
+fn unenforced_policy(context: &SymptomContext<'_>) -> Option<FactSource> {
     let why = context.facts.usage.unknown_policy.as_ref()?;
     let was_healthy = context.observation.before.problems.is_empty();
     if was_healthy {
         return None;
     }
 
-    let servers_are_apart = context.is(&[
+    let servers_are_apart = context.has_problem(&[
         ProblemKind::ClusterSplit,
         ProblemKind::NoMaster,
         ProblemKind::ReplicaNotSynced,
@@ -278,7 +284,8 @@ fn unenforced_policy(context: &Context<'_>) -> Option<Source> {
         ProblemKind::SentinelWithoutPeers,
         ProblemKind::SeveralMasters,
     ]);
-    let may_wait_for_a_peer = context.is(&[ProblemKind::NotReady]) && context.facts.is_replicated();
+    let may_wait_for_a_peer =
+        context.has_problem(&[ProblemKind::NotReady]) && context.facts.is_replicated();
     let lacks_dns =
         context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
     let may_be_blocked = servers_are_apart || may_wait_for_a_peer || lacks_dns;
@@ -287,14 +294,14 @@ fn unenforced_policy(context: &Context<'_>) -> Option<Source> {
     }
 
     let text = format!("a NetworkPolicy isolates Redis, and {why}");
-    let record = Assumption::hindering(Kind::Ignored, "a policy", text);
+    let record = Assumption::hindering(AssumptionKind::Ignored, "a policy", text);
     let remedy = "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.";
-    Some(Source::assumed(record, remedy))
+    Some(FactSource::assumed(record, remedy))
 }
 
 /// Detects a server that is down because its probe or hook does not find a tool.
-fn missing_probe_tool(context: &Context<'_>) -> Option<Lack> {
-    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) {
+fn missing_probe_tool(context: &SymptomContext<'_>) -> Option<StandInGap> {
+    if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) {
         return None;
     }
     let member = context.member()?;
@@ -303,7 +310,7 @@ fn missing_probe_tool(context: &Context<'_>) -> Option<Lack> {
     }
 
     let image = context.facts.container(context.server())?.json["image"].as_str()?;
-    let stand_in = StandIn::observed(context.observation, image)?;
+    let stand_in = ImageStandIn::observed(context.observation, image)?;
     let warnings =
         context.observation.warnings.iter().filter(|warning| warning.object == member.pod);
     stand_in.lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
@@ -317,15 +324,15 @@ fn failed_by_itself(member: &Member) -> bool {
 
 /// Detects a stand-in that refuses data files after an upgrade, although the new image reads them.
 /// Redis 7.0 does so in the place of `redis:7`.
-fn unsupported_data_format(context: &Context<'_>) -> Option<Lack> {
+fn unsupported_data_format(context: &SymptomContext<'_>) -> Option<StandInGap> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let line = context.logs().find_map(|log| log.find(Logged::UnreadableFormat))?;
     let readable = ImageRef::parse(new_image).reads_files_of(&ImageRef::parse(old_image));
-    if readable != Some(Readable::Yes) {
+    if readable != Some(FileCompatibility::Yes) {
         return None;
     }
 
-    let stand_in = StandIn::observed(context.observation, new_image)?;
+    let stand_in = ImageStandIn::observed(context.observation, new_image)?;
     Some(stand_in.lack("support for these files", line))
 }
 
@@ -345,7 +352,7 @@ mod tests {
         #[case] line: &str,
         #[case] lacks: bool,
     ) {
-        let stand_in = StandIn { image, is_other_version: false };
+        let stand_in = ImageStandIn { image, is_other_version: false };
         assert_eq!(stand_in.lacks_tool([line]).is_some(), lacks);
     }
 
@@ -372,7 +379,7 @@ mod tests {
         let log: Vec<String> =
             names.iter().map(|name| format!(">>> '{name} 1'")).chain([error.to_owned()]).collect();
         assert_eq!(
-            StandIn { image, is_other_version }.lacks_to_start("", &log).is_some(),
+            ImageStandIn { image, is_other_version }.lacks_to_start("", &log).is_some(),
             expected
         );
     }
@@ -387,8 +394,9 @@ mod tests {
             "{error}\n{trace}  code: 'MODULE_NOT_FOUND',\n  requireStack: []\n}}\n\nNode.js \
              v20.20.2\n"
         );
-        let stand_in = StandIn { image: "shop:1", is_other_version: false };
-        let lack = stand_in.lacks_to_start("", &crate::rules::crash::end_of(&log)).expect("a lack");
+        let stand_in = ImageStandIn { image: "shop:1", is_other_version: false };
+        let lack =
+            stand_in.lacks_to_start("", &crate::rules::crash::log_excerpt(&log)).expect("a lack");
         assert_eq!(lack.line, error);
         assert!(lack.remedy.contains(remedy), "{}", lack.remedy);
     }
@@ -401,7 +409,7 @@ mod tests {
         ]
         .map(Into::into);
         assert!(
-            StandIn { image: "redis:7", is_other_version: false }
+            ImageStandIn { image: "redis:7", is_other_version: false }
                 .lacks_to_start("", &log)
                 .is_some()
         );

@@ -3,10 +3,10 @@
 
 use crate::{
     manifest::{
-        BuildRepair, Container, Edit, Index, Object, ObjectKey, Refusal, Source, Workload,
-        json::every_text, leads_to,
+        BuildRepair, Container, Edit, FactSource, Object, ObjectIndex, ObjectKey, Refusal,
+        Workload, json::every_text, service_selects,
     },
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::{
         finding::{Finding, Fix},
         rule_ids,
@@ -15,7 +15,7 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::MANIFESTS_DO_NOT_START,
     title: "The files cannot be deployed as they are",
     category: Category::Start,
@@ -27,13 +27,13 @@ pub(super) const RULE: Rule = Rule {
         "container: {ports: [{name: redis-server, containerPort: 6379}]}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const LONGEST_PORT_NAME: usize = 15;
 const LONGEST_LABEL: usize = 63;
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.object()?;
     if workload.obstacle().is_some() {
         return None;
@@ -43,12 +43,12 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Reports whitespace around an image name. The API server takes such a template, and refuses each
 /// of its pods.
-fn explain_padded_image(facts: &Facts<'_>, workload: &Object) -> Option<Explanation> {
+fn explain_padded_image(facts: &ManifestFacts<'_>, workload: &Object) -> Option<Explanation> {
     let container = Workload::of(workload)?.containers().find(has_padded_image)?;
     let why = "the API server refuses its pods: the image must not have leading or trailing \
                whitespace";
     let place = workload.place_of(&format!("{}/image", container.pointer));
-    Some(facts.warn(why).at(place).fails(Source::Written))
+    Some(facts.warn(why).at(place).fails(FactSource::Written))
 }
 
 fn has_padded_image(container: &Container<'_>) -> bool {
@@ -57,7 +57,7 @@ fn has_padded_image(container: &Container<'_>) -> bool {
 
 /// Reports the first object that the API server refuses, among the workload, the Secrets that it
 /// names and its Services.
-fn explain_refused_object(facts: &Facts<'_>, workload: &Object) -> Option<Explanation> {
+fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Option<Explanation> {
     let mut texts = Vec::new();
     every_text(&workload.json["spec"], &mut texts);
     let names: BTreeSet<&str> = texts.into_iter().collect();
@@ -76,25 +76,27 @@ fn explain_refused_object(facts: &Facts<'_>, workload: &Object) -> Option<Explan
             object.key().to_string()
         };
         let why = format!("the API server refuses {refused}: {}", refusal.reason);
-        return Some(facts.warn(why).at(refusal.place).fails(Source::Written));
+        return Some(facts.warn(why).at(refusal.place).fails(FactSource::Written));
     }
     None
 }
 
 /// Returns the Services that select the object's pods. A Compose service has none, because its
 /// Services are in no file.
-fn services<'s>(set: &'s Index<'s>, object: &'s Object) -> Vec<&'s Object> {
+fn services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object> {
     if object.is_of_compose() {
         return Vec::new();
     }
     let Some(workload) = Workload::of(object) else { return Vec::new() };
-    set.selectors("Service", &workload).filter(|service| leads_to(service, &workload)).collect()
+    set.selectors("Service", &workload)
+        .filter(|service| service_selects(service, &workload))
+        .collect()
 }
 
 /// Returns the finding for a refused object, if it is a Service of this workload that any cluster
 /// would refuse.
 pub(crate) fn refused_service(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     workload: &ObjectKey,
     refused: &ObjectKey,
 ) -> Option<Finding> {
@@ -106,7 +108,7 @@ pub(crate) fn refused_service(
 }
 
 /// Replaces each refused value with a valid one, in all objects that Redis needs.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let objects: Vec<&Object> = facts.set.relevant(facts.roles).collect();
     let mut edits = Vec::new();
     for object in &objects {

@@ -6,7 +6,7 @@
 
 use crate::{
     manifest::{Edit, roles::Sentinel},
-    rules::Facts,
+    rules::ManifestFacts,
     verdicts::finding::Finding,
 };
 
@@ -52,7 +52,7 @@ const TILT_MS: u64 = 30_000;
 
 /// Returns the edits that run the script before Redis starts. `None` if the manifests already have
 /// the script, or if it cannot be written for them.
-pub(super) fn follow_sentinels(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn follow_sentinels(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     if facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()")) {
         return None;
@@ -62,19 +62,19 @@ pub(super) fn follow_sentinels(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edi
     let start_lines = facts.script_lines(server);
     if start_lines.is_empty() {
         // No script starts Redis yet, so its command is wrapped in one.
-        return Some(vec![facts.wrap(server, &lines, "$role", Clone::clone)?]);
+        return Some(vec![facts.wrap_in_script(server, &lines, "$role", Clone::clone)?]);
     }
 
     let mut edits = Vec::new();
     for (line, place) in start_lines {
-        edits.push(facts.append(server, &line, &place, "${role:-}"));
+        edits.push(facts.append_to_line(server, &line, &place, "${role:-}"));
         edits.push(Edit::Insert { place, lines: lines.clone() });
     }
     Some(edits)
 }
 
 /// Returns the lines of the script. It leaves the options for Redis in `$role`.
-fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
+fn script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
     let server = &facts.redis.server;
     let mut lines = Vec::new();
     if !facts.redis.replicates {
@@ -99,7 +99,11 @@ fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
 }
 
 /// Returns the lines of a template with its placeholders replaced.
-fn fill_template(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Vec<String>> {
+fn fill_template(
+    template: &str,
+    facts: &ManifestFacts<'_>,
+    sentinel: &Sentinel,
+) -> Option<Vec<String>> {
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
     let pod_names: Option<Vec<String>> =
@@ -127,13 +131,13 @@ fn fill_template(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Opti
 }
 
 /// Whether Redis has an append-only file on a persistent volume.
-fn keeps_data(facts: &Facts<'_>) -> bool {
+fn keeps_data(facts: &ManifestFacts<'_>) -> bool {
     facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only)
 }
 
 /// Returns the lines that set the role, given the master's address in `$current`. They leave the
 /// loop if Redis can start in that role.
-fn choose_role(facts: &Facts<'_>) -> Vec<String> {
+fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
     let port = facts.redis.server.port;
     let keeps_data = keeps_data(facts);
 
@@ -170,22 +174,22 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
 }
 
 /// Whether the name of a pod resolves as soon as it runs.
-fn is_reachable_before_ready(facts: &Facts<'_>) -> bool {
+fn is_reachable_before_ready(facts: &ManifestFacts<'_>) -> bool {
     let service =
         facts.object().and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));
     service.is_none_or(|service| service.json["spec"]["publishNotReadyAddresses"] == true)
-        || facts.value("readinessProbe").is_none()
+        || facts.field_value("readinessProbe").is_none()
 }
 
 /// Returns the host in `replicaof`, if it leads to a master in another workload.
-fn master_in_other_workload<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+fn master_in_other_workload<'a>(facts: &ManifestFacts<'a>) -> Option<&'a str> {
     let server = &facts.redis.server;
     let replicaof = server.config.setting("replicaof")?;
     let host = replicaof.values.first()?.split(' ').next()?;
-    if server.is_behind(host) {
+    if server.is_reached_by(host) {
         return None;
     }
 
-    let leads_to_redis = facts.roles.redis.iter().any(|redis| redis.server.is_behind(host));
+    let leads_to_redis = facts.roles.redis.iter().any(|redis| redis.server.is_reached_by(host));
     leads_to_redis.then_some(host)
 }

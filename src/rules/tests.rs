@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Usage, pointer},
+    manifest::{ManifestSet, ObjectIndex, Roles, applications::RedisUsage, pointer},
     survival::{
         Severity,
         result::SymptomKind,
-        view::{Problem, ProblemKind as Kind},
+        view::{HealthProblem, ProblemKind as Kind},
     },
 };
 use rstest::rstest;
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 #[test]
 fn each_rule_has_a_title_of_its_own() {
     let mut titles = BTreeSet::new();
-    for rule in Rule::all() {
+    for rule in CauseRule::all() {
         assert!(
             crate::verdicts::title::is_title(rule.title) && titles.insert(rule.title),
             "{}: {}",
@@ -80,7 +80,7 @@ fn findings(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Vec<Finding
 
 /// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation
 /// to values. The last symptom is an error.
-fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis {
+fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
     let set = ManifestSet::parse(&MANIFESTS.replace("FIELDS", fields), "r.yaml").unwrap();
     let roles = Roles::of(&set);
     let workload = roles.redis[0].server.id.workload.to_string();
@@ -112,7 +112,12 @@ fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Diagnosis 
         .map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() })
         .collect();
     diagnose(
-        &Facts::new(&Index::of(&set), &roles, &roles.redis[0], &Usage::default()),
+        &ManifestFacts::new(
+            &ObjectIndex::new(&set),
+            &roles,
+            &roles.redis[0],
+            &RedisUsage::default(),
+        ),
         &serde_json::from_value(observation).unwrap(),
         &symptoms,
     )
@@ -123,7 +128,7 @@ fn ids(findings: &[Finding]) -> Vec<&str> {
 }
 
 fn problem(kind: Kind) -> SymptomKind {
-    SymptomKind::NotRecovered(Problem {
+    SymptomKind::NotRecovered(HealthProblem {
         kind,
         workload: String::new(),
         pod: "b".into(),
@@ -182,14 +187,14 @@ fn beside_a_shared_id(
     replicas: &[&str],
     effect: SymptomKind,
     changes: &Value,
-) -> Diagnosis {
+) -> ObservationDiagnosis {
     let monitor =
         json!({"host": "a", "run_id": "a", "quorum": quorum, "reachable_replicas": replicas});
     let mut all = json!({"/before/view/members/1": sentinel("s", &monitor), "/before/view/members/2": sentinel("t", &monitor),
         "/logs/0/lines": saved_at(4), "/logs/2": sentinel_log("s", "1"), "/logs/3": sentinel_log("t", "1")});
     all.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     let (pod, container) = ("s".into(), "sentinel".into());
-    let alone = Problem {
+    let alone = HealthProblem {
         kind: Kind::SentinelWithoutPeers,
         workload: String::new(),
         pod,
@@ -222,7 +227,8 @@ fn only_wrong_roles_follow_from_sentinels_that_act_alone(
 
 #[test]
 fn an_unexplained_loss_gets_the_cause_of_sentinels_that_act_alone() {
-    let Diagnosis { findings, causes, .. } = beside_a_shared_id(1, &["c"], LOST, &json!({}));
+    let ObservationDiagnosis { findings, causes, .. } =
+        beside_a_shared_id(1, &["c"], LOST, &json!({}));
     assert_eq!(ids(&findings), ["sentinels-share-id"]);
     assert!(matches!(&causes[..], [cause] if cause.text.contains("the same id")), "{causes:?}");
 }
@@ -415,11 +421,12 @@ fn the_tags_warn_only_of_files_that_would_be_refused(
             .unwrap()
         });
     let roles = Roles::of(&new);
-    let index = Index::of(&new);
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+    let index = ObjectIndex::new(&new);
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
     assert_eq!(
-        ids(&of_tags(&facts, Roles::of(&old).redis.first())) == ["data-format-unreadable"],
+        ids(&findings_from_image_tags(&facts, Roles::of(&old).redis.first()))
+            == ["data-format-unreadable"],
         warns
     );
 }
@@ -485,7 +492,7 @@ spec:
         crate::rules::failed_start("StatefulSet default/redis".into(), String::new(), None);
     let edits = super::repairs::edits(
         &ManifestSet::parse(text, "a.yaml").unwrap(),
-        &Usage::default(),
+        &RedisUsage::default(),
         &Finding { id: "second-master".into(), ..finding },
     );
     let fixed = crate::manifest::Edit::apply(text, &edits.unwrap()).unwrap();

@@ -6,24 +6,24 @@
 
 use crate::{
     manifest::{
-        Source,
-        applications::{Origin, Purpose, Usage, Use},
+        FactSource,
+        applications::{RedisPurpose, RedisUsage, Use, UseOrigin},
         compose::Development,
         roles::Redis,
     },
     rules::{
-        Category, Facts, category,
+        Category, ManifestFacts, category,
         causes::{
             data_on_temporary_volume, memory_unbounded, snapshot_only, split_brain_writes,
             too_few_sentinels,
         },
-        context::Context,
-        draft::Draft,
-        severity::Impact,
+        context::SymptomContext,
+        draft::FindingDraft,
+        severity::FindingImpact,
     },
     survival::{
         Event, Severity,
-        events::{Fills, Needs},
+        events::{EventNeeds, Fills},
         result::SymptomKind,
     },
     verdicts::{
@@ -49,7 +49,7 @@ pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
 }
 
 /// Whether lost data is acceptable for this Redis, judging by its use or else by its settings.
-pub(crate) fn tolerates_loss(usage: &Usage, redis: &Redis) -> bool {
+pub(crate) fn tolerates_loss(usage: &RedisUsage, redis: &Redis) -> bool {
     if !usage.hides_findings {
         return false;
     }
@@ -72,32 +72,32 @@ fn saves_often(redis: &Redis) -> bool {
 
 /// Returns the use that the config file states, if any. Such an entry matches a Redis of that name
 /// in every manifest file, and is not meant for those for development.
-fn stated_use(usage: &Usage) -> Option<Use> {
+fn stated_use(usage: &RedisUsage) -> Option<Use> {
     if usage.is_stated() && usage.development.is_none() { usage.kind() } else { None }
 }
 
 /// Returns the impact of a symptom. A loss is a failure at an event that the stated use must
 /// survive, and at a restore.
-pub(super) fn impact(context: &Context<'_>) -> Impact {
-    let impact = Impact::from(context.symptom.severity);
+pub(super) fn impact(context: &SymptomContext<'_>) -> FindingImpact {
+    let impact = FindingImpact::from(context.symptom.severity);
     let is_lost = matches!(context.symptom.kind, SymptomKind::Lost { .. });
     let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
     let is_cache = stated_use(context.facts.usage) == Some(Use::Cache);
     if is_cache && (is_lost || is_lost_in_flight) {
-        return impact.min(Impact::Risk);
+        return impact.min(FindingImpact::Risk);
     }
 
     let Some(event) = context.observation.event else { return impact };
-    if is_lost && impact == Impact::Risk && must_keep_data(context, event) {
-        Impact::Failure
+    if is_lost && impact == FindingImpact::Risk && must_keep_data(context, event) {
+        FindingImpact::Failure
     } else {
         impact
     }
 }
 
 /// Whether this Redis must not lose data at the event.
-fn must_keep_data(context: &Context<'_>, event: Event) -> bool {
-    if event.spec().needs == Needs::Restore {
+fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
+    if event.spec().needs == EventNeeds::Restore {
         return true;
     }
     if event.changes_manifests() {
@@ -114,7 +114,7 @@ fn must_keep_data(context: &Context<'_>, event: Event) -> bool {
 }
 
 /// Adjusts the impact and the advice of a draft to the use of its Redis.
-pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
+pub(super) fn weigh(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     let usage = facts.usage;
     if draft.category == Category::NoAppendOnlyFile {
         keep_restore_working(usage, &mut draft.finding);
@@ -122,20 +122,22 @@ pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
 
     match &usage.purpose {
         Some(purpose) if matters_for(purpose.kind, draft) => explain_need(usage, purpose, draft),
-        None if usage.hides_findings && draft.impact <= Impact::Risk => ask_for_use(facts, draft),
+        None if usage.hides_findings && draft.impact <= FindingImpact::Risk => {
+            ask_for_use(facts, draft)
+        }
         _ => {}
     }
 
     if usage.hides_findings && is_harmless(facts, draft) {
         // Two masters give clients different answers, whatever the use.
         let had_two_masters =
-            draft.is(&split_brain_writes::RULE) && draft.finding.basis == Basis::Observed;
-        draft.impact = if had_two_masters { Impact::Risk } else { Impact::Hint };
+            draft.is_from_rule(&split_brain_writes::RULE) && draft.finding.basis == Basis::Observed;
+        draft.impact = if had_two_masters { FindingImpact::Risk } else { FindingImpact::Hint };
     }
 }
 
 /// Whether the draft reports the lack of something that this use needs.
-fn matters_for(kind: Use, draft: &Draft) -> bool {
+fn matters_for(kind: Use, draft: &FindingDraft) -> bool {
     if kind == Use::Cache {
         draft.category == Category::CacheNeed
     } else {
@@ -144,16 +146,16 @@ fn matters_for(kind: Use, draft: &Draft) -> bool {
 }
 
 /// Raises the impact of a draft that matters for the use, and names that use in the finding.
-fn explain_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
+fn explain_need(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut FindingDraft) {
     let is_cache = purpose.kind == Use::Cache;
     let is_observed = draft.finding.basis == Basis::Observed;
 
     // The event decides the impact of an observed loss.
     if stated_use(usage).is_some() && (is_cache || !is_observed) {
-        draft.raise(Impact::Failure, Source::Written);
+        draft.raise(FindingImpact::Failure, FactSource::Written);
     }
-    if draft.impact == Impact::Risk {
-        draft.raise(Impact::Risk, purpose.source());
+    if draft.impact == FindingImpact::Risk {
+        draft.raise(FindingImpact::Risk, purpose.source());
     }
 
     if purpose.kind == Use::Queue && draft.category.is_loss() {
@@ -161,13 +163,13 @@ fn explain_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
             if is_observed { " Queued jobs are lost." } else { " Queued jobs would be lost." };
         draft.finding.text.push_str(consequence);
     }
-    if is_cache || purpose.origin != Origin::Settings {
+    if is_cache || purpose.origin != UseOrigin::Settings {
         draft.finding.evidence.push(format!("Redis is used as {purpose}"));
     }
 }
 
 /// Whether nothing shows that the draft matters for this Redis.
-fn is_harmless(facts: &Facts<'_>, draft: &Draft) -> bool {
+fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
     let usage = facts.usage;
     let is_about_data =
         draft.category.is_loss_or_eviction() || draft.category == Category::DataRisk;
@@ -176,17 +178,19 @@ fn is_harmless(facts: &Facts<'_>, draft: &Draft) -> bool {
         draft.category == Category::DataLeftBehind && stated_use(usage) == Some(Use::Cache);
 
     match draft.impact {
-        Impact::Unknown => return false,
+        FindingImpact::Unknown => return false,
         // The manifests set out to keep the data. Only the user can say that it may be lost.
-        Impact::Failure => return is_about_cached_data && usage.is_stated(),
-        Impact::Risk if is_cache_left_behind => return true,
-        Impact::Risk | Impact::Hint => {}
+        FindingImpact::Failure => return is_about_cached_data && usage.is_stated(),
+        FindingImpact::Risk if is_cache_left_behind => return true,
+        FindingImpact::Risk | FindingImpact::Hint => {}
     }
 
     if usage.development == Some(Development::Named) {
         true
     } else if usage.development.is_some() {
-        is_about_data || draft.category == Category::CacheNeed || draft.is(&too_few_sentinels::RULE)
+        is_about_data
+            || draft.category == Category::CacheNeed
+            || draft.is_from_rule(&too_few_sentinels::RULE)
     } else if usage.kind().is_some() {
         is_about_cached_data
     } else {
@@ -195,7 +199,7 @@ fn is_harmless(facts: &Facts<'_>, draft: &Draft) -> bool {
 }
 
 /// Whether the manifests have a setting or a volume that this loss makes useless.
-fn tries_to_keep_data(facts: &Facts<'_>, loss: &Draft) -> bool {
+fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
     let server = &facts.redis.server;
 
     // An image's default has the location of the image.
@@ -208,15 +212,15 @@ fn tries_to_keep_data(facts: &Facts<'_>, loss: &Draft) -> bool {
         return true;
     }
 
-    if loss.is(&snapshot_only::RULE) {
+    if loss.is_from_rule(&snapshot_only::RULE) {
         return false;
     }
-    facts.redis.data.volume.outlives_the_pod() || facts.meant_claim(server).is_some()
+    facts.redis.data.volume.outlives_the_pod() || facts.intended_claim(server).is_some()
 }
 
 /// Replaces the advice to turn the append-only file on if the manifests restore a backup, which
 /// Redis would then ignore.
-fn keep_restore_working(usage: &Usage, finding: &mut Finding) {
+fn keep_restore_working(usage: &RedisUsage, finding: &mut Finding) {
     if let Some(restore) = &usage.restore
         && !restore.converts
         && let Some(fix) = &mut finding.fix
@@ -231,9 +235,9 @@ fn keep_restore_working(usage: &Usage, finding: &mut Finding) {
 }
 
 /// Asks the user to state the use, where the advice differs between a cache and a store.
-fn ask_for_use(facts: &Facts<'_>, draft: &mut Draft) {
+fn ask_for_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     let name = &facts.redis.server.id.workload.name;
-    let depends_on_use = draft.category.is_loss() || draft.is(&memory_unbounded::RULE);
+    let depends_on_use = draft.category.is_loss() || draft.is_from_rule(&memory_unbounded::RULE);
     if depends_on_use && let Some(fix) = &mut draft.finding.fix {
         fix.text.push_str(&format!(
             " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: \

@@ -3,65 +3,71 @@
 //! A worker is a workload that listens to Redis: it blocks on a queue or subscribes to a channel.
 
 use crate::{
-    manifest::{ObjectKey, Place, Source, Workload},
-    rules::{Facts, Rule, draft::Draft, explanation::Explanation, severity::Impact},
+    manifest::{FactSource, ObjectKey, Place, Workload},
+    rules::{
+        CauseRule, ManifestFacts, draft::FindingDraft, explanation::Explanation,
+        severity::FindingImpact,
+    },
     survival::{
         Event,
-        check::listening::{Listens, usual_level},
-        listening::{Listener, Listening, Pods},
-        observation::Observation,
+        check::listening::{ListeningResult, usual_level},
+        listening::{ListeningRecord, ListeningWorkload, SlowestPodState},
+        observation::EventObservation,
     },
     verdicts::{finding::Finding, rule_ids},
 };
 
-const STUCK: Rule = Rule {
+const STUCK: CauseRule = CauseRule {
     id: "worker-never-listens-again",
     title: "A worker does not listen again after a fault",
     explanation: "A workload was blocked or subscribed before a fault, and is not so again \
                   although Redis is healthy. It takes no jobs or messages until it is restarted.",
     fix: "Update its queue library, and let it reconnect and subscribe without a limit. Or let it \
           exit when it loses Redis.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const HALF_OPEN: Rule = Rule {
+const HALF_OPEN: CauseRule = CauseRule {
     id: "worker-waits-on-dead-connection",
     title: "A worker keeps waiting on a dead connection",
     explanation: "A lost node closes no connection. A worker without a read timeout or a short \
                   TCP keepalive keeps waiting for the old Redis.",
     fix: "Give its client a TCP keepalive of a few seconds (Celery: `socket_keepalive` and its \
           options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-const UNTESTED: Rule = Rule {
+const UNTESTED: CauseRule = CauseRule {
     id: rule_ids::WORKER_NOT_TESTED,
     title: "A worker could not be tested",
     explanation: "Only a worker that runs, is idle, and blocks or subscribes can be tested. Redis \
                   must show its connections in `CLIENT LIST`.",
     fix: "Remove that cause, or name the other workers: `--run-applications=NAME`. A feature can \
           test this one with a real job.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-pub(super) const RULES: &[Rule] = &[STUCK, HALF_OPEN, UNTESTED];
+pub(super) const RULES: &[CauseRule] = &[STUCK, HALF_OPEN, UNTESTED];
 
 /// Returns the finding about one worker, or `None` if the worker listens again.
-pub(crate) fn of_worker(
-    facts: &Facts<'_>,
-    observation: &Observation,
-    listener: &Listener,
+pub(crate) fn worker_finding(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+    listener: &ListeningWorkload,
 ) -> Option<Finding> {
     let listening = observation.listening.as_ref()?;
     let key = listener.key();
     let (rule, mut explanation) = match listening.check(listener) {
-        Listens::Again { .. } => return None,
-        Listens::NoWorker { reason } | Listens::NotTested { reason } => {
+        ListeningResult::Again { .. } => return None,
+        ListeningResult::NoWorker { reason } | ListeningResult::NotTested { reason } => {
             let why = format!("{key} was not tested: {reason}");
-            (&UNTESTED, Explanation { why, impact: Impact::Unknown, ..Explanation::default() })
+            (
+                &UNTESTED,
+                Explanation { why, impact: FindingImpact::Unknown, ..Explanation::default() },
+            )
         }
-        Listens::Exits { exit_code } => (&STUCK, explain_exit(facts, &key, exit_code)),
-        Listens::Never => {
+        ListeningResult::Exits { exit_code } => (&STUCK, explain_exit(facts, &key, exit_code)),
+        ListeningResult::Never => {
             let has_reconnected = listener.restarts() > 0 || listener.wrong_database.is_some();
             let is_half_open = observation.event == Some(Event::NodeLost)
                 && listening.errors_of(listener).is_empty()
@@ -75,9 +81,9 @@ pub(crate) fn of_worker(
     let keeps_data = observation
         .shards
         .iter()
-        .all(|shard| shard.persistence.promise(Event::PodDeleted).is_some());
-    if listening.was_emptied && keeps_data && explanation.impact == Impact::Failure {
-        explanation = explanation.rests_on(Source::inferred(
+        .all(|shard| shard.persistence.guarantee(Event::PodDeleted).is_some());
+    if listening.was_emptied && keeps_data && explanation.impact == FindingImpact::Failure {
+        explanation = explanation.rests_on(FactSource::inferred(
             "Redis loses its data one day, although its volume keeps it at a restart",
         ));
     }
@@ -85,20 +91,20 @@ pub(crate) fn of_worker(
     explanation.evidence.extend(listener.log.iter().map(|line| format!("its log: {line}")));
     explanation.subject = key.to_string();
     explanation.place = place_of_image(facts, &key);
-    let mut finding = Draft::new(rule, explanation).finish();
-    facts.reword(&mut finding);
+    let mut finding = FindingDraft::new(rule, explanation).finish();
+    facts.reword_for_compose(&mut finding);
     Some(finding)
 }
 
 /// Returns the location of the image of the workload's first container that is no init container.
-fn place_of_image(facts: &Facts<'_>, key: &ObjectKey) -> Option<Place> {
+fn place_of_image(facts: &ManifestFacts<'_>, key: &ObjectKey) -> Option<Place> {
     let workload = Workload::of(facts.set.get(key)?)?;
     let container = workload.containers().find(|container| !container.init)?;
     Some(workload.object.place_of(&format!("{}/image", container.pointer)))
 }
 
 /// Explains a worker that exited and was not restarted.
-fn explain_exit(facts: &Facts<'_>, key: &ObjectKey, exit_code: i32) -> Explanation {
+fn explain_exit(facts: &ManifestFacts<'_>, key: &ObjectKey, exit_code: i32) -> Explanation {
     let why = format!(
         "{key} never listens again: it exits with code {exit_code} when it loses Redis, and \
          nothing restarts it"
@@ -108,11 +114,11 @@ fn explain_exit(facts: &Facts<'_>, key: &ObjectKey, exit_code: i32) -> Explanati
     } else {
         "Set `restartPolicy: Always`."
     };
-    Explanation { why, ..Explanation::default() }.fix(fix).fails(Source::Observed)
+    Explanation { why, ..Explanation::default() }.fix(fix).fails(FactSource::Observed)
 }
 
 /// Explains a worker that still did not listen when the run stopped watching it.
-fn explain_stuck(listening: &Listening, listener: &Listener) -> Explanation {
+fn explain_stuck(listening: &ListeningRecord, listener: &ListeningWorkload) -> Explanation {
     let last_sample = listener.after.last().copied().unwrap_or_default();
     let key = listener.key();
     let before = usual_level(&listener.before);
@@ -124,7 +130,7 @@ fn explain_stuck(listening: &Listening, listener: &Listener) -> Explanation {
     );
 
     let state = match &listener.trouble {
-        Some(trouble) if last_sample.pods < Pods::Running => trouble.clone(),
+        Some(trouble) if last_sample.pods < SlowestPodState::Running => trouble.clone(),
         _ if last_sample.connections == 0 => "it runs and has no connection to Redis".to_owned(),
         _ => {
             format!("it runs and is connected; its last commands: {}", listener.commands.join(", "))
@@ -153,5 +159,5 @@ fn explain_stuck(listening: &Listening, listener: &Listener) -> Explanation {
         None
     };
     Explanation { why, evidence, fix: fix.map(str::to_owned), ..Explanation::default() }
-        .fails(Source::Observed)
+        .fails(FactSource::Observed)
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     config_file::Config,
-    plan::spec::{Document, Property, has_function},
+    plan::spec::{Document, Property, has_step_function},
     scenario::steps::phrase::files_read_by,
 };
 use cucumber::gherkin::Step;
@@ -55,7 +55,7 @@ fn files_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
 
     // A custom step in Rust does not declare its files. Like a command, it may read any file that
     // its text names.
-    let command = if has_function(step) {
+    let command = if has_step_function(step) {
         Property::RunsLocalCommand.first_argument(step)
     } else {
         Some(step.value.as_str())
@@ -71,7 +71,7 @@ fn files_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
 fn folders_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = root_relative_paths(step).map(PathBuf::from).collect();
 
-    let is_custom_step = !has_function(step);
+    let is_custom_step = !has_step_function(step);
     if is_custom_step {
         let quoted_arguments = step.value.split('"').skip(1).step_by(2);
         paths.extend(quoted_arguments.flat_map(paths_of_command));

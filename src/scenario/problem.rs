@@ -4,12 +4,12 @@ use crate::verdicts::Exit;
 
 /// A command failed before it had a verdict.
 #[derive(Debug)]
-pub(crate) struct Problem {
+pub(crate) struct CommandError {
     pub(crate) exit: Exit,
     pub(crate) error: anyhow::Error,
 }
 
-impl Problem {
+impl CommandError {
     /// A usage error, such as an unknown name. The message should list the valid choices.
     pub(crate) fn usage(message: impl std::fmt::Display) -> Self {
         Self { exit: Exit::Usage, error: anyhow::anyhow!("{message}") }
@@ -38,7 +38,7 @@ impl Problem {
     }
 }
 
-impl From<anyhow::Error> for Problem {
+impl From<anyhow::Error> for CommandError {
     fn from(error: anyhow::Error) -> Self {
         Self { exit: Exit::Unusable, error }
     }

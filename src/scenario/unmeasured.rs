@@ -7,12 +7,12 @@ use crate::verdicts::{Verdict, survival::Event};
 
 /// The options of a run that require something to be measured, beyond its scenarios.
 #[derive(Default)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct RunRequirements<'a> {
     /// A flag that sets a limit for events, such as `--max-outage`.
     pub(crate) limit: Option<&'static str>,
     /// Whether the upgrade from older manifests is among the events.
     pub(crate) upgrade: bool,
-    pub(crate) applications: Applications<'a>,
+    pub(crate) applications: RequestedApplications<'a>,
     /// Whether flags have left out guarantees or events.
     pub(crate) is_narrowed: bool,
     /// Whether the filter of a test program has left out events.
@@ -23,14 +23,14 @@ pub(crate) struct Asked<'a> {
 
 /// The applications that the user asked to run, and where they were named. An empty list means all.
 #[derive(Clone, Copy, Default)]
-pub(crate) enum Applications<'a> {
+pub(crate) enum RequestedApplications<'a> {
     #[default]
     None,
-    OfFlag(&'a [String]),
-    OfConfigFile(&'a [String]),
+    FromFlag(&'a [String]),
+    FromConfigFile(&'a [String]),
 }
 
-impl Asked<'_> {
+impl RunRequirements<'_> {
     /// Returns the first reason why something was not measured, or `None` if everything was.
     ///
     /// `cases` are the cases of all shards: it is enough that one shard measures a thing.
@@ -72,10 +72,10 @@ impl Asked<'_> {
     /// Returns the applications that must have run, or `None` if this run needs none.
     fn required_applications(&self, cases: &[Case]) -> Option<&[String]> {
         match self.applications {
-            Applications::None => None,
-            Applications::OfFlag(names) => Some(names),
+            RequestedApplications::None => None,
+            RequestedApplications::FromFlag(names) => Some(names),
             // The config file also applies to runs of other events, and of systems.
-            Applications::OfConfigFile(names) => {
+            RequestedApplications::FromConfigFile(names) => {
                 let is_full_generic_run = !self.is_narrowed && cases.iter().any(Case::is_generic);
                 is_full_generic_run.then_some(names)
             }
@@ -90,7 +90,7 @@ fn has_events(verdict: &Verdict) -> bool {
 }
 
 fn has_upgrade(cases: &[Case]) -> bool {
-    cases.iter().flat_map(Case::injected).any(Event::changes_manifests)
+    cases.iter().flat_map(Case::injected_events).any(Event::changes_manifests)
 }
 
 /// Returns why the named applications are not started, or `None` if they are.

@@ -131,12 +131,12 @@ pub(super) fn scale(value: u64, to: u64, from: u64) -> u64 {
 }
 
 /// Formats a size, as in `128 MiB` or `1.8 GiB`.
-pub(crate) fn size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     bytesize::ByteSize::b(bytes).display().iec().to_string().replace(".0 ", " ")
 }
 
 /// Formats a duration, as in `4 s` or `0.3 s`.
-pub(crate) fn time(milliseconds: u64) -> String {
+pub(crate) fn format_duration(milliseconds: u64) -> String {
     let seconds = milliseconds / 1000;
     let tenths = milliseconds % 1000 / 100;
     format!("{seconds}.{tenths} s").replace(".0 ", " ")

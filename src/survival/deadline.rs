@@ -6,7 +6,9 @@
 
 use super::{
     topology::election_ms,
-    view::{Member, Monitor, Problem, ProblemKind, State, Topology, View},
+    view::{
+        HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind, RedisTopology,
+    },
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,8 +65,9 @@ impl Timeouts {
     }
 
     /// Returns the time from the loss of a master until a replica has taken over.
-    pub(super) fn election(&self, view: &View) -> u64 {
-        let redis_elects = matches!(view.topology(), Topology::Sentinel | Topology::Cluster);
+    pub(super) fn election(&self, view: &HealthView) -> u64 {
+        let redis_elects =
+            matches!(view.topology(), RedisTopology::Sentinel | RedisTopology::Cluster);
         match self.operator {
             Some(operator_ms) if !redis_elects => operator_ms,
             _ => self.election_without_operator(view),
@@ -72,29 +75,30 @@ impl Timeouts {
     }
 
     /// Returns `usual_ms`, or the operator's failover time if that is longer.
-    pub(super) fn or_operator(&self, usual_ms: u64) -> u64 {
+    pub(super) fn at_least_operator_failover(&self, usual_ms: u64) -> u64 {
         usual_ms.max(self.operator.unwrap_or(0))
     }
 
-    fn election_without_operator(&self, view: &View) -> u64 {
+    fn election_without_operator(&self, view: &HealthView) -> u64 {
         let election = match view.pending_election() {
             Some(monitor) => {
                 election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, MAX_ELECTIONS)
             }
-            None if view.topology() == Topology::Cluster => 2 * self.detection,
+            None if view.topology() == RedisTopology::Cluster => 2 * self.detection,
             None => self.detection,
         };
         self.slack + election
     }
 
     /// Returns how long running servers may take to solve this problem by themselves.
-    fn repair(&self, problem: &Problem, view: &View) -> u64 {
+    fn repair_ms(&self, problem: &HealthProblem, view: &HealthView) -> u64 {
         let rejoin_ms =
-            if view.topology() == Topology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
-        let usual_ms = self.or_operator(self.election_without_operator(view)) + rejoin_ms;
+            if view.topology() == RedisTopology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
+        let usual_ms =
+            self.at_least_operator_failover(self.election_without_operator(view)) + rejoin_ms;
 
         match problem.kind {
-            kind if kind.is_of_a_pod() => 0,
+            kind if kind.is_pod_problem() => 0,
             ProblemKind::SentinelTilt => TILT_MS,
             ProblemKind::ReplicaNotSynced if view.masters().next().is_some() => {
                 // Sentinels redirect a replica of the wrong master only after `failover-timeout`.
@@ -110,7 +114,7 @@ impl Timeouts {
 
 /// Returns the report of a Sentinel that reaches the replica in `pod`, and that names a different
 /// master than the replica follows.
-fn redirecting_monitor<'v>(view: &'v View, pod: &str) -> Option<&'v Monitor> {
+fn redirecting_monitor<'v>(view: &'v HealthView, pod: &str) -> Option<&'v MonitoredMaster> {
     let (replica, redis) = view.replicas().find(|(member, _)| member.pod == pod)?;
     let run_id = replica.run_id.as_ref()?;
 
@@ -150,7 +154,7 @@ struct RoleFingerprint {
 
 /// The progress that a deployment has made during one wait.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct WaitProgress {
     milestones: BTreeSet<StartupMilestone>,
     /// When a member last reached a new milestone.
     pub(super) advanced_ms: u64,
@@ -168,21 +172,21 @@ pub(super) struct Progress {
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
     /// The pods of the replicas whose login the master has refused since `changed_ms`.
-    pub(super) refused: BTreeSet<String>,
+    pub(super) refused_replicas: BTreeSet<String>,
     /// When the replicas' logs were last searched for refused logins.
     pub(super) logs_read_ms: u64,
     /// The end of the wait, if a scenario sets it.
     pub(super) limit_ms: Option<u64>,
 }
 
-impl Progress {
+impl WaitProgress {
     /// Begins the wait after the manifests were applied.
     pub(super) fn at_start(timeouts: &Timeouts) -> Self {
         Self { dns_ms: timeouts.dns(), ..Self::default() }
     }
 
     /// Begins the wait after a fault. The fault itself causes one restart.
-    pub(super) fn since(before: &View, now_ms: u64) -> Self {
+    pub(super) fn since(before: &HealthView, now_ms: u64) -> Self {
         let mut progress = Self {
             advanced_ms: now_ms,
             changed_ms: now_ms,
@@ -201,7 +205,7 @@ impl Progress {
     }
 
     /// Updates the progress with the result of a poll.
-    pub(super) fn record(&mut self, view: &View) {
+    pub(super) fn record(&mut self, view: &HealthView) {
         self.record_milestones(view);
         if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_ms) {
             self.excuse_restarts(view);
@@ -209,7 +213,7 @@ impl Progress {
         self.record_roles(view);
     }
 
-    fn record_milestones(&mut self, view: &View) {
+    fn record_milestones(&mut self, view: &HealthView) {
         for member in &view.members {
             let is_new = self.milestones.insert(StartupMilestone {
                 member: MemberKey::new(member),
@@ -227,12 +231,12 @@ impl Progress {
         }
     }
 
-    fn excuse_restarts(&mut self, view: &View) {
+    fn excuse_restarts(&mut self, view: &HealthView) {
         self.excused_restarts =
             view.members.iter().map(|member| (MemberKey::new(member), member.restarts)).collect();
     }
 
-    fn record_roles(&mut self, view: &View) {
+    fn record_roles(&mut self, view: &HealthView) {
         let mut roles = Vec::new();
         for (member, redis) in view.redis() {
             roles.push(RoleFingerprint {
@@ -246,7 +250,7 @@ impl Progress {
             self.roles = roles;
             self.changed_ms = view.at_ms;
             self.role_changes += 1;
-            self.refused.clear();
+            self.refused_replicas.clear();
         }
     }
 
@@ -262,15 +266,15 @@ impl Progress {
         }
 
         let allowed_ms = match &member.state {
-            State::Broken(_) | State::Protected => return DO_NOT_WAIT,
-            State::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
-            State::Unschedulable(_) => timeouts.slack / 2,
-            State::Crashing(_) | State::Silent(_) | State::Unscheduled => {
+            MemberState::Broken(_) | MemberState::Protected => return DO_NOT_WAIT,
+            MemberState::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
+            MemberState::Unschedulable(_) => timeouts.slack / 2,
+            MemberState::Crashing(_) | MemberState::Silent(_) | MemberState::Unscheduled => {
                 let doublings = member.restarts.min(MAX_BACK_OFF_DOUBLINGS);
                 let total_back_off_ms = (FIRST_BACK_OFF_MS << doublings) - FIRST_BACK_OFF_MS;
                 timeouts.start() + total_back_off_ms
             }
-            State::Redis(_) | State::Sentinel(_) => {
+            MemberState::Redis(_) | MemberState::Sentinel(_) => {
                 timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS
             }
         };
@@ -284,10 +288,10 @@ impl Progress {
 
     /// Returns a description of what to wait for next, and the deadline for it. Returns `None` if
     /// waiting cannot solve any of the problems.
-    pub(super) fn awaited(
+    pub(super) fn next_wait(
         &self,
-        view: &View,
-        problems: &[Problem],
+        view: &HealthView,
+        problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> Option<(String, u64)> {
         if self.limit_ms.is_some() && self.cannot_recover(view, problems, timeouts) {
@@ -312,7 +316,12 @@ impl Progress {
     }
 
     /// Whether it is pointless to wait until a scenario's time limit.
-    fn cannot_recover(&self, view: &View, problems: &[Problem], timeouts: &Timeouts) -> bool {
+    fn cannot_recover(
+        &self,
+        view: &HealthView,
+        problems: &[HealthProblem],
+        timeouts: &Timeouts,
+    ) -> bool {
         let container_cannot_start = problems
             .iter()
             .filter(|problem| problem.kind < ProblemKind::Unschedulable)
@@ -328,9 +337,9 @@ impl Progress {
 
     /// Whether all servers run, and the master takes no writes while it refuses the login of each
     /// replica.
-    fn stays_read_only(&self, view: &View) -> bool {
-        let are_all_refused = !self.refused.is_empty()
-            && view.replicas().all(|(replica, _)| self.refused.contains(&replica.pod));
+    fn stays_read_only(&self, view: &HealthView) -> bool {
+        let are_all_refused = !self.refused_replicas.is_empty()
+            && view.replicas().all(|(replica, _)| self.refused_replicas.contains(&replica.pod));
         are_all_refused
             && view.masters().any(|(_, master)| master.refuses.is_some())
             && view.members.iter().all(Member::answers)
@@ -339,9 +348,9 @@ impl Progress {
     /// Returns the time by which one of `problems` must be gone; 0 if waiting does not help.
     fn problem_deadline(
         &self,
-        problem: &Problem,
-        view: &View,
-        problems: &[Problem],
+        problem: &HealthProblem,
+        view: &HealthView,
+        problems: &[HealthProblem],
         timeouts: &Timeouts,
     ) -> u64 {
         let last_progress_ms = self.advanced_ms.max(self.changed_ms);
@@ -351,7 +360,7 @@ impl Progress {
             .find(|member| member.pod == problem.pod && member.container == problem.container);
 
         match member {
-            Some(member) if problem.kind.is_of_a_pod() => self.member_deadline(member, timeouts),
+            Some(member) if problem.kind.is_pod_problem() => self.member_deadline(member, timeouts),
             Some(_) if self.is_due_to_refused_login(problem, view) => DO_NOT_WAIT,
             None if problem.kind == ProblemKind::MissingPod => {
                 // A StatefulSet creates no further pod while one is not ready.
@@ -364,24 +373,26 @@ impl Progress {
                     last_progress_ms + timeouts.slack / 2 + timeouts.probes
                 }
             }
-            _ => last_progress_ms + timeouts.repair(problem, view),
+            _ => last_progress_ms + timeouts.repair_ms(problem, view),
         }
     }
 
     /// Whether the problem persists because the master refuses the login of replicas.
-    fn is_due_to_refused_login(&self, problem: &Problem, view: &View) -> bool {
+    fn is_due_to_refused_login(&self, problem: &HealthProblem, view: &HealthView) -> bool {
         match problem.kind {
-            ProblemKind::ReplicaNotSynced => self.refused.contains(&problem.pod),
+            ProblemKind::ReplicaNotSynced => self.refused_replicas.contains(&problem.pod),
             // A master with `min-replicas-to-write` needs at least one replica.
-            ProblemKind::RefusesWrites => self.refused.len() >= view.replicas().count().max(1),
+            ProblemKind::RefusesWrites => {
+                self.refused_replicas.len() >= view.replicas().count().max(1)
+            }
             _ => false,
         }
     }
 }
 
 /// Returns the words that follow "waiting for" while this problem lasts.
-fn describe_wait(problem: &Problem) -> String {
-    let Problem { pod, workload, .. } = problem;
+fn describe_wait(problem: &HealthProblem) -> String {
+    let HealthProblem { pod, workload, .. } = problem;
     match problem.kind {
         ProblemKind::Crash => format!("the kubelet to restart {pod}"),
         ProblemKind::Unschedulable => format!("a node for {pod}"),
@@ -404,7 +415,7 @@ fn describe_wait(problem: &Problem) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::survival::{topology::Expected, view::Redis};
+    use crate::survival::{topology::HealthExpectations, view::RedisStatus};
     use proptest::prelude::*;
 
     const TIMEOUTS: Timeouts = Timeouts {
@@ -416,7 +427,7 @@ mod tests {
         operator: None,
     };
 
-    fn member(pod: &str, state: State, restarts: u64) -> Member {
+    fn member(pod: &str, state: MemberState, restarts: u64) -> Member {
         Member {
             pod: pod.into(),
             uid: pod.into(),
@@ -427,26 +438,33 @@ mod tests {
         }
     }
 
-    fn waits(progress: &mut Progress, at_ms: u64, members: Vec<Member>) -> bool {
-        let view = View { at_ms, members };
+    fn waits(progress: &mut WaitProgress, at_ms: u64, members: Vec<Member>) -> bool {
+        let view = HealthView { at_ms, members };
         progress.record(&view);
-        progress.awaited(&view, &view.problems(&Expected::default()), &TIMEOUTS).is_some()
+        progress
+            .next_wait(&view, &view.problems(&HealthExpectations::default()), &TIMEOUTS)
+            .is_some()
     }
 
     #[test]
     fn a_crash_loop_is_final_once_it_repeats_with_all_other_pods_up() {
-        let (mut progress, crashing) =
-            (Progress::default(), |restarts| member("b", State::Crashing(String::new()), restarts));
-        let master = member("a", State::Redis(Redis::default()), 0);
-        assert!(waits(&mut progress, 1000, vec![member("a", State::default(), 0), crashing(2)]));
+        let (mut progress, crashing) = (WaitProgress::default(), |restarts| {
+            member("b", MemberState::Crashing(String::new()), restarts)
+        });
+        let master = member("a", MemberState::Redis(RedisStatus::default()), 0);
+        assert!(waits(
+            &mut progress,
+            1000,
+            vec![member("a", MemberState::default(), 0), crashing(2)]
+        ));
         assert!(waits(&mut progress, 20_000, vec![master.clone(), crashing(2)]));
         assert!(!waits(&mut progress, 30_000, vec![master, crashing(3)]));
     }
 
     #[test]
     fn a_limit_replaces_the_deadline_unless_a_container_cannot_start() {
-        let limited = |seconds| Progress::default().within(Some(Duration::from_secs(seconds)));
-        let pending = || member("a", State::Unschedulable(String::new()), 0);
+        let limited = |seconds| WaitProgress::default().within(Some(Duration::from_secs(seconds)));
+        let pending = || member("a", MemberState::Unschedulable(String::new()), 0);
         assert!(!waits(&mut limited(5), 6000, vec![pending()]));
         let mut progress = limited(600);
         assert!(
@@ -456,7 +474,7 @@ mod tests {
         assert!(!waits(
             &mut progress,
             500_000,
-            vec![pending(), member("b", State::Broken(String::new()), 0)]
+            vec![pending(), member("b", MemberState::Broken(String::new()), 0)]
         ));
     }
 
@@ -466,19 +484,22 @@ mod tests {
     ) {
         let master = member(
             "a",
-            State::Redis(Redis {
+            MemberState::Redis(RedisStatus {
                 refuses: needs_replica.then(|| "NOREPLICAS".into()),
-                ..Redis::default()
+                ..RedisStatus::default()
             }),
             0,
         );
-        let replica =
-            member("b", State::Redis(Redis { follows: Some("a".into()), ..Redis::default() }), 0);
+        let replica = member(
+            "b",
+            MemberState::Redis(RedisStatus { follows: Some("a".into()), ..RedisStatus::default() }),
+            0,
+        );
         let members = vec![master, Member { ready: false, ..replica }];
-        let mut progress = Progress::default().within(Some(Duration::from_secs(600)));
+        let mut progress = WaitProgress::default().within(Some(Duration::from_secs(600)));
         assert!(waits(&mut progress, 0, members.clone()));
 
-        progress.refused.insert("b".into());
+        progress.refused_replicas.insert("b".into());
         assert_eq!(waits(&mut progress, 5000, members), !needs_replica);
     }
 
@@ -491,13 +512,16 @@ mod tests {
         #[case] election: u64,
         #[case] repair: u64,
     ) {
-        let replica =
-            member("b", State::Redis(Redis { follows: Some("a".into()), ..Redis::default() }), 0);
-        let problem = Problem::of(ProblemKind::NoMaster, &replica, String::new());
+        let replica = member(
+            "b",
+            MemberState::Redis(RedisStatus { follows: Some("a".into()), ..RedisStatus::default() }),
+            0,
+        );
+        let problem = HealthProblem::new(ProblemKind::NoMaster, &replica, String::new());
         let (timeouts, view) =
-            (Timeouts { operator, ..TIMEOUTS }, View { at_ms: 0, members: vec![replica] });
+            (Timeouts { operator, ..TIMEOUTS }, HealthView { at_ms: 0, members: vec![replica] });
         assert_eq!(
-            (timeouts.election(&view), timeouts.repair(&problem, &view)),
+            (timeouts.election(&view), timeouts.repair_ms(&problem, &view)),
             (election, repair)
         );
     }
@@ -507,9 +531,9 @@ mod tests {
 
         #[test]
         fn every_wait_ends(cycle in prop::collection::vec(0..4usize, 1..6)) {
-            let replica = State::Redis(Redis { follows: Some("a".into()), ..Redis::default() });
-            let states = [State::default(), State::Crashing(String::new()), State::Unschedulable(String::new()), replica];
-            let mut progress = Progress::default();
+            let replica = MemberState::Redis(RedisStatus { follows: Some("a".into()), ..RedisStatus::default() });
+            let states = [MemberState::default(), MemberState::Crashing(String::new()), MemberState::Unschedulable(String::new()), replica];
+            let mut progress = WaitProgress::default();
             let mut polls = cycle.iter().cycle().zip(0..600);
             prop_assert!(polls.any(|(state, second)| !waits(&mut progress, second * 1000, vec![member("b", states[*state].clone(), 0)])));
         }

@@ -4,17 +4,17 @@
 //! containers that belong together, and may span several workloads.
 
 use super::{
-    Error, Result,
+    Result, SurvivalError,
     fault::is_placeholder,
-    login::{Access, Login},
+    login::{LoginOutcome, ServerAccess},
     replies,
-    view::{Member, Problem, Restarted, Sentinel, State, View},
+    view::{HealthProblem, HealthView, Member, MemberState, Restarted, SentinelStatus},
 };
 use crate::{
     manifest::{ObjectKey, roles},
     survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply},
     targets::{
-        ContainerRef, Obstacle, Target, is_of,
+        ContainerRef, Obstacle, Target, pod_belongs_to,
         status::{ContainerKind, ContainerStatus},
     },
 };
@@ -36,17 +36,17 @@ pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
 const HEALTHCHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Redis or Sentinel container of the manifests.
-pub(crate) struct Server {
+pub(crate) struct DeployedServer {
     pub(crate) role: roles::Server,
     pub(crate) is_sentinel: bool,
-    pub(crate) access: Access,
+    pub(crate) access: ServerAccess,
     /// Containers of its pod whose image is not available.
     pub(crate) left_out: Vec<String>,
     /// The server is a Compose service, and no other service waits for it to be healthy.
     pub(crate) serves_when_unhealthy: bool,
 }
 
-impl Server {
+impl DeployedServer {
     /// Whether the member is an instance of this server.
     pub(crate) fn runs(&self, member: &Member) -> bool {
         member.is_sentinel == self.is_sentinel
@@ -67,9 +67,9 @@ impl Server {
     }
 }
 
-impl Problem {
+impl HealthProblem {
     /// Whether the problem is about a pod of this server.
-    pub(super) fn is_in(&self, server: &Server) -> bool {
+    pub(super) fn is_in(&self, server: &DeployedServer) -> bool {
         self.workload == server.role.id.workload.to_string()
     }
 }
@@ -93,10 +93,10 @@ impl LivePod {
 }
 
 /// The running Redis servers and Sentinels that belong together.
-pub(crate) struct Deployment {
+pub(crate) struct LiveDeployment {
     pub(crate) target: Arc<dyn Target>,
     pub(crate) client: Arc<Client>,
-    pub(crate) servers: Vec<Rc<Server>>,
+    pub(crate) servers: Vec<Rc<DeployedServer>>,
     /// The names under which Sentinels monitor this deployment; empty if all their masters count.
     pub(crate) monitored: Vec<String>,
     /// The UIDs of pods that run other manifests, and may have another login.
@@ -108,11 +108,11 @@ pub(crate) struct Deployment {
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
 }
 
-impl Deployment {
+impl LiveDeployment {
     pub(crate) fn new(
         target: Arc<dyn Target>,
         client: Arc<Client>,
-        servers: Vec<Rc<Server>>,
+        servers: Vec<Rc<DeployedServer>>,
     ) -> Self {
         Self {
             target,
@@ -128,7 +128,11 @@ impl Deployment {
 
     /// Returns the deployment that replaces this one when other manifests are applied. It uses the
     /// same target and the same clock.
-    pub(super) fn successor(&self, servers: Vec<Rc<Server>>, outdated: BTreeSet<String>) -> Self {
+    pub(super) fn successor(
+        &self,
+        servers: Vec<Rc<DeployedServer>>,
+        outdated: BTreeSet<String>,
+    ) -> Self {
         Self {
             outdated,
             began: self.began,
@@ -143,7 +147,7 @@ impl Deployment {
     }
 
     /// Lists the pods, and asks every member for its state once.
-    pub(crate) async fn poll(&self) -> Result<View> {
+    pub(crate) async fn poll(&self) -> Result<HealthView> {
         let at_ms = self.now_ms();
         let mut pods_by_namespace = BTreeMap::new();
         let mut member_polls = Vec::new();
@@ -156,12 +160,12 @@ impl Deployment {
             }
 
             for pod in &pods_by_namespace[&workload.namespace] {
-                if is_of(pod, workload) && !is_placeholder(pod) {
+                if pod_belongs_to(pod, workload) && !is_placeholder(pod) {
                     member_polls.push(self.poll_member(server, self.cache_pod(pod)?));
                 }
             }
         }
-        Ok(View { at_ms, members: try_join_all(member_polls).await? })
+        Ok(HealthView { at_ms, members: try_join_all(member_polls).await? })
     }
 
     /// Returns the parsed pod. It is parsed again only if its status or metadata has changed.
@@ -206,10 +210,10 @@ impl Deployment {
         Some(format!("{hostname}.{subdomain}"))
     }
 
-    pub(crate) fn server(&self, member: &Member) -> Result<&Server> {
+    pub(crate) fn server(&self, member: &Member) -> Result<&DeployedServer> {
         let server = self.servers.iter().find(|server| server.runs(member));
         server.map(Rc::as_ref).ok_or_else(|| {
-            Error::Undecided(format!("{} is not part of the deployment", member.pod))
+            SurvivalError::Undecided(format!("{} is not part of the deployment", member.pod))
         })
     }
 
@@ -218,19 +222,19 @@ impl Deployment {
         let login = self
             .server(member)?
             .access
-            .known(&member.uid)
-            .ok_or_else(|| Error::Undecided(member.to_string()))?;
+            .known_endpoint(&member.uid)
+            .ok_or_else(|| SurvivalError::Undecided(member.to_string()))?;
         Ok(login.at(&member.ip, login.port))
     }
 
-    async fn poll_member(&self, server: &Server, pod: Rc<LivePod>) -> Result<Member> {
+    async fn poll_member(&self, server: &DeployedServer, pod: Rc<LivePod>) -> Result<Member> {
         let mut member = member_from_status(server, &pod);
         if self.was_ended_by_fault(&member) {
             member.ready = false;
         }
 
         if self.outdated.contains(&member.uid) {
-            member.state = State::Silent("it has not been replaced".into());
+            member.state = MemberState::Silent("it has not been replaced".into());
             return Ok(member);
         }
         if let Some(state) = state_if_not_running(&member, &pod) {
@@ -240,15 +244,15 @@ impl Deployment {
 
         let login = server.access.login(self.target.as_ref(), &self.client, &pod.typed).await?;
         member.state = match login {
-            Login::Ready(endpoint) if server.is_sentinel => {
+            LoginOutcome::Ready(endpoint) if server.is_sentinel => {
                 self.ask_sentinel(&endpoint, &mut member.run_id).await?
             }
-            Login::Ready(endpoint) => {
+            LoginOutcome::Ready(endpoint) => {
                 self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id).await?
             }
-            Login::NotYet(why) => State::Silent(why),
-            Login::Protected => State::Protected,
-            Login::Refused(why) => return Err(Error::Untested(why)),
+            LoginOutcome::NotYet(why) => MemberState::Silent(why),
+            LoginOutcome::Protected => MemberState::Protected,
+            LoginOutcome::Refused(why) => return Err(SurvivalError::Untested(why)),
         };
         Ok(member)
     }
@@ -268,7 +272,7 @@ impl Deployment {
         endpoint: &Endpoint,
         key_prefix: &str,
         run_id: &mut Option<String>,
-    ) -> Result<State> {
+    ) -> Result<MemberState> {
         // With XX, a write to a missing key changes nothing, and is refused wherever writes are.
         let key = format!("{key_prefix}{NOBODYS}");
         let commands: [&[&str]; 5] = [
@@ -280,12 +284,12 @@ impl Deployment {
         ];
         let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
         let [info, role, write, keys, nodes] = &answers[..] else {
-            return Err(Error::Undecided("the client lost a reply".into()));
+            return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
 
         let is_loading = is_refused_with(keys, "LOADING") || is_refused_with(write, "LOADING");
         if is_loading || !answers.iter().any(has_value) {
-            return Ok(State::Silent(keys.to_string()));
+            return Ok(MemberState::Silent(keys.to_string()));
         }
         run_id.clone_from(&info.run_id);
 
@@ -296,12 +300,12 @@ impl Deployment {
         redis.keys = keys.number().map_or(0, i64::unsigned_abs);
         redis.cluster = replies::cluster_nodes(&nodes.text().unwrap_or_default());
         if redis.follows.is_some() {
-            return Ok(State::Redis(redis));
+            return Ok(MemberState::Redis(redis));
         }
 
         // It looks like a master, but so does a replica that allows neither `INFO` nor `ROLE`.
         if is_refused_with(write, "READONLY") && info.text().is_none() {
-            return Err(Error::Untested(
+            return Err(SurvivalError::Untested(
                 "a replica answers neither INFO nor ROLE: allow one of them to test replication"
                     .into(),
             ));
@@ -311,7 +315,7 @@ impl Deployment {
         {
             redis.refuses = Some(why.clone());
         }
-        Ok(State::Redis(redis))
+        Ok(MemberState::Redis(redis))
     }
 
     /// Asks a Sentinel for its state, and sets `run_id` if it answers.
@@ -319,13 +323,13 @@ impl Deployment {
         &self,
         endpoint: &Endpoint,
         run_id: &mut Option<String>,
-    ) -> Result<State> {
+    ) -> Result<MemberState> {
         let mut names = self.monitored.clone();
         if names.is_empty() {
             let masters =
                 self.client.command_within(endpoint, &["SENTINEL", "MASTERS"], LIMITS).await?;
             if !has_value(&masters) {
-                return Ok(State::Silent(masters.to_string()));
+                return Ok(MemberState::Silent(masters.to_string()));
             }
             names.extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
         }
@@ -341,20 +345,20 @@ impl Deployment {
 
         let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
         let [info, master_answers @ ..] = &answers[..] else {
-            return Err(Error::Undecided("the client lost a reply".into()));
+            return Err(SurvivalError::Undecided("the client lost a reply".into()));
         };
         if !answers.iter().any(has_value) {
-            return Ok(State::Silent(info.to_string()));
+            return Ok(MemberState::Silent(info.to_string()));
         }
         run_id.clone_from(&info.run_id);
 
-        Ok(State::Sentinel(parse_sentinel(info, master_answers)))
+        Ok(MemberState::Sentinel(parse_sentinel(info, master_answers)))
     }
 }
 
 /// Builds a Sentinel's state from its `INFO`, and from three replies for each master: those to
 /// `SENTINEL MASTER`, `SLAVES` and `SENTINELS`.
-fn parse_sentinel(info: &Reply, master_answers: &[Reply]) -> Sentinel {
+fn parse_sentinel(info: &Reply, master_answers: &[Reply]) -> SentinelStatus {
     let tilt = info.text().is_some_and(|text| replies::field(&text, "sentinel_tilt") == Some("1"));
 
     let mut monitors = Vec::new();
@@ -366,7 +370,7 @@ fn parse_sentinel(info: &Reply, master_answers: &[Reply]) -> Sentinel {
             monitors.push(monitor);
         }
     }
-    Sentinel { tilt, monitors }
+    SentinelStatus { tilt, monitors }
 }
 
 fn has_value(reply: &Reply) -> bool {
@@ -378,11 +382,11 @@ fn is_refused_with(reply: &Reply, error_code: &str) -> bool {
 }
 
 /// Builds a member from the status of its pod. The caller sets `state` and `run_id`.
-fn member_from_status(server: &Server, pod: &LivePod) -> Member {
+fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
     let id = &server.role.id;
-    let container = ContainerStatus::of(&pod.json, &id.name);
+    let container = ContainerStatus::for_container(&pod.json, &id.name);
 
-    let unready: Vec<&str> = ContainerStatus::lasting(&pod.json)
+    let unready: Vec<&str> = ContainerStatus::long_running(&pod.json)
         .filter(|status| !status.ready)
         .map(|status| status.name)
         .collect();
@@ -431,30 +435,30 @@ fn restarts_before(pod: &Value, container: &str) -> u64 {
 
 /// Returns the member's state if the pod's status shows that it is not running. `None` means that
 /// the server can be asked.
-fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<State> {
+fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<MemberState> {
     if let Some(scheduled) = pod.condition("PodScheduled")
         && scheduled.status == "False"
     {
-        return Some(State::Unschedulable(scheduled.message.clone().unwrap_or_default()));
+        return Some(MemberState::Unschedulable(scheduled.message.clone().unwrap_or_default()));
     }
     if member.node.is_empty() {
-        return Some(State::Unscheduled);
+        return Some(MemberState::Unscheduled);
     }
 
     if let Some(obstacle) = obstacle(&pod.json, &member.container) {
         if obstacle.is_crash_loop() {
-            return Some(State::Crashing(obstacle.words));
+            return Some(MemberState::Crashing(obstacle.words));
         }
-        return Some(State::Broken(obstacle.words));
+        return Some(MemberState::Broken(obstacle.words));
     }
 
-    let container = ContainerStatus::of(&pod.json, &member.container);
+    let container = ContainerStatus::for_container(&pod.json, &member.container);
     let stays_stopped = pod.has_ended() || container.is_left_stopped();
     if let Some(exit) = container.exit()
         && stays_stopped
         && !member.terminating
     {
-        return Some(State::Broken(format!(
+        return Some(MemberState::Broken(format!(
             "container {} exited with code {} and is not restarted",
             member.container, exit.code
         )));
@@ -467,14 +471,14 @@ fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<State> {
         Some(init) => format!("init container {} has not finished", init.name),
         None => "its container is not running".into(),
     };
-    Some(State::Silent(reason))
+    Some(MemberState::Silent(reason))
 }
 
 /// Returns the obstacle that keeps this container, or an init container before it, from running.
 /// The pod's other containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
-    let mut needed =
-        ContainerStatus::awaited_by(pod, container).chain([ContainerStatus::of(pod, container)]);
+    let mut needed = ContainerStatus::awaited_by(pod, container)
+        .chain([ContainerStatus::for_container(pod, container)]);
     needed.find_map(|status| status.obstacle(status.name == container, 0))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The caller does the polling and passes in each result.
 
-use super::view::{Member, View};
+use super::view::{HealthView, Member};
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
@@ -10,7 +10,7 @@ use std::{
 
 /// The observed effect on Redis of one action, such as a procedure or a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Effect {
+pub(crate) struct ActionEffect {
     /// The last moment at which Redis was undisturbed; `None` if it still is.
     pub(crate) began: Option<Instant>,
     /// The pods whose Redis or Sentinel has ended, or has lost the role of master.
@@ -20,9 +20,9 @@ pub(crate) struct Effect {
 /// Compares each poll with the deployment as it was before an action.
 #[derive(Debug)]
 pub(super) struct EffectWatch {
-    pub(super) effect: Effect,
+    pub(super) effect: ActionEffect,
     /// The last poll that showed no effect.
-    pub(super) before: View,
+    pub(super) before: HealthView,
     undisturbed_at: Instant,
     /// Whether the deployment was healthy in `before`. If not, an earlier fault may explain new
     /// roles and problems.
@@ -30,15 +30,15 @@ pub(super) struct EffectWatch {
 }
 
 impl EffectWatch {
-    pub(super) fn new(before: View, was_healthy: bool, now: Instant) -> Self {
-        Self { effect: Effect::default(), before, undisturbed_at: now, was_healthy }
+    pub(super) fn new(before: HealthView, was_healthy: bool, now: Instant) -> Self {
+        Self { effect: ActionEffect::default(), before, undisturbed_at: now, was_healthy }
     }
 
     /// Records one poll. `is_held` selects the members that a lasting fault affects. They are
     /// ignored, because their end is not an effect of this action.
     pub(super) fn record(
         &mut self,
-        view: &View,
+        view: &HealthView,
         at: Instant,
         is_healthy: bool,
         is_held: impl Fn(&Member) -> bool,
@@ -61,13 +61,13 @@ impl EffectWatch {
     }
 }
 
-fn same_container<'v>(old: &Member, view: &'v View) -> Option<&'v Member> {
+fn same_container<'v>(old: &Member, view: &'v HealthView) -> Option<&'v Member> {
     view.members.iter().find(|member| member.uid == old.uid && member.container == old.container)
 }
 
 /// Whether the process that ran in `old` has ended by the time of `view`, or its pod has begun to
 /// terminate.
-pub(crate) fn has_ended(old: &Member, view: &View) -> bool {
+pub(crate) fn has_ended(old: &Member, view: &HealthView) -> bool {
     let Some(member) = same_container(old, view) else { return true };
 
     // Prefer the `run_id`: it shows a restart before the pod's status counts it.
@@ -80,7 +80,7 @@ pub(crate) fn has_ended(old: &Member, view: &View) -> bool {
 }
 
 /// Whether `old` was a master that is now a replica, or that a Sentinel is failing over.
-fn loses_master_role(old: &Member, view: &View) -> bool {
+fn loses_master_role(old: &Member, view: &HealthView) -> bool {
     let was_master = old.redis().is_some_and(|redis| redis.follows.is_none());
     if !was_master {
         return false;
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn master_with(changes: &Value) -> View {
+    fn master_with(changes: &Value) -> HealthView {
         let mut member = json!({"pod": "redis-0", "uid": "a", "run_id": "1", "ready": true, "state": {"redis": {}}});
         member
             .as_object_mut()
@@ -187,7 +187,7 @@ mod tests {
         }
         assert_eq!(
             watch.effect,
-            Effect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() }
+            ActionEffect { began: Some(start + Duration::from_secs(2)), pods: BTreeSet::new() }
         );
     }
 

@@ -31,8 +31,8 @@ const OTHER_POPS: [&str; 10] = [
 /// The record of all watched workloads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Listening {
-    pub(crate) workloads: Vec<Listener>,
+pub(crate) struct ListeningRecord {
+    pub(crate) workloads: Vec<ListeningWorkload>,
     /// An address that listened before the fault and belongs to no watched pod.
     pub(crate) other_address: Option<String>,
     /// Redis had served a blocking pop before the fault.
@@ -43,14 +43,14 @@ pub(crate) struct Listening {
     pub(crate) was_emptied: bool,
 }
 
-impl Listening {
+impl ListeningRecord {
     /// Returns the errors that this workload may have received. Redis does not count errors by
     /// client.
-    pub(crate) fn errors_of(&self, listener: &Listener) -> BTreeMap<String, u64> {
+    pub(crate) fn errors_of(&self, listener: &ListeningWorkload) -> BTreeMap<String, u64> {
         let mut errors = self.errors.clone();
 
         let only_others_read_groups = !listener.reads_consumer_group()
-            && self.workloads.iter().any(Listener::reads_consumer_group);
+            && self.workloads.iter().any(ListeningWorkload::reads_consumer_group);
         if only_others_read_groups {
             errors.remove("NOGROUP");
         }
@@ -61,7 +61,7 @@ impl Listening {
 /// The record of one watched workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Listener {
+pub(crate) struct ListeningWorkload {
     /// Kind, namespace and name.
     pub(crate) workload: [String; 3],
     pub(crate) restart: Restart,
@@ -72,9 +72,9 @@ pub(crate) struct Listener {
     /// Why the workload cannot be watched.
     pub(crate) obstacle: Option<String>,
     /// The samples before the fault. Times count from the start of the workload.
-    pub(crate) before: Vec<Sample>,
+    pub(crate) before: Vec<ListeningSample>,
     /// The samples after the fault. Times count from the recovery of Redis.
-    pub(crate) after: Vec<Sample>,
+    pub(crate) after: Vec<ListeningSample>,
     /// The databases in which the workload asked for jobs before the fault.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) databases: BTreeSet<u64>,
@@ -91,7 +91,7 @@ pub(crate) struct Listener {
     pub(crate) log: Vec<String>,
 }
 
-impl Listener {
+impl ListeningWorkload {
     pub(crate) fn key(&self) -> ObjectKey {
         let [kind, namespace, name] = self.workload.clone();
         ObjectKey { kind, namespace, name }
@@ -105,23 +105,23 @@ impl Listener {
 /// All pods of a workload at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Sample {
+pub(crate) struct ListeningSample {
     pub(crate) at_ms: u64,
     #[serde(flatten)]
-    pub(crate) level: Level,
+    pub(crate) level: ListeningLevel,
     pub(crate) connections: usize,
     /// Seconds since a connection that is not blocked asked for a job, if that was its last
     /// command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) popped_s: Option<u64>,
     pub(crate) restarts: u64,
-    pub(crate) pods: Pods,
+    pub(crate) pods: SlowestPodState,
 }
 
 /// The state of the workload's slowest pod, ordered from least to most advanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Pods {
+pub(crate) enum SlowestPodState {
     #[default]
     Down,
     /// A container has exited and waits for its next start.
@@ -133,14 +133,14 @@ pub(crate) enum Pods {
 
 /// The number of blocked connections and subscriptions of a workload or a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Level {
+pub(crate) struct ListeningLevel {
     /// Connections that wait for a job.
     pub(crate) blocked: u64,
     /// Channels and patterns.
     pub(crate) subscriptions: u64,
 }
 
-impl Level {
+impl ListeningLevel {
     pub(crate) fn listens(self) -> bool {
         self != Self::default()
     }
@@ -151,7 +151,7 @@ impl Level {
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for ListeningLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let blocked = count_with_noun(self.blocked, "blocked connection");
         let subscriptions = count_with_noun(self.subscriptions, "subscription");
@@ -167,17 +167,17 @@ fn count_with_noun(count: u64, noun: &str) -> String {
 
 /// A line of `CLIENT LIST`.
 #[derive(Debug, PartialEq)]
-pub(super) struct Connection<'l> {
+pub(super) struct ClientListEntry<'l> {
     pub(super) ip: &'l str,
     pub(super) command: &'l str,
     pub(super) database: u64,
-    pub(super) level: Level,
+    pub(super) level: ListeningLevel,
     /// Seconds since the connection asked for a job. `None` if it is blocked, or if its last
     /// command was not a pop.
     pub(super) popped_s: Option<u64>,
 }
 
-impl<'l> Connection<'l> {
+impl<'l> ClientListEntry<'l> {
     pub(super) fn asks_for_jobs(&self) -> bool {
         self.level.blocked > 0 || self.popped_s.is_some()
     }
@@ -197,7 +197,7 @@ impl<'l> Connection<'l> {
             ip,
             command,
             database: client_number(line, "db"),
-            level: Level { blocked: is_blocked.into(), subscriptions },
+            level: ListeningLevel { blocked: is_blocked.into(), subscriptions },
             popped_s: (is_pop && !is_blocked).then(|| client_number(line, "idle")),
         })
     }
@@ -229,8 +229,8 @@ mod tests {
             let host = if ip.contains(':') { format!("[{ip}]") } else { ip.clone() };
             let line = format!("id=3 laddr=10.9.9.9:6379 addr={host}:4711 name={name} idle=2 db=3 flags={flags} psub={psub} sub={sub} cmd={command}");
             let (pops, is_blocked) = (command != "wait", flags == "b");
-            let level = Level { blocked: (pops && is_blocked).into(), subscriptions: sub + psub };
-            prop_assert_eq!(Connection::parse(&line), Some(Connection { ip: &ip, command: &command, database: 3, level, popped_s: (pops && !is_blocked).then_some(2) }));
+            let level = ListeningLevel { blocked: (pops && is_blocked).into(), subscriptions: sub + psub };
+            prop_assert_eq!(ClientListEntry::parse(&line), Some(ClientListEntry { ip: &ip, command: &command, database: 3, level, popped_s: (pops && !is_blocked).then_some(2) }));
         }
     }
 }

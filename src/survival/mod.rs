@@ -38,7 +38,7 @@ pub(crate) const OLD_DO_NOT_RUN: &str = "the old manifests do not run";
 
 /// An error that ends a run without an observation.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub(crate) enum SurvivalError {
     /// The target, the client or a fault failed.
     #[error(transparent)]
     Fault(Box<FaultError>),
@@ -52,21 +52,21 @@ pub(crate) enum Error {
     Undecided(String),
 }
 
-type Result<T = ()> = std::result::Result<T, Error>;
+type Result<T = ()> = std::result::Result<T, SurvivalError>;
 
-impl From<FaultError> for Error {
+impl From<FaultError> for SurvivalError {
     fn from(error: FaultError) -> Self {
         Self::Fault(Box::new(error))
     }
 }
 
-impl From<TargetError> for Error {
+impl From<TargetError> for SurvivalError {
     fn from(error: TargetError) -> Self {
         Self::Fault(Box::new(error.into()))
     }
 }
 
-impl From<TrafficError> for Error {
+impl From<TrafficError> for SurvivalError {
     fn from(error: TrafficError) -> Self {
         Self::Fault(Box::new(error.into()))
     }

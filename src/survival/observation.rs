@@ -3,10 +3,10 @@
 
 use super::{
     Capacity, Event,
-    listening::Listening,
-    persistence::Persistence,
+    listening::ListeningRecord,
+    persistence::PersistenceSetup,
     result::Rollback,
-    view::{Problem, Topology, View},
+    view::{HealthProblem, HealthView, RedisTopology},
 };
 use crate::{manifest::Place, survival::events::Fills};
 use serde::{Deserialize, Serialize};
@@ -19,20 +19,20 @@ use std::{
 /// The version of `observation.json`. A file without one has version 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "u64", into = "u64")]
-pub(crate) struct Schema;
+pub(crate) struct SchemaVersion;
 
-impl Schema {
+impl SchemaVersion {
     /// Adding a field does not raise the version.
     const CURRENT: u64 = 1;
 }
 
-impl From<Schema> for u64 {
-    fn from(_: Schema) -> Self {
-        Schema::CURRENT
+impl From<SchemaVersion> for u64 {
+    fn from(_: SchemaVersion) -> Self {
+        SchemaVersion::CURRENT
     }
 }
 
-impl TryFrom<u64> for Schema {
+impl TryFrom<u64> for SchemaVersion {
     type Error = String;
 
     fn try_from(version: u64) -> Result<Self, String> {
@@ -50,16 +50,16 @@ impl TryFrom<u64> for Schema {
 /// The record of one event. Times are milliseconds since the run began.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Observation {
+pub(crate) struct EventObservation {
     /// Written first, so that a newer file is refused before a changed field fails to parse.
-    pub(crate) schema: Schema,
+    pub(crate) schema: SchemaVersion,
     /// `None` if no event was injected.
     pub(crate) event: Option<Event>,
     /// Why the event could not happen to this deployment.
     pub(crate) skipped: Option<String>,
     /// The workload under test: `StatefulSet shop/redis`.
     pub(crate) workload: String,
-    pub(crate) topology: Topology,
+    pub(crate) topology: RedisTopology,
     /// The custom resource, if an operator runs the workload: `RedisFailover shop/redis`.
     pub(crate) operator: Option<String>,
     /// The images that really ran. Any other image may have been replaced by a stand-in.
@@ -68,7 +68,7 @@ pub(crate) struct Observation {
     /// Nothing in the manifests forms the Redis Cluster, so the run did.
     pub(crate) formed_cluster: bool,
     /// The name and log of a Job or Compose service that should have formed the Redis Cluster.
-    pub(crate) failed_job: Option<(String, Log)>,
+    pub(crate) failed_job: Option<(String, ContainerLog)>,
     /// The exit code of `failed_job`, if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failed_job_exit: Option<i32>,
@@ -79,24 +79,24 @@ pub(crate) struct Observation {
     pub(crate) outside_cluster: Vec<String>,
     pub(crate) route: ClientRoute,
     /// The deployment before the event.
-    pub(crate) before: Settling,
+    pub(crate) before: SettledState,
     /// The deployment at the end.
-    pub(crate) after: Option<Settling>,
+    pub(crate) after: Option<SettledState>,
     /// Every change of roles since the event began.
-    pub(crate) views: Vec<View>,
-    pub(crate) faults: Vec<Fault>,
-    pub(crate) shards: Vec<Shard>,
+    pub(crate) views: Vec<HealthView>,
+    pub(crate) faults: Vec<InjectedFault>,
+    pub(crate) shards: Vec<ShardRecord>,
     pub(crate) services: Vec<ServiceSample>,
     /// The applications' connections, before the event and after it.
-    pub(crate) connections: Vec<Attempt>,
+    pub(crate) connections: Vec<ConnectionAttempt>,
     /// The logins that worked without the password before the event.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) open_logins: Vec<OpenLogin>,
     /// The end of each log, oldest container first. Includes deleted pods.
-    pub(crate) logs: Vec<Log>,
+    pub(crate) logs: Vec<ContainerLog>,
     /// Kubernetes events of type `Warning`, and `Killing` events.
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) crashes: Vec<Crash>,
+    pub(crate) crashes: Vec<CrashRecord>,
     /// Sentinels, replicas and proxies that did not run: workload, container and the image that is
     /// not available.
     pub(crate) left_out: Vec<(String, String, String)>,
@@ -114,10 +114,10 @@ pub(crate) struct Observation {
     pub(crate) upgrade: Option<Upgrade>,
     pub(crate) capacity: Option<Capacity>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) listening: Option<Listening>,
+    pub(crate) listening: Option<ListeningRecord>,
 }
 
-impl Observation {
+impl EventObservation {
     /// Whether the event applied new manifests over old ones.
     pub(crate) fn is_upgrade(&self) -> bool {
         self.event.is_some_and(Event::changes_manifests)
@@ -138,7 +138,7 @@ impl Observation {
     }
 
     /// Returns the state of the deployment when this fault began.
-    pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
+    pub(crate) fn view_before(&self, fault: &InjectedFault) -> Option<&HealthView> {
         // A poll that begins in the millisecond of the fault may already see its effect.
         self.views
             .iter()
@@ -150,7 +150,7 @@ impl Observation {
     /// not guarantee that the data survives it.
     pub(super) fn set_event(&mut self, event: Event) {
         let earlier_may_lose_data = self.event.is_some_and(|earlier| {
-            self.shards.iter().any(|shard| shard.persistence.promise(earlier).is_none())
+            self.shards.iter().any(|shard| shard.persistence.guarantee(earlier).is_none())
         });
         if !earlier_may_lose_data {
             self.event = Some(event);
@@ -219,7 +219,7 @@ impl From<String> for ClientRoute {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Upgrade {
-    pub(crate) refused: Vec<Refused>,
+    pub(crate) refused: Vec<RefusedUpdate>,
     /// The workloads that the change itself did not restart.
     pub(crate) restarted: Vec<String>,
     /// The workloads in `restarted` that keep the old password, while another workload of the
@@ -231,7 +231,7 @@ pub(crate) struct Upgrade {
     /// The version that stood in for both images, if the images differ: `Redis 7.0.15`.
     pub(crate) one_program: Option<String>,
     /// The settings and storage of each new master.
-    pub(crate) shards: Vec<Shard>,
+    pub(crate) shards: Vec<ShardRecord>,
     pub(crate) rollback: Option<Rollback>,
     /// Why a deployment tool deletes the old claim. The run keeps it, so a rollback would prove
     /// nothing.
@@ -245,7 +245,7 @@ pub(crate) struct Upgrade {
 /// An update that the API server refused.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Refused {
+pub(crate) struct RefusedUpdate {
     /// `StatefulSet shop/redis`.
     pub(crate) object: String,
     /// The immutable field: `spec.serviceName`. `None` if that is not the only reason for the
@@ -260,18 +260,18 @@ pub(crate) struct Refused {
 /// The state of a deployment at the end of a wait for it to become healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Settling {
-    pub(crate) view: View,
+pub(crate) struct SettledState {
+    pub(crate) view: HealthView,
     /// Empty if the deployment became healthy. Problems from before the event are not repeated
     /// after it.
-    pub(crate) problems: Vec<Problem>,
+    pub(crate) problems: Vec<HealthProblem>,
     pub(crate) waited_ms: u64,
 }
 
 /// One injected fault. The event `failover` injects up to four, and every other event one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Fault {
+pub(crate) struct InjectedFault {
     pub(crate) at_ms: u64,
     /// A description, such as `redis-0 is frozen`.
     pub(crate) what: String,
@@ -284,7 +284,7 @@ pub(crate) struct Fault {
     /// Redis was down until the run restored the node or the pod.
     pub(crate) waits: bool,
     /// Set if a replica took over, but clients did not switch to it.
-    pub(crate) stranded: Option<Problem>,
+    pub(crate) stranded: Option<HealthProblem>,
     /// SIGTERM did not stop Redis within the grace period.
     pub(crate) outlived_grace: bool,
     /// The fault was meant to be a crash, but the target could only stop the pod gracefully.
@@ -305,7 +305,7 @@ pub(crate) struct Election {
     /// The pod that became master; `None` if no replica was promoted.
     pub(crate) promoted: Option<String>,
     /// The deployment at the end of the wait, with the old master still down.
-    pub(crate) view: View,
+    pub(crate) view: HealthView,
 }
 
 /// An attempt to use a password-protected Redis without its password. The attempt either succeeded
@@ -334,10 +334,10 @@ impl OpenLogin {
 /// The settings of one master, and the record of the writes to it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Shard {
+pub(crate) struct ShardRecord {
     /// The master's pod before the event.
     pub(crate) pod: String,
-    pub(crate) persistence: Persistence,
+    pub(crate) persistence: PersistenceSetup,
     /// `CONFIG GET *` before the event, without credentials. If `CONFIG` is not available, a few
     /// settings of the manifests.
     pub(crate) config: BTreeMap<String, String>,
@@ -354,10 +354,10 @@ pub(crate) struct Shard {
     /// `None` if no master could be read after the event.
     pub(crate) read_back: Option<ReadBack>,
     /// The writes of the client that kept writing, in order.
-    pub(crate) writes: Vec<Writes>,
+    pub(crate) writes: Vec<WriteStreak>,
 }
 
-impl Shard {
+impl ShardRecord {
     pub(crate) fn snapshot_path(&self) -> String {
         let [snapshot, ..] = self.data_files();
         format!("{}/{snapshot}", self.persistence.directory)
@@ -396,7 +396,7 @@ pub(crate) struct ReadBack {
 
 /// Consecutive writes with the same outcome from the same Redis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Writes {
+pub(crate) struct WriteStreak {
     pub(crate) from_ms: u64,
     pub(crate) until_ms: u64,
     pub(crate) count: usize,
@@ -435,7 +435,7 @@ pub(crate) struct ServiceSample {
 
 /// One attempt to connect to Redis with an application's settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Attempt {
+pub(crate) struct ConnectionAttempt {
     /// An index into the connections of this Redis.
     pub(crate) connection: usize,
     /// The workloads that use this connection.
@@ -447,7 +447,7 @@ pub(crate) struct Attempt {
     #[serde(skip)]
     pub(crate) is_of_setup: bool,
     pub(crate) after_event: bool,
-    pub(crate) result: Reach,
+    pub(crate) result: ConnectionOutcome,
     /// The error, or what is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
@@ -456,7 +456,7 @@ pub(crate) struct Attempt {
 /// The outcome of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Reach {
+pub(crate) enum ConnectionOutcome {
     Works,
     /// The address is outside the manifests.
     External,
@@ -472,7 +472,7 @@ pub(crate) enum Reach {
     Refused,
 }
 
-impl Reach {
+impl ConnectionOutcome {
     pub(crate) fn fails(self) -> bool {
         !matches!(self, Self::Works | Self::External | Self::NotTried)
     }
@@ -481,7 +481,7 @@ impl Reach {
 /// The end of the log of one run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Log {
+pub(crate) struct ContainerLog {
     pub(crate) pod: String,
     pub(crate) container: String,
     /// This run of the container began before the event.
@@ -490,7 +490,7 @@ pub(crate) struct Log {
     pub(crate) lines: Vec<String>,
 }
 
-impl Log {
+impl ContainerLog {
     /// Returns the last line that is an error of `redis-cli` or of a shell.
     pub(crate) fn last_error(&self) -> Option<&str> {
         const ERROR_MARKERS: [&str; 5] = ["ERR", "Could not", "Invalid", "NOAUTH", "not found"];
@@ -522,7 +522,7 @@ fn missing_command(line: &str) -> Option<&str> {
 pub(crate) struct EarlyStart {
     pub(crate) workload: String,
     /// The log of the start that failed.
-    pub(crate) log: Log,
+    pub(crate) log: ContainerLog,
     /// One file, chart or kustomization has both this workload and Redis, so the user cannot apply
     /// the workload later.
     pub(crate) is_applied_with_redis: bool,
@@ -552,7 +552,7 @@ impl Warning {
 
 /// A container that cannot start, with the line of the manifests that its log points to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Crash {
+pub(crate) struct CrashRecord {
     pub(crate) pod: String,
     /// The Redis or Sentinel container that is affected.
     pub(crate) container: String,
@@ -563,7 +563,7 @@ pub(crate) struct Crash {
 
 #[cfg(test)]
 mod tests {
-    use super::Observation;
+    use super::EventObservation;
     use serde_json::{Value, json};
 
     /// The paths of the values of `old` that `new` lacks.
@@ -587,7 +587,7 @@ mod tests {
         let released: Value =
             serde_json::from_str(include_str!("../../tests/released/observation.json"))
                 .expect("JSON");
-        let observation: Observation =
+        let observation: EventObservation =
             serde_json::from_value(released.clone()).expect("an observation");
         assert_eq!(
             (released.get("schema"), lost("", &released, &json!(observation))),
@@ -597,18 +597,18 @@ mod tests {
 
     #[test]
     fn a_file_begins_with_its_version_and_opens_again() {
-        let text = serde_json::to_string(&Observation::default()).expect("JSON");
+        let text = serde_json::to_string(&EventObservation::default()).expect("JSON");
         assert!(text.starts_with(r#"{"schema":1,"#), "{text}");
         assert_eq!(
-            serde_json::from_str::<Observation>(&text).expect("an observation"),
-            Observation::default()
+            serde_json::from_str::<EventObservation>(&text).expect("an observation"),
+            EventObservation::default()
         );
     }
 
     #[test]
     fn a_newer_file_is_refused_with_the_remedy() {
         let error =
-            serde_json::from_str::<Observation>(r#"{"schema": 2, "event": "a-later-event"}"#)
+            serde_json::from_str::<EventObservation>(r#"{"schema": 2, "event": "a-later-event"}"#)
                 .expect_err("newer")
                 .to_string();
         assert!(

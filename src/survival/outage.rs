@@ -2,7 +2,7 @@
 //!
 //! This is the only such calculation, so the table, the chart, the steps and JSON all agree.
 
-use super::observation::{Observation, WriteOutcome, Writes};
+use super::observation::{EventObservation, WriteOutcome, WriteStreak};
 use std::ops::Range;
 
 /// A write that takes this long counts as a wait. Clients write at least every 20 ms.
@@ -13,7 +13,7 @@ const HICCUP_MS: u64 = 500;
 
 /// The time in which one fault kept clients from writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outage {
+pub(crate) struct FaultOutage {
     /// When the first interruption began.
     pub(crate) from_ms: u64,
     /// The total length of all interruptions.
@@ -30,10 +30,10 @@ struct Interruptions {
     waits: Vec<Range<u64>>,
 }
 
-impl Observation {
+impl EventObservation {
     /// Returns the worst shard's outage, counting the interruptions that ended in `window`. Returns
     /// `None` if any shard acknowledged no write.
-    pub(crate) fn outage(&self, window: &Range<u64>) -> Option<Outage> {
+    pub(crate) fn outage(&self, window: &Range<u64>) -> Option<FaultOutage> {
         let mut outages = Vec::new();
         for shard in &self.shards {
             outages.push(shard_outage(&shard.writes, window, self.skipped_until_ms)?);
@@ -44,10 +44,10 @@ impl Observation {
 
 /// Returns the outage of one shard; `None` if the shard acknowledged no write.
 fn shard_outage(
-    history: &[Writes],
+    history: &[WriteStreak],
     window: &Range<u64>,
     skipped_until_ms: Option<u64>,
-) -> Option<Outage> {
+) -> Option<FaultOutage> {
     let Interruptions { mut gaps, mut waits } = interruptions(history);
     let last_acknowledged = history.iter().rfind(|writes| !has_failed(writes))?;
     let last = history.last()?;
@@ -68,7 +68,7 @@ fn shard_outage(
     waits.retain(|wait| window.contains(&wait.end));
 
     gaps.extend(waits.iter().filter(|wait| length(wait) >= HICCUP_MS).cloned());
-    let mut outage = Outage {
+    let mut outage = FaultOutage {
         from_ms: gaps.iter().map(|gap| gap.start).min().unwrap_or(window.start),
         down_ms: gaps.iter().map(length).sum(),
         is_open,
@@ -84,10 +84,10 @@ fn shard_outage(
     Some(outage)
 }
 
-fn interruptions(history: &[Writes]) -> Interruptions {
+fn interruptions(history: &[WriteStreak]) -> Interruptions {
     let mut gaps = Vec::new();
     let mut waits = Vec::new();
-    let mut last_acknowledged: Option<&Writes> = None;
+    let mut last_acknowledged: Option<&WriteStreak> = None;
     let mut failed_since = false;
 
     for writes in history {
@@ -112,7 +112,7 @@ fn interruptions(history: &[Writes]) -> Interruptions {
     Interruptions { gaps, waits }
 }
 
-fn has_failed(writes: &Writes) -> bool {
+fn has_failed(writes: &WriteStreak) -> bool {
     matches!(writes.outcome, WriteOutcome::Failed(_))
 }
 
@@ -124,9 +124,9 @@ fn length(period: &Range<u64>) -> u64 {
 mod tests {
     use super::*;
 
-    fn served(from_ms: u64, until_ms: u64, waits: &[(u64, u64)]) -> Writes {
+    fn served(from_ms: u64, until_ms: u64, waits: &[(u64, u64)]) -> WriteStreak {
         let waits = waits.iter().map(|(from, until)| *from..*until).collect();
-        Writes {
+        WriteStreak {
             from_ms,
             until_ms,
             count: 1,
@@ -136,8 +136,11 @@ mod tests {
         }
     }
 
-    fn failed(from_ms: u64, until_ms: u64) -> Writes {
-        Writes { outcome: WriteOutcome::Failed("refused".into()), ..served(from_ms, until_ms, &[]) }
+    fn failed(from_ms: u64, until_ms: u64) -> WriteStreak {
+        WriteStreak {
+            outcome: WriteOutcome::Failed("refused".into()),
+            ..served(from_ms, until_ms, &[])
+        }
     }
 
     #[rstest::rstest]
@@ -148,13 +151,13 @@ mod tests {
     #[case::a_pause_and_a_restart(&[served(0, 2000, &[(1000, 1900)]), failed(2020, 2280), served(2300, 4000, &[])], None, 1200)]
     #[case::a_skipped_probe(&[served(0, 1000, &[]), failed(1020, 1480), served(1500, 4000, &[(2000, 2600)])], Some(21_000), 20_000)]
     fn it_counts_failures_waits_and_skipped_delays_once(
-        #[case] writes: &[Writes],
+        #[case] writes: &[WriteStreak],
         #[case] skipped: Option<u64>,
         #[case] down_ms: u64,
     ) {
         assert_eq!(
             shard_outage(writes, &(1000..u64::MAX), skipped),
-            Some(Outage { from_ms: 1000, down_ms, is_open: false })
+            Some(FaultOutage { from_ms: 1000, down_ms, is_open: false })
         );
     }
 
@@ -163,11 +166,11 @@ mod tests {
         let writes = [served(0, 1000, &[]), failed(1020, 5000)];
         assert_eq!(
             shard_outage(&writes, &(1000..2000), None),
-            Some(Outage { from_ms: 1000, down_ms: 0, is_open: false })
+            Some(FaultOutage { from_ms: 1000, down_ms: 0, is_open: false })
         );
         assert_eq!(
             shard_outage(&writes, &(2000..u64::MAX), None),
-            Some(Outage { from_ms: 1000, down_ms: 4000, is_open: true })
+            Some(FaultOutage { from_ms: 1000, down_ms: 4000, is_open: true })
         );
         assert_eq!(shard_outage(&writes[1..], &(0..u64::MAX), None), None);
     }

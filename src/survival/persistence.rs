@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 /// The kind of storage that holds the data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Storage {
+pub(crate) enum StorageKind {
     Claim,
     /// No volume, although a writable claim is mounted elsewhere in the container.
     BesideClaim,
@@ -29,9 +29,9 @@ pub(crate) enum Storage {
 /// Where one Redis keeps its data, and which files it writes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Persistence {
+pub(crate) struct PersistenceSetup {
     pub(crate) directory: String,
-    pub(crate) storage: Storage,
+    pub(crate) storage: StorageKind,
     /// The name of the pod's volume that holds the directory.
     pub(crate) volume: Option<String>,
     /// The storage that holds the directory, if it outlives the pod: `claim data-redis-0` or
@@ -51,9 +51,13 @@ pub(crate) struct Persistence {
     pub(crate) snapshots: bool,
 }
 
-impl Persistence {
+impl PersistenceSetup {
     /// Describes the Redis in `container` of a pod. `setting` returns the value of a Redis setting.
-    pub(super) fn of(pod: &PodSpec, container: &str, setting: impl Fn(&str) -> String) -> Self {
+    pub(super) fn from_pod(
+        pod: &PodSpec,
+        container: &str,
+        setting: impl Fn(&str) -> String,
+    ) -> Self {
         let directory = setting("dir");
         let mounts = container_mounts(pod, container);
         let data_mount = innermost_mount(&mounts, &directory);
@@ -61,9 +65,9 @@ impl Persistence {
         let storage = match data_mount {
             Some(mount) => mounted_storage(pod, mount),
             None if mounts.iter().any(|mount| is_writable_claim(pod, mount)) => {
-                Storage::BesideClaim
+                StorageKind::BesideClaim
             }
-            None => Storage::Container,
+            None => StorageKind::Container,
         };
         let data_volume = data_mount.and_then(|mount| mounted_volume(pod, mount));
         let within = data_mount.map(|mount| path_within_volume(mount, &directory));
@@ -88,11 +92,11 @@ impl Persistence {
 
     /// Whether a pod on another node would find an empty directory.
     pub(crate) fn is_on_host_path(&self) -> bool {
-        self.storage == Storage::HostPath || self.host_volume.is_some()
+        self.storage == StorageKind::HostPath || self.host_volume.is_some()
     }
 
     /// Returns why the data should survive the event; `None` if the manifests do not guarantee it.
-    pub(crate) fn promise(&self, event: Event) -> Option<String> {
+    pub(crate) fn guarantee(&self, event: Event) -> Option<String> {
         let storage = self.storage_guarantee(event)?;
         let file = if self.append_only {
             "the append-only file is on"
@@ -107,17 +111,17 @@ impl Persistence {
     /// Returns why the data directory should survive the event; `None` if it need not.
     fn storage_guarantee(&self, event: Event) -> Option<&'static str> {
         // The upgrade that moves the data directory to its claim cannot keep the data.
-        if self.storage == Storage::BesideClaim && event.changes_manifests() {
+        if self.storage == StorageKind::BesideClaim && event.changes_manifests() {
             return None;
         }
-        if matches!(self.storage, Storage::Claim | Storage::BesideClaim) {
+        if matches!(self.storage, StorageKind::Claim | StorageKind::BesideClaim) {
             return Some("a claim is mounted");
         }
         if self.has_misplaced_volume && !event.changes_manifests() {
             return Some("a volume is mounted");
         }
 
-        if self.storage == Storage::Container {
+        if self.storage == StorageKind::Container {
             return None;
         }
         if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful {
@@ -150,19 +154,19 @@ fn mounted_volume<'p>(pod: &'p PodSpec, mount: &VolumeMount) -> Option<&'p Volum
     pod.volumes.iter().flatten().find(|volume| volume.name == mount.name)
 }
 
-fn mounted_storage(pod: &PodSpec, mount: &VolumeMount) -> Storage {
-    let Some(volume) = mounted_volume(pod, mount) else { return Storage::OtherVolume };
+fn mounted_storage(pod: &PodSpec, mount: &VolumeMount) -> StorageKind {
+    let Some(volume) = mounted_volume(pod, mount) else { return StorageKind::OtherVolume };
     match &volume.empty_dir {
-        Some(empty_dir) if empty_dir.medium.as_deref() == Some("Memory") => Storage::Memory,
-        Some(_) => Storage::EmptyDir,
-        None if volume.persistent_volume_claim.is_some() => Storage::Claim,
-        None if volume.host_path.is_some() => Storage::HostPath,
-        None => Storage::OtherVolume,
+        Some(empty_dir) if empty_dir.medium.as_deref() == Some("Memory") => StorageKind::Memory,
+        Some(_) => StorageKind::EmptyDir,
+        None if volume.persistent_volume_claim.is_some() => StorageKind::Claim,
+        None if volume.host_path.is_some() => StorageKind::HostPath,
+        None => StorageKind::OtherVolume,
     }
 }
 
 fn is_writable_claim(pod: &PodSpec, mount: &VolumeMount) -> bool {
-    mounted_storage(pod, mount) == Storage::Claim && mount.read_only != Some(true)
+    mounted_storage(pod, mount) == StorageKind::Claim && mount.read_only != Some(true)
 }
 
 /// Describes the claim or hostPath behind a volume; `None` for any other kind of volume.
@@ -202,23 +206,24 @@ mod tests {
     use serde_json::{Value, json};
 
     #[rstest::rstest]
-    #[case(Storage::Claim, true, true, Event::NodeLost, true)]
-    #[case(Storage::Claim, false, true, Event::PodDeleted, true)]
-    #[case(Storage::Claim, false, true, Event::PodForceDeleted, false)]
-    #[case(Storage::Claim, false, true, Event::ContainerKilled, false)]
-    #[case(Storage::Claim, false, false, Event::PodDeleted, false)]
-    #[case(Storage::EmptyDir, true, true, Event::ContainerKilled, true)]
-    #[case(Storage::EmptyDir, true, true, Event::PodDeleted, false)]
-    #[case(Storage::Container, true, true, Event::ContainerTerminated, false)]
+    #[case(StorageKind::Claim, true, true, Event::NodeLost, true)]
+    #[case(StorageKind::Claim, false, true, Event::PodDeleted, true)]
+    #[case(StorageKind::Claim, false, true, Event::PodForceDeleted, false)]
+    #[case(StorageKind::Claim, false, true, Event::ContainerKilled, false)]
+    #[case(StorageKind::Claim, false, false, Event::PodDeleted, false)]
+    #[case(StorageKind::EmptyDir, true, true, Event::ContainerKilled, true)]
+    #[case(StorageKind::EmptyDir, true, true, Event::PodDeleted, false)]
+    #[case(StorageKind::Container, true, true, Event::ContainerTerminated, false)]
     fn a_promise_needs_a_place_and_a_file(
-        #[case] storage: Storage,
+        #[case] storage: StorageKind,
         #[case] append_only: bool,
         #[case] snapshots: bool,
         #[case] event: Event,
         #[case] promised: bool,
     ) {
-        let persistence = Persistence { storage, append_only, snapshots, ..Persistence::default() };
-        assert_eq!(persistence.promise(event).is_some(), promised);
+        let persistence =
+            PersistenceSetup { storage, append_only, snapshots, ..PersistenceSetup::default() };
+        assert_eq!(persistence.guarantee(event).is_some(), promised);
     }
 
     #[rstest::rstest]
@@ -233,19 +238,22 @@ mod tests {
         #[case] saves: bool,
     ) {
         let setting = |name: &str| if name == "save" { save } else { at_the_end }.to_owned();
-        assert_eq!(Persistence::of(&PodSpec::default(), "redis", setting).snapshots, saves);
+        assert_eq!(
+            PersistenceSetup::from_pod(&PodSpec::default(), "redis", setting).snapshots,
+            saves
+        );
     }
 
     #[rstest::rstest]
-    #[case::a_claim_that_was_meant_to_hold_it("/data", &[("/elsewhere", true)], Storage::BesideClaim)]
-    #[case::a_claim_for_something_else("/data", &[("/backup", true), ("/data", false)], Storage::EmptyDir)]
-    #[case::the_innermost_mount("/data/redis", &[("/data", true), ("/data/redis", false)], Storage::EmptyDir)]
-    #[case::the_claim_itself("/data/redis", &[("/data", true), ("/etc/redis", false)], Storage::Claim)]
-    #[case::none("/data", &[("/etc/redis", false)], Storage::Container)]
+    #[case::a_claim_that_was_meant_to_hold_it("/data", &[("/elsewhere", true)], StorageKind::BesideClaim)]
+    #[case::a_claim_for_something_else("/data", &[("/backup", true), ("/data", false)], StorageKind::EmptyDir)]
+    #[case::the_innermost_mount("/data/redis", &[("/data", true), ("/data/redis", false)], StorageKind::EmptyDir)]
+    #[case::the_claim_itself("/data/redis", &[("/data", true), ("/etc/redis", false)], StorageKind::Claim)]
+    #[case::none("/data", &[("/etc/redis", false)], StorageKind::Container)]
     fn data_lies_where_the_innermost_mount_puts_it(
         #[case] directory: &str,
         #[case] mounts: &[(&str, bool)],
-        #[case] expected: Storage,
+        #[case] expected: StorageKind,
     ) {
         let names = mounts.iter().map(|(path, is_claim)| {
             let volume = if *is_claim {
@@ -258,6 +266,9 @@ mod tests {
         let (mounts, volumes): (Vec<Value>, Vec<Value>) = names.unzip();
         let pod = json!({ "spec": { "containers": [{ "name": "redis", "volumeMounts": mounts }], "volumes": volumes } });
         let pod = PodSpec::deserialize(&pod["spec"]).expect("a pod");
-        assert_eq!(Persistence::of(&pod, "redis", |_| directory.into()).storage, expected);
+        assert_eq!(
+            PersistenceSetup::from_pod(&pod, "redis", |_| directory.into()).storage,
+            expected
+        );
     }
 }

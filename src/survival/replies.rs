@@ -1,6 +1,6 @@
 //! Parses what Redis and Sentinel report about themselves.
 
-use super::view::{ClusterNode, Monitor, Redis};
+use super::view::{ClusterNode, MonitoredMaster, RedisStatus};
 use crate::survival::traffic::{Answer, Reply, Value};
 use std::collections::BTreeMap;
 
@@ -25,16 +25,16 @@ pub(super) fn entries(reply: &Reply) -> impl Iterator<Item = BTreeMap<String, St
 }
 
 /// Parses `INFO replication`.
-pub(super) fn replication(info: &str) -> Redis {
+pub(super) fn replication(info: &str) -> RedisStatus {
     let number = |name| field(info, name).and_then(|value| value.parse().ok()).unwrap_or(0);
-    Redis {
+    RedisStatus {
         follows: field(info, "master_host").map(Into::into),
         link_up: field(info, "master_link_status") == Some("up"),
         idle_s: number("master_last_io_seconds_ago"),
         never_promoted: field(info, "slave_priority") == Some("0"),
         replication_id: field(info, "master_replid").unwrap_or_default().into(),
         offset: number("master_repl_offset"),
-        ..Redis::default()
+        ..RedisStatus::default()
     }
 }
 
@@ -42,17 +42,17 @@ pub(super) fn replication(info: &str) -> Redis {
 ///
 /// A master replies `master, offset, replicas`. A replica replies
 /// `slave, host, port, link state, offset`.
-pub(super) fn role(items: &[Value]) -> Redis {
+pub(super) fn role(items: &[Value]) -> RedisStatus {
     let text = |index: usize| items.get(index).and_then(Value::text);
     let is_replica = text(0).as_deref() == Some("slave");
     let offset_index = if is_replica { 4 } else { 1 };
     let offset = items.get(offset_index).and_then(Value::int);
 
-    Redis {
+    RedisStatus {
         follows: if is_replica { text(1) } else { None },
         link_up: text(3).as_deref() == Some("connected"),
         offset: offset.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0),
-        ..Redis::default()
+        ..RedisStatus::default()
     }
 }
 
@@ -91,14 +91,14 @@ pub(super) fn monitor(
     master: &BTreeMap<String, String>,
     replicas: &Reply,
     sentinels: &Reply,
-) -> Monitor {
+) -> MonitoredMaster {
     let text = |name: &str| master.get(name).cloned().unwrap_or_default();
     let number = |name: &str| entry_number(master, name).unwrap_or(0);
 
     let peers = entries(replicas).chain(entries(sentinels)).filter(is_reachable);
     let longest_silence_ms = peers.map(|peer| silence_ms(&peer)).fold(silence_ms(master), u64::max);
 
-    Monitor {
+    MonitoredMaster {
         name: text("name"),
         host: text("ip"),
         run_id: text("runid"),
@@ -182,7 +182,7 @@ mod tests {
         #[test]
         fn a_field_is_not_taken_for_one_with_a_longer_name(id in "[0-9a-f]{40}", offset: u64) {
             let redis = replication(&format!("role:master\r\nmaster_replid2:0\r\nmaster_replid:{id}\r\nmaster_repl_offset:{offset}\r\n"));
-            prop_assert_eq!(redis, Redis { replication_id: id, offset, ..Redis::default() });
+            prop_assert_eq!(redis, RedisStatus { replication_id: id, offset, ..RedisStatus::default() });
         }
     }
 }

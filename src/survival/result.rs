@@ -1,6 +1,6 @@
 //! The results of checking an observation: the fate of the data, and the symptoms that were found.
 
-use super::view::Problem;
+use super::view::HealthProblem;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -92,7 +92,7 @@ pub struct Rollback {
 
 /// The result of one event.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Checked {
+pub(crate) struct EventVerdict {
     /// The worst fate in `pods`.
     pub(crate) fate: Fate,
     pub(crate) pods: BTreeMap<String, Fate>,
@@ -122,9 +122,9 @@ pub(crate) struct Symptom {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SymptomKind {
     /// The deployment had this problem before any fault.
-    Unhealthy(Problem),
+    Unhealthy(HealthProblem),
     /// The deployment still had this problem when its timeouts had expired.
-    NotRecovered(Problem),
+    NotRecovered(HealthProblem),
     /// Writes made before the event are missing.
     Lost {
         shard: usize,
@@ -161,7 +161,7 @@ pub(crate) enum SymptomKind {
     /// An upgrade kept the data, and its rollback does not.
     RollbackFails,
     /// A limit of the manifests is too tight for the data that they allow.
-    Limit(Limit),
+    Limit(CapacityLimit),
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
     /// A node that the result was meant to cover is not in the Redis Cluster.
@@ -180,7 +180,7 @@ pub(crate) enum SymptomKind {
 
 /// The limit that Redis hits with a full data set or a full volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Limit {
+pub(crate) enum CapacityLimit {
     Memory,
     /// A save failed although the volume had space.
     Save,

@@ -2,7 +2,8 @@
 //! healthy.
 
 use super::view::{
-    ClusterNode, Member, Monitor, Problem, ProblemKind, Redis, State, Topology, View,
+    ClusterNode, HealthProblem, HealthView, Member, MemberState, MonitoredMaster, ProblemKind,
+    RedisStatus, RedisTopology,
 };
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ pub(super) const SLOTS: usize = 16384;
 
 /// The shape that the deployment has when it is healthy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Expected {
+pub(crate) struct HealthExpectations {
     /// Workload, container and number of pods.
     pub(crate) pods: Vec<(String, String, usize)>,
     /// The number of masters; `None` until the deployment has started.
@@ -23,7 +24,7 @@ pub(crate) struct Expected {
     pub(crate) chained: Vec<(String, String)>,
 }
 
-impl Expected {
+impl HealthExpectations {
     /// Whether the manifests put another replica between `replica` and `master`, and that chain
     /// still exists. Sentinels discover only the master's direct replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
@@ -41,13 +42,13 @@ impl Expected {
 
 impl ProblemKind {
     /// Whether a pod is not up, as opposed to running servers that disagree.
-    pub(crate) fn is_of_a_pod(self) -> bool {
+    pub(crate) fn is_pod_problem(self) -> bool {
         self <= Self::NotReady
     }
 }
 
-impl Problem {
-    pub(super) fn of(kind: ProblemKind, member: &Member, text: String) -> Self {
+impl HealthProblem {
+    pub(super) fn new(kind: ProblemKind, member: &Member, text: String) -> Self {
         Self {
             kind,
             workload: member.workload.clone(),
@@ -58,7 +59,7 @@ impl Problem {
     }
 }
 
-impl Redis {
+impl RedisStatus {
     /// Whether this replica is linked to `master`. The link's status alone is not enough, because
     /// the link to a master that vanished counts as up until `repl-timeout`.
     pub(crate) fn is_synced_with(&self, master: &Self) -> bool {
@@ -82,7 +83,7 @@ impl ClusterNode {
     }
 }
 
-impl Monitor {
+impl MonitoredMaster {
     /// Whether this Sentinel and those that it reaches have enough votes for a failover.
     pub(crate) fn has_majority(&self) -> bool {
         self.reachable_sentinels.len() as u64 + 1 >= self.votes_needed()
@@ -101,18 +102,18 @@ pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts
 }
 
 // The roles of the members.
-impl View {
-    pub(crate) fn topology(&self) -> Topology {
+impl HealthView {
+    pub(crate) fn topology(&self) -> RedisTopology {
         if self.redis().any(|(_, redis)| !redis.cluster.is_empty()) {
-            Topology::Cluster
+            RedisTopology::Cluster
         } else if self.members.iter().any(|member| member.is_sentinel) {
-            Topology::Sentinel
+            RedisTopology::Sentinel
         } else if self.replicas().next().is_some() {
-            Topology::Replicated
+            RedisTopology::Replicated
         } else if self.masters().count() > 1 {
-            Topology::Independent
+            RedisTopology::Independent
         } else {
-            Topology::Standalone
+            RedisTopology::Standalone
         }
     }
 
@@ -125,7 +126,7 @@ impl View {
     pub(crate) fn replicas_of<'v>(
         &'v self,
         master: &'v Member,
-    ) -> impl Iterator<Item = (&'v Member, &'v Redis)> {
+    ) -> impl Iterator<Item = (&'v Member, &'v RedisStatus)> {
         self.replicas().filter(|(_, replica)| {
             master.redis().is_some_and(|master| replica.is_synced_with(master))
         })
@@ -141,7 +142,11 @@ impl View {
     }
 
     /// Returns the sort key for competing masters. The votes of Sentinels matter most.
-    fn master_rank(&self, member: &Member, redis: &Redis) -> (usize, bool, usize, bool, bool) {
+    fn master_rank(
+        &self,
+        member: &Member,
+        redis: &RedisStatus,
+    ) -> (usize, bool, usize, bool, bool) {
         let accepts_writes = redis.refuses.is_none();
         let replicas = self.replicas_of(member).count();
         (self.votes(member), accepts_writes, replicas, !member.terminating, member.ready)
@@ -156,7 +161,8 @@ impl View {
 
     /// Whether most of the Sentinels that answer name this master. Always true without Sentinels.
     fn is_elected(&self, master: &Member) -> bool {
-        self.topology() != Topology::Sentinel || self.votes(master) > self.sentinels().count() / 2
+        self.topology() != RedisTopology::Sentinel
+            || self.votes(master) > self.sentinels().count() / 2
     }
 
     /// Whether the same readiness probe passes on the master and on none of its replicas.
@@ -178,13 +184,13 @@ impl View {
 
     /// Returns the report of a Sentinel that is replacing its master, and has the votes and a
     /// replica to do so.
-    pub(super) fn pending_election(&self) -> Option<&Monitor> {
+    pub(super) fn pending_election(&self) -> Option<&MonitoredMaster> {
         self.monitors()
             .map(|(_, monitor)| monitor)
             .find(|monitor| self.can_complete_failover(monitor))
     }
 
-    fn can_complete_failover(&self, monitor: &Monitor) -> bool {
+    fn can_complete_failover(&self, monitor: &MonitoredMaster) -> bool {
         let is_failing_over =
             monitor.flags.contains("o_down") || monitor.flags.contains("failover_in_progress");
         is_failing_over
@@ -200,11 +206,11 @@ impl View {
 }
 
 // The health of the deployment.
-impl View {
+impl HealthView {
     /// Returns all problems, the most basic first. A healthy deployment has all pods ready, one
     /// writable master per shard, and all replicas in sync.
-    pub(crate) fn problems(&self, expected: &Expected) -> Vec<Problem> {
-        let mut problems: Vec<Problem> =
+    pub(crate) fn problems(&self, expected: &HealthExpectations) -> Vec<HealthProblem> {
+        let mut problems: Vec<HealthProblem> =
             self.members.iter().filter_map(|member| self.pod_problem(member, expected)).collect();
         problems.extend(self.missing_pods(expected));
 
@@ -222,26 +228,30 @@ impl View {
     }
 
     /// Returns why this member is not up; `None` if it is.
-    fn pod_problem(&self, member: &Member, expected: &Expected) -> Option<Problem> {
+    fn pod_problem(&self, member: &Member, expected: &HealthExpectations) -> Option<HealthProblem> {
         if member.terminating {
             let text = format!("{} is terminating", member.pod);
-            return Some(Problem::of(ProblemKind::NotReady, member, text));
+            return Some(HealthProblem::new(ProblemKind::NotReady, member, text));
         }
 
         let kind = match &member.state {
-            State::Crashing(_) | State::Broken(_) => ProblemKind::Crash,
-            State::Protected => ProblemKind::Protected,
-            State::Unschedulable(_) => ProblemKind::Unschedulable,
-            State::Silent(_) | State::Unscheduled => ProblemKind::NotReady,
-            State::Redis(_) | State::Sentinel(_) => {
+            MemberState::Crashing(_) | MemberState::Broken(_) => ProblemKind::Crash,
+            MemberState::Protected => ProblemKind::Protected,
+            MemberState::Unschedulable(_) => ProblemKind::Unschedulable,
+            MemberState::Silent(_) | MemberState::Unscheduled => ProblemKind::NotReady,
+            MemberState::Redis(_) | MemberState::Sentinel(_) => {
                 return self.readiness_problem(member, expected);
             }
         };
-        Some(Problem::of(kind, member, member.to_string()))
+        Some(HealthProblem::new(kind, member, member.to_string()))
     }
 
     /// Returns a problem if this member answers, but its pod is not ready although it should be.
-    fn readiness_problem(&self, member: &Member, expected: &Expected) -> Option<Problem> {
+    fn readiness_problem(
+        &self,
+        member: &Member,
+        expected: &HealthExpectations,
+    ) -> Option<HealthProblem> {
         if member.ready {
             return None;
         }
@@ -251,10 +261,14 @@ impl View {
         if is_unready_by_design {
             return None;
         }
-        Some(Problem::of(ProblemKind::NotReady, member, format!("{} is not ready", member.pod)))
+        Some(HealthProblem::new(
+            ProblemKind::NotReady,
+            member,
+            format!("{} is not ready", member.pod),
+        ))
     }
 
-    fn missing_pods(&self, expected: &Expected) -> Vec<Problem> {
+    fn missing_pods(&self, expected: &HealthExpectations) -> Vec<HealthProblem> {
         let mut problems = Vec::new();
         for (workload, container, wanted) in &expected.pods {
             let uids: BTreeSet<&String> = self
@@ -265,7 +279,7 @@ impl View {
                 .collect();
 
             if uids.len() < *wanted {
-                problems.push(Problem {
+                problems.push(HealthProblem {
                     kind: ProblemKind::MissingPod,
                     workload: workload.clone(),
                     pod: String::new(),
@@ -277,25 +291,27 @@ impl View {
         problems
     }
 
-    fn write_refusals(&self) -> Vec<Problem> {
+    fn write_refusals(&self) -> Vec<HealthProblem> {
         self.masters()
             .filter(|(_, redis)| redis.refuses.is_some())
-            .map(|(member, _)| Problem::of(ProblemKind::RefusesWrites, member, member.to_string()))
+            .map(|(member, _)| {
+                HealthProblem::new(ProblemKind::RefusesWrites, member, member.to_string())
+            })
             .collect()
     }
 
     /// Returns a problem if there are too few or too many masters. In a Redis Cluster, it counts
     /// the masters' slots instead.
-    fn master_count_problem(&self, expected: &Expected) -> Option<Problem> {
+    fn master_count_problem(&self, expected: &HealthExpectations) -> Option<HealthProblem> {
         let pods: Vec<&str> = self.masters().map(|(member, _)| member.pod.as_str()).collect();
         let monitored: BTreeSet<&String> =
             self.monitors().map(|(_, monitor)| &monitor.name).collect();
         let (actual, wanted) = match self.topology() {
-            Topology::Cluster => {
+            RedisTopology::Cluster => {
                 let slots: usize = self.masters().map(|(_, redis)| redis.slot_count()).sum();
                 (slots, SLOTS)
             }
-            Topology::Sentinel => (pods.len(), monitored.len().max(1)),
+            RedisTopology::Sentinel => (pods.len(), monitored.len().max(1)),
             _ => (pods.len(), expected.masters.unwrap_or(pods.len()).max(1)),
         };
         if actual == wanted {
@@ -308,20 +324,20 @@ impl View {
             } else {
                 format!("a master is missing: {self}")
             };
-            return Some(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
+            return Some(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
         }
 
         let (extra, _) = self.masters().find(|(member, _)| Some(*member) != self.master(None))?;
         let text = format!("there are {} masters: {}", pods.len(), pods.join(", "));
-        Some(Problem::of(ProblemKind::SeveralMasters, extra, text))
+        Some(HealthProblem::new(ProblemKind::SeveralMasters, extra, text))
     }
 
     /// Returns a problem if this Redis has a wrong picture of another cluster node, or is a replica
     /// that is not in sync.
-    fn link_problem(&self, member: &Member, redis: &Redis) -> Option<Problem> {
+    fn link_problem(&self, member: &Member, redis: &RedisStatus) -> Option<HealthProblem> {
         for (other, _) in self.redis() {
             if let Some(text) = self.cluster_disagreement(member, redis, other) {
-                return Some(Problem::of(ProblemKind::ClusterSplit, member, text));
+                return Some(HealthProblem::new(ProblemKind::ClusterSplit, member, text));
             }
         }
 
@@ -330,7 +346,7 @@ impl View {
             return None;
         }
         let text = format!("{} is not in sync with its master {host}", member.pod);
-        Some(Problem::of(ProblemKind::ReplicaNotSynced, member, text))
+        Some(HealthProblem::new(ProblemKind::ReplicaNotSynced, member, text))
     }
 
     /// Describes how `member`'s entry for `other` in `CLUSTER NODES` differs from what `other` says
@@ -341,7 +357,7 @@ impl View {
     fn cluster_disagreement(
         &self,
         member: &Member,
-        redis: &Redis,
+        redis: &RedisStatus,
         other: &Member,
     ) -> Option<String> {
         let other_redis = other.redis()?;
@@ -371,20 +387,20 @@ impl View {
         Some(format!("{} lists {} at {} as {}", member.pod, other.pod, listed.ip, listed.flags))
     }
 
-    fn is_unsynced_replica(&self, redis: &Redis) -> bool {
+    fn is_unsynced_replica(&self, redis: &RedisStatus) -> bool {
         redis.follows.is_some() && !self.masters().any(|(_, master)| redis.is_synced_with(master))
     }
 
-    fn sentinel_problems(&self, expected: &Expected) -> Vec<Problem> {
+    fn sentinel_problems(&self, expected: &HealthExpectations) -> Vec<HealthProblem> {
         let mut problems = Vec::new();
         for (member, sentinel) in self.sentinels() {
             if sentinel.tilt {
                 let text = format!("{} is in TILT mode", sentinel_name(member));
-                problems.push(Problem::of(ProblemKind::SentinelTilt, member, text));
+                problems.push(HealthProblem::new(ProblemKind::SentinelTilt, member, text));
             }
             if sentinel.monitors.is_empty() {
                 let text = member.to_string();
-                problems.push(Problem::of(ProblemKind::SentinelWithoutMaster, member, text));
+                problems.push(HealthProblem::new(ProblemKind::SentinelWithoutMaster, member, text));
             }
             for monitor in &sentinel.monitors {
                 problems.extend(self.monitor_problem(member, monitor, expected));
@@ -398,21 +414,21 @@ impl View {
     fn monitor_problem(
         &self,
         sentinel: &Member,
-        monitor: &Monitor,
-        expected: &Expected,
-    ) -> Option<Problem> {
+        monitor: &MonitoredMaster,
+        expected: &HealthExpectations,
+    ) -> Option<HealthProblem> {
         let healthy_master =
             self.masters().find(|(master, _)| monitor.names(master) && monitor.flags == "master");
         let Some((master, _)) = healthy_master else {
             let text = sentinel.to_string();
-            return Some(Problem::of(ProblemKind::SentinelWithoutMaster, sentinel, text));
+            return Some(HealthProblem::new(ProblemKind::SentinelWithoutMaster, sentinel, text));
         };
 
         let name = sentinel_name(sentinel);
         for (replica, _) in self.replicas_of(master) {
             if monitor.misses_replica(replica) && !expected.is_chained(replica, master) {
                 let text = format!("{name} does not reach the replica {}", replica.pod);
-                return Some(Problem::of(ProblemKind::SentinelWithoutPeers, sentinel, text));
+                return Some(HealthProblem::new(ProblemKind::SentinelWithoutPeers, sentinel, text));
             }
         }
 
@@ -420,7 +436,7 @@ impl View {
         let others = self.sentinels().count() - 1;
         if reached < others {
             let text = format!("{name} reaches {reached} of {others} other Sentinels");
-            return Some(Problem::of(ProblemKind::SentinelWithoutPeers, sentinel, text));
+            return Some(HealthProblem::new(ProblemKind::SentinelWithoutPeers, sentinel, text));
         }
         None
     }
@@ -432,7 +448,7 @@ fn sentinel_name(sentinel: &Member) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Expected, ProblemKind, View};
+    use super::{HealthExpectations, HealthView, ProblemKind};
     use serde_json::json;
 
     #[rstest::rstest]
@@ -447,7 +463,7 @@ mod tests {
             {"pod": "a", "state": {"redis": {"cluster": nodes("myself,master", "master")}}},
             {"pod": "b", "state": {"redis": {"cluster": nodes("master", "myself,slave"), "follows": "a", "link_up": link_up}}},
         ]);
-        let view: View =
+        let view: HealthView =
             serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
         let kinds: Vec<_> = view
             .redis()
@@ -474,14 +490,18 @@ mod tests {
             {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": followed, "link_up": true}}},
             {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},
         ]);
-        let view: View =
+        let view: HealthView =
             serde_json::from_value(json!({"at_ms": 0, "members": members})).expect("a view");
         let chained = chain
             .into_iter()
             .map(|(replica, followed)| (replica.to_owned(), followed.to_owned()))
             .collect();
         assert_eq!(
-            view.sentinel_problems(&Expected { chained, ..Expected::default() }).len(),
+            view.sentinel_problems(&HealthExpectations {
+                chained,
+                ..HealthExpectations::default()
+            })
+            .len(),
             problems
         );
     }

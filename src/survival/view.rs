@@ -9,7 +9,7 @@ use std::fmt;
 /// How the Redis servers of a deployment relate to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Topology {
+pub(crate) enum RedisTopology {
     #[default]
     Standalone,
     /// Several masters that do not know each other.
@@ -22,7 +22,7 @@ pub(crate) enum Topology {
 
 /// The result of polling all members once.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct View {
+pub(crate) struct HealthView {
     /// When the poll began.
     pub(crate) at_ms: u64,
     pub(crate) members: Vec<Member>,
@@ -62,7 +62,7 @@ pub(crate) struct Member {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<Restarted>,
     pub(crate) run_id: Option<String>,
-    pub(crate) state: State,
+    pub(crate) state: MemberState,
 }
 
 /// A container that has restarted at least once.
@@ -77,7 +77,7 @@ pub(crate) struct Restarted {
 /// A member's own report, or the reason why it gave none.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum State {
+pub(crate) enum MemberState {
     /// The server does not answer: it is starting, loading, frozen or unreachable.
     Silent(String),
     /// The scheduler has neither placed nor refused the pod.
@@ -90,11 +90,11 @@ pub(crate) enum State {
     Broken(String),
     /// The server is in protected mode and refuses other hosts.
     Protected,
-    Redis(Redis),
-    Sentinel(Sentinel),
+    Redis(RedisStatus),
+    Sentinel(SentinelStatus),
 }
 
-impl Default for State {
+impl Default for MemberState {
     fn default() -> Self {
         Self::Silent(String::new())
     }
@@ -103,7 +103,7 @@ impl Default for State {
 /// The role and replication state that a running Redis reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Redis {
+pub(crate) struct RedisStatus {
     /// The host of its master; `None` for a master.
     pub(crate) follows: Option<String>,
     pub(crate) link_up: bool,
@@ -140,15 +140,15 @@ pub(crate) struct ClusterNode {
 /// The state that a running Sentinel reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Sentinel {
+pub(crate) struct SentinelStatus {
     pub(crate) tilt: bool,
-    pub(crate) monitors: Vec<Monitor>,
+    pub(crate) monitors: Vec<MonitoredMaster>,
 }
 
 /// A master as one Sentinel sees it: an entry of `SENTINEL MASTERS`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Monitor {
+pub(crate) struct MonitoredMaster {
     pub(crate) name: String,
     pub(crate) host: String,
     pub(crate) run_id: String,
@@ -174,7 +174,7 @@ pub(crate) struct Monitor {
 
 /// A reason why a deployment is not healthy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Problem {
+pub(crate) struct HealthProblem {
     pub(crate) kind: ProblemKind,
     /// With `pod` and `container`, this names the affected member. Each is empty where it does not
     /// apply.
@@ -213,21 +213,21 @@ pub(crate) enum ProblemKind {
     ClientsFail,
 }
 
-impl View {
+impl HealthView {
     /// Returns each Redis that answers.
-    pub(crate) fn redis(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+    pub(crate) fn redis(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.members.iter().filter_map(|member| Some((member, member.redis()?)))
     }
 
     /// Returns each Redis that reports itself as master. A cluster node counts only if it has
     /// slots.
-    pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+    pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.redis().filter(|(_, redis)| {
             redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty())
         })
     }
 
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&Member, &Redis)> {
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = (&Member, &RedisStatus)> {
         self.redis().filter(|(_, redis)| redis.follows.is_some())
     }
 
@@ -248,22 +248,22 @@ impl View {
     }
 
     /// Returns each Sentinel that answers.
-    pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &Sentinel)> {
+    pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &SentinelStatus)> {
         self.members.iter().filter_map(|member| match &member.state {
-            State::Sentinel(sentinel) => Some((member, sentinel)),
+            MemberState::Sentinel(sentinel) => Some((member, sentinel)),
             _ => None,
         })
     }
 
     /// Returns each Sentinel's report on each master that it monitors.
-    pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &Monitor)> {
+    pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &MonitoredMaster)> {
         self.sentinels().flat_map(|(member, sentinel)| {
             sentinel.monitors.iter().map(move |monitor| (member, monitor))
         })
     }
 
     /// Whether the master that a Sentinel reports is a replica.
-    pub(crate) fn names_a_replica(&self, monitor: &Monitor) -> bool {
+    pub(crate) fn names_a_replica(&self, monitor: &MonitoredMaster) -> bool {
         self.replicas().any(|(replica, _)| monitor.names(replica))
     }
 }
@@ -277,16 +277,16 @@ impl Member {
         !self.ready && !self.restarted.is_empty()
     }
 
-    pub(crate) fn redis(&self) -> Option<&Redis> {
-        if let State::Redis(redis) = &self.state { Some(redis) } else { None }
+    pub(crate) fn redis(&self) -> Option<&RedisStatus> {
+        if let MemberState::Redis(redis) = &self.state { Some(redis) } else { None }
     }
 
     pub(crate) fn answers(&self) -> bool {
-        matches!(self.state, State::Redis(_) | State::Sentinel(_))
+        matches!(self.state, MemberState::Redis(_) | MemberState::Sentinel(_))
     }
 
-    /// Describes the Service's mistake, for a member that [`View::misselected`] returned.
-    pub(crate) fn selection(&self) -> String {
+    /// Describes the Service's mistake, for a member that [`HealthView::misselected`] returned.
+    pub(crate) fn describe_misselection(&self) -> String {
         let mistake = if self.is_selected == Some(true) {
             "selects the replica"
         } else {
@@ -306,7 +306,7 @@ impl Member {
     }
 }
 
-impl Redis {
+impl RedisStatus {
     /// Returns this server's own line of `CLUSTER NODES`; `None` outside cluster mode.
     pub(crate) fn myself(&self) -> Option<&ClusterNode> {
         self.cluster.iter().find(|node| node.flags.contains("myself"))
@@ -319,7 +319,7 @@ impl Redis {
     }
 }
 
-impl Monitor {
+impl MonitoredMaster {
     /// Whether the Sentinel reports this member as the master.
     pub(crate) fn names(&self, member: &Member) -> bool {
         if member.is_sentinel {
@@ -346,25 +346,27 @@ impl fmt::Display for Member {
         let prefix = if self.is_sentinel { "the Sentinel of " } else { "" };
         write!(f, "{prefix}{} ", self.pod)?;
         match &self.state {
-            State::Silent(why) => write!(f, "does not answer ({why})"),
-            State::Unscheduled => f.write_str("does not answer (it is not scheduled)"),
-            State::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
-            State::Crashing(why) | State::Broken(why) => write!(f, "does not start: {why}"),
-            State::Protected => f.write_str("is in protected mode"),
-            State::Redis(Redis { follows: Some(host), link_up: true, .. }) => {
+            MemberState::Silent(why) => write!(f, "does not answer ({why})"),
+            MemberState::Unscheduled => f.write_str("does not answer (it is not scheduled)"),
+            MemberState::Unschedulable(why) => write!(f, "has no node to run on: {why}"),
+            MemberState::Crashing(why) | MemberState::Broken(why) => {
+                write!(f, "does not start: {why}")
+            }
+            MemberState::Protected => f.write_str("is in protected mode"),
+            MemberState::Redis(RedisStatus { follows: Some(host), link_up: true, .. }) => {
                 write!(f, "follows {host}")
             }
-            State::Redis(Redis { follows: Some(host), .. }) => {
+            MemberState::Redis(RedisStatus { follows: Some(host), .. }) => {
                 write!(f, "does not reach its master {host}")
             }
-            State::Redis(Redis { refuses: Some(error), .. }) => {
+            MemberState::Redis(RedisStatus { refuses: Some(error), .. }) => {
                 write!(f, "is master and refuses writes: {error}")
             }
-            State::Redis(_) => f.write_str("is master"),
-            State::Sentinel(sentinel) if sentinel.monitors.is_empty() => {
+            MemberState::Redis(_) => f.write_str("is master"),
+            MemberState::Sentinel(sentinel) if sentinel.monitors.is_empty() => {
                 f.write_str("monitors no master")
             }
-            State::Sentinel(sentinel) => {
+            MemberState::Sentinel(sentinel) => {
                 let masters: Vec<String> = sentinel
                     .monitors
                     .iter()
@@ -376,7 +378,7 @@ impl fmt::Display for Member {
     }
 }
 
-impl fmt::Display for View {
+impl fmt::Display for HealthView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
         f.write_str(&members.join("; "))

@@ -3,7 +3,7 @@
 //! All known wordings are in the table below. Rules read logs only for facts that `INFO` and the
 //! roles do not show.
 
-use super::observation::Log;
+use super::observation::ContainerLog;
 
 /// Defines [`Logged`] from rows of the form `Variant: [texts], [situations];`.
 ///
@@ -118,7 +118,7 @@ pub(crate) fn refused_lines(log: &str) -> impl Iterator<Item = &str> {
     log.split(REFUSED_LINE).skip(1)
 }
 
-impl Log {
+impl ContainerLog {
     /// Returns the last line with this meaning.
     pub(crate) fn find(&self, meaning: Logged) -> Option<&str> {
         self.lines.iter().map(String::as_str).rfind(|line| meaning.is_in(line))

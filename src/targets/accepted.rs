@@ -5,7 +5,7 @@ use crate::manifest::{Object, ObjectKey, Place};
 use serde_json::{Value, json};
 
 /// An object that the API server refused.
-pub(crate) struct Refusal {
+pub(crate) struct RefusedObject {
     pub(crate) key: ObjectKey,
     pub(crate) place: Place,
     pub(crate) reason: String,
@@ -17,7 +17,7 @@ pub(crate) struct Refusal {
 pub(crate) async fn apply_accepted(
     target: &dyn Target,
     mut objects: Vec<Object>,
-) -> Result<(Applied, Vec<Refusal>), TargetError> {
+) -> Result<(Applied, Vec<RefusedObject>), TargetError> {
     let mut refusals = Vec::new();
     loop {
         match target.apply(&objects).await {
@@ -26,7 +26,7 @@ pub(crate) async fn apply_accepted(
                 if objects.iter().any(|object| object.key() == key) =>
             {
                 objects.retain(|object| object.key() != key);
-                refusals.push(Refusal { key, place, reason });
+                refusals.push(RefusedObject { key, place, reason });
             }
             Err(error) => return Err(error),
         }

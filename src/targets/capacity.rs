@@ -42,13 +42,13 @@ pub trait Volume: Send + Sync {
 }
 
 /// The error of a target that cannot resize its volumes.
-pub(super) fn no_volume_size() -> TargetError {
+pub(super) fn volume_size_unsupported() -> TargetError {
     let reason = "its volumes are directories without a size; use --target local or docker".into();
     Unsupported { capability: Capability::Field("volume-size".into()), reason }.into()
 }
 
 /// The error of a target on which filling Redis is not safe.
-pub(super) fn no_room() -> TargetError {
+pub(super) fn fill_unsupported() -> TargetError {
     let reason = "filling Redis could fill a node that others use; use --target local, docker or \
                   kind"
         .into();
@@ -77,7 +77,7 @@ fn free_memory_bytes() -> u64 {
         ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let mut free = kibibytes(&meminfo, "MemAvailable:").unwrap_or(ASSUMED_MEMORY);
+    let mut free = parse_memory_field(&meminfo, "MemAvailable:").unwrap_or(ASSUMED_MEMORY);
 
     for file in LIMIT_FILES {
         if let Ok(text) = fs::read_to_string(file)
@@ -90,7 +90,7 @@ fn free_memory_bytes() -> u64 {
 }
 
 /// Finds a line such as `MemAvailable: 1024 kB` by its `name`, and returns its value in bytes.
-pub(super) fn kibibytes(text: &str, name: &str) -> Option<u64> {
+pub(super) fn parse_memory_field(text: &str, name: &str) -> Option<u64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name))?;
     let number: u64 = value.split_whitespace().next()?.parse().ok()?;
     Some(number * 1024)

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 
 /// A target with one pod, which becomes ready at the third poll. Most other operations fail.
 #[derive(Default)]
-pub(crate) struct Fake {
+pub(crate) struct FakeTarget {
     polls: AtomicU64,
     /// The number of times that the target was torn down.
-    pub(crate) downs: AtomicUsize,
+    pub(crate) teardowns: AtomicUsize,
     changes: watch::Sender<u64>,
 }
 
@@ -26,7 +26,7 @@ fn unsupported<V>() -> Result<V, TargetError> {
 }
 
 #[async_trait]
-impl Target for Fake {
+impl Target for FakeTarget {
     fn name(&self) -> &'static str {
         "fake"
     }
@@ -110,7 +110,7 @@ impl Target for Fake {
     }
 
     async fn down(&self) -> Result<(), TargetError> {
-        self.downs.fetch_add(1, Ordering::Relaxed);
+        self.teardowns.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }

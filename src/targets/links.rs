@@ -76,25 +76,25 @@ impl fmt::Display for Loss {
 }
 
 /// The packet loss for each pair of source and destination address.
-pub(super) type Ways = BTreeMap<(IpAddr, IpAddr), Loss>;
+pub(super) type LossByAddressPair = BTreeMap<(IpAddr, IpAddr), Loss>;
 
 /// The links that currently lose packets.
 ///
 /// Each link remembers the addresses that its pods had when it was cut, so it can still be healed
 /// after a pod is gone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Cuts(BTreeMap<Link, Cut>);
+pub(super) struct CutLinks(BTreeMap<Link, Cut>);
 
 #[derive(Clone, Debug)]
 struct Cut {
-    ways: Ways,
+    losses: LossByAddressPair,
     /// The node of the receiving pod.
     node: String,
 }
 
-impl Cuts {
+impl CutLinks {
     /// Returns a copy in which `links` are cut too. Their pods must be running.
-    pub(super) async fn with(
+    pub(super) async fn with_cut(
         &self,
         links: &[Link],
         loss: Loss,
@@ -109,22 +109,22 @@ impl Cuts {
     }
 
     /// Returns a copy in which `links` are healed.
-    pub(super) fn without(&self, links: &[Link]) -> Self {
+    pub(super) fn with_healed(&self, links: &[Link]) -> Self {
         let mut remaining = self.clone();
         remaining.0.retain(|link, _| !links.contains(link));
         remaining
     }
 
     /// Returns the packet loss of all links.
-    pub(super) fn ways(&self) -> Ways {
+    pub(super) fn losses(&self) -> LossByAddressPair {
         self.by_node().into_values().flatten().collect()
     }
 
     /// Returns the packet loss of all links, grouped by the node of the receiving pod.
-    pub(super) fn by_node(&self) -> BTreeMap<String, Ways> {
-        let mut nodes: BTreeMap<String, Ways> = BTreeMap::new();
+    pub(super) fn by_node(&self) -> BTreeMap<String, LossByAddressPair> {
+        let mut nodes: BTreeMap<String, LossByAddressPair> = BTreeMap::new();
         for cut in self.0.values() {
-            nodes.entry(cut.node.clone()).or_default().extend(cut.ways.clone());
+            nodes.entry(cut.node.clone()).or_default().extend(cut.losses.clone());
         }
         nodes
     }
@@ -146,7 +146,7 @@ async fn resolve_link(link: &Link, loss: Loss, target: &dyn Target) -> Result<Cu
         }
     }
 
-    Ok(Cut { ways: losses, node: json::text(&receiver, "/spec/nodeName").to_owned() })
+    Ok(Cut { losses, node: json::text(&receiver, "/spec/nodeName").to_owned() })
 }
 
 async fn live_pod(key: &ObjectKey, target: &dyn Target) -> Result<Value, TargetError> {
@@ -180,8 +180,8 @@ fn has_terminated(pod: &Value) -> bool {
 ///
 /// The table filters forwarded packets. These carry the pods' own addresses, even if they were sent
 /// to a Service. Packets that the node itself sends are not forwarded, so they still arrive.
-pub(super) fn rules(table: &str, losses: &Ways) -> String {
-    let mut script = no_rules(table);
+pub(super) fn drop_packets_script(table: &str, losses: &LossByAddressPair) -> String {
+    let mut script = delete_table_script(table);
     let _ = writeln!(
         script,
         "table inet {table} {{\n chain forward {{\n  type filter hook forward priority 0"
@@ -202,22 +202,25 @@ pub(super) fn rules(table: &str, losses: &Ways) -> String {
 
 /// Returns an nftables script that deletes `table`. The script declares the table first, so it also
 /// succeeds if the table does not exist.
-pub(super) fn no_rules(table: &str) -> String {
+pub(super) fn delete_table_script(table: &str) -> String {
     format!("table inet {table}\ndelete table inet {table}\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::fake::Fake;
+    use crate::targets::fake::FakeTarget;
     use serde_json::json;
 
     fn pod(name: &str) -> ObjectKey {
         ObjectKey { kind: "Pod".into(), namespace: "a".into(), name: name.into() }
     }
 
-    fn way(from: &str, to: &str, lost: Loss) -> Ways {
-        Ways::from([((from.parse().expect("an address"), to.parse().expect("an address")), lost)])
+    fn way(from: &str, to: &str, lost: Loss) -> LossByAddressPair {
+        LossByAddressPair::from([(
+            (from.parse().expect("an address"), to.parse().expect("an address")),
+            lost,
+        )])
     }
 
     #[test]
@@ -227,7 +230,7 @@ mod tests {
             .into_iter()
             .chain(way("fd00::1", "fd00::2", some))
             .collect();
-        let rules = rules("cuts", &ways);
+        let rules = drop_packets_script("cuts", &ways);
         let dropped: Vec<&str> =
             rules.lines().filter(|line| line.ends_with("drop")).map(str::trim).collect();
         assert_eq!(
@@ -238,7 +241,7 @@ mod tests {
             ]
         );
         assert!(
-            rules.starts_with(&no_rules("cuts"))
+            rules.starts_with(&delete_table_script("cuts"))
                 && rules.matches('{').count() == rules.matches('}').count(),
             "{rules}"
         );
@@ -273,16 +276,18 @@ mod tests {
         let links = Link::both(&pod("x"), &pod("y"));
         let (there, back) =
             (way("10.0.0.1", "10.0.0.2", Loss::Every), way("10.0.0.2", "10.0.0.1", Loss::Every));
-        let cut = |node: &str, ways: &Ways| Cut { ways: ways.clone(), node: node.into() };
-        let cuts =
-            Cuts(links.iter().cloned().zip([cut("of-y", &there), cut("of-x", &back)]).collect());
+        let cut =
+            |node: &str, ways: &LossByAddressPair| Cut { losses: ways.clone(), node: node.into() };
+        let cuts = CutLinks(
+            links.iter().cloned().zip([cut("of-y", &there), cut("of-x", &back)]).collect(),
+        );
         assert_eq!(
             cuts.by_node(),
             BTreeMap::from([("of-x".into(), back.clone()), ("of-y".into(), there)])
         );
-        assert_eq!(cuts.without(&links[..1]).ways(), back);
+        assert_eq!(cuts.with_healed(&links[..1]).losses(), back);
         assert!(
-            cuts.with(&links, Loss::Every, &Fake::default()).await.is_err(),
+            cuts.with_cut(&links, Loss::Every, &FakeTarget::default()).await.is_err(),
             "its pods have no addresses"
         );
     }

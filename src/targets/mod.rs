@@ -42,12 +42,12 @@ pub(crate) mod status;
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::TimedOut,
     },
     manifest::{Object, ObjectKey, Place},
 };
-pub(crate) use accepted::{Refusal, apply_accepted, strategy_patch};
+pub(crate) use accepted::{RefusedObject, apply_accepted, strategy_patch};
 use async_trait::async_trait;
 pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
@@ -57,7 +57,7 @@ pub use manner::Manner;
 #[doc(hidden)]
 pub use obstacle::permanent_obstacle as hopeless;
 pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
-pub(crate) use owner::is_of;
+pub(crate) use owner::pod_belongs_to;
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
@@ -72,7 +72,7 @@ use tokio::{
 
 /// The number of worker nodes in a cluster that runs only small scenarios: one for each of three
 /// Redis servers that must not share a node.
-pub(crate) const FEW_WORKERS: usize = 3;
+pub(crate) const SMALL_CLUSTER_WORKERS: usize = 3;
 
 /// The annotation that marks the default storage class.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
@@ -250,7 +250,7 @@ pub struct Applied {
 
 impl Applied {
     /// Records an assumption, and also adds its text to the remarks that reports show.
-    fn announce(&mut self, assumption: Assumption) {
+    fn add_reported_assumption(&mut self, assumption: Assumption) {
         self.remarks.push(assumption.text.clone());
         self.assumed.push(assumption);
     }
@@ -260,7 +260,9 @@ impl Applied {
     pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
         self.assumed
             .iter()
-            .find(|assumption| assumption.kind == Kind::OtherVersion && assumption.subject == image)
+            .find(|assumption| {
+                assumption.kind == AssumptionKind::OtherVersion && assumption.subject == image
+            })
             .map(|assumption| &assumption.text)
     }
 
@@ -488,7 +490,7 @@ pub trait Target: Send + Sync {
     /// Returns how many bytes of data fit into both the free memory and the free disk space.
     /// Unsupported if the nodes are not on this machine.
     async fn room(&self) -> Result<u64, TargetError> {
-        Err(capacity::no_room())
+        Err(capacity::fill_unsupported())
     }
 
     /// Fails unless a container that exceeds its memory limit is killed, even if only polling can
@@ -500,7 +502,7 @@ pub trait Target: Send + Sync {
     /// Gives each future volume its own file system. Its files count as memory, so memory limits
     /// are lifted.
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
-        Err(capacity::no_volume_size())
+        Err(capacity::volume_size_unsupported())
     }
 
     /// Returns the resizable volume that holds this directory of a running container.
@@ -509,7 +511,7 @@ pub trait Target: Send + Sync {
         _container: &ContainerRef,
         _directory: &str,
     ) -> Result<Box<dyn Volume>, TargetError> {
-        Err(capacity::no_volume_size())
+        Err(capacity::volume_size_unsupported())
     }
 
     /// Watches the volume that holds this directory. When the pod's processes have exited, their

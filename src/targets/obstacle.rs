@@ -1,6 +1,6 @@
 //! Detects from a pod's status that it will never become ready, so that waiting for it can stop.
 
-use super::status::{ContainerKind, ContainerState, ContainerStatus, Exit};
+use super::status::{ContainerExit, ContainerKind, ContainerState, ContainerStatus};
 use serde_json::Value;
 
 /// The number of restarts after which a failing container counts as crash-looping.
@@ -51,8 +51,8 @@ impl Obstacle {
         Self { ending: Some(container.to_owned()), ..Self::new(message) }
     }
 
-    fn for_crash_loop(container: &str, last_exit: Exit<'_>) -> Self {
-        let Exit { reason, code, message, .. } = last_exit;
+    fn for_crash_loop(container: &str, last_exit: ContainerExit<'_>) -> Self {
+        let ContainerExit { reason, code, message, .. } = last_exit;
         let details = message.trim();
         let colon = if details.is_empty() { "" } else { ": " };
         let message = format!(
@@ -109,7 +109,7 @@ impl ContainerStatus<'_> {
 
     /// For a container that must keep running: returns an obstacle if it has exited and its restart
     /// policy leaves it stopped.
-    pub(crate) fn stays_stopped(&self) -> Option<Obstacle> {
+    pub(crate) fn stopped_obstacle(&self) -> Option<Obstacle> {
         if !self.is_left_stopped() {
             return None;
         }

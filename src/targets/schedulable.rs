@@ -4,7 +4,7 @@ use crate::manifest::json;
 use serde_json::Value;
 
 /// Whether a pod without tolerations can be scheduled on the node.
-pub(super) fn takes_pods(node: &Value) -> bool {
+pub(super) fn is_schedulable(node: &Value) -> bool {
     let has_blocking_taint =
         json::list(node, "/spec/taints").iter().any(|taint| taint["effect"] != "PreferNoSchedule");
     let is_cordoned = node["spec"]["unschedulable"] == true;
@@ -12,13 +12,13 @@ pub(super) fn takes_pods(node: &Value) -> bool {
 }
 
 /// Checks that at least `wanted` nodes are schedulable. The error names those that are.
-pub(super) fn enough<'a>(
+pub(super) fn require_nodes<'a>(
     nodes: impl IntoIterator<Item = &'a Value>,
     wanted: u32,
 ) -> Result<(), String> {
     let schedulable: Vec<&str> = nodes
         .into_iter()
-        .filter(|node| takes_pods(node))
+        .filter(|node| is_schedulable(node))
         .map(|node| json::text(node, "/metadata/name"))
         .collect();
 
@@ -52,14 +52,17 @@ mod tests {
         #[case] spec: Value,
         #[case] takes: bool,
     ) {
-        assert_eq!(takes_pods(&node(ready, &spec)), takes);
+        assert_eq!(is_schedulable(&node(ready, &spec)), takes);
     }
 
     #[test]
     fn too_few_nodes_are_named() {
         let (free, silent) = (node("True", &json!({})), node("False", &json!({})));
-        assert_eq!(enough([&free, &free], 2), Ok(()));
-        assert_eq!(enough([&free, &silent], 2), Err("of its nodes only a takes pods now".into()));
-        assert_eq!(enough([&silent], 1), Err("no node takes pods now".into()));
+        assert_eq!(require_nodes([&free, &free], 2), Ok(()));
+        assert_eq!(
+            require_nodes([&free, &silent], 2),
+            Err("of its nodes only a takes pods now".into())
+        );
+        assert_eq!(require_nodes([&silent], 1), Err("no node takes pods now".into()));
     }
 }

@@ -26,7 +26,7 @@ pub(crate) enum ContainerKind {
 
 /// How one run of a container ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Exit<'p> {
+pub(crate) struct ContainerExit<'p> {
     /// For example `Completed`, `Error` or `OOMKilled`.
     pub(crate) reason: &'p str,
     pub(crate) code: i32,
@@ -42,7 +42,7 @@ pub(crate) struct Exit<'p> {
 pub(crate) enum ContainerState<'p> {
     Waiting { reason: &'p str, message: &'p str },
     Running { since: &'p str },
-    Terminated(Exit<'p>),
+    Terminated(ContainerExit<'p>),
 }
 
 impl Default for ContainerState<'_> {
@@ -65,7 +65,7 @@ pub(crate) struct ContainerStatus<'p> {
     pub(crate) restarts: u64,
     pub(crate) state: ContainerState<'p>,
     /// How the previous run ended.
-    pub(crate) last_exit: Option<Exit<'p>>,
+    pub(crate) last_exit: Option<ContainerExit<'p>>,
 }
 
 impl<'p> ContainerStatus<'p> {
@@ -81,24 +81,24 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Returns the statuses of the main containers and sidecars, which run as long as the pod.
-    pub(crate) fn lasting(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
+    pub(crate) fn long_running(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
         Self::all(pod).filter(|status| status.kind != ContainerKind::Init)
     }
 
     /// Returns the status of the named container, or the default if the pod reports none.
-    pub(crate) fn of(pod: &'p Value, container: &str) -> Self {
+    pub(crate) fn for_container(pod: &'p Value, container: &str) -> Self {
         Self::all(pod).find(|status| status.name == container).unwrap_or_default()
     }
 
     /// Returns the status of the first main container. Meant for pods that have only one.
-    pub(crate) fn only(pod: &'p Value) -> Self {
+    pub(crate) fn first_main(pod: &'p Value) -> Self {
         Self::all(pod).find(|status| status.kind == ContainerKind::Main).unwrap_or_default()
     }
 
     /// Returns the earlier containers that keep this one from starting: init containers that have
     /// not completed, and sidecars that have not started.
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
-        let own_status = Self::of(pod, container);
+        let own_status = Self::for_container(pod, container);
         let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });
         let has_run = own_status.restarts > 0 || !is_waiting;
 
@@ -123,7 +123,7 @@ impl<'p> ContainerStatus<'p> {
     }
 
     /// Returns how the container exited; `None` while it is running or waiting to run again.
-    pub(crate) fn exit(&self) -> Option<Exit<'p>> {
+    pub(crate) fn exit(&self) -> Option<ContainerExit<'p>> {
         if let ContainerState::Terminated(exit) = self.state { Some(exit) } else { None }
     }
 
@@ -169,14 +169,14 @@ impl<'p> ContainerStatus<'p> {
             started: status["started"] == true,
             restarts: status["restartCount"].as_u64().unwrap_or(0),
             state: ContainerState::parse(&status["state"]),
-            last_exit: Exit::parse(&status["lastState"]),
+            last_exit: ContainerExit::parse(&status["lastState"]),
         }
     }
 }
 
 impl<'p> ContainerState<'p> {
     fn parse(state: &'p Value) -> Self {
-        if let Some(exit) = Exit::parse(state) {
+        if let Some(exit) = ContainerExit::parse(state) {
             Self::Terminated(exit)
         } else if state["running"].is_object() {
             Self::Running { since: text(state, "/running/startedAt") }
@@ -189,7 +189,7 @@ impl<'p> ContainerState<'p> {
     }
 }
 
-impl<'p> Exit<'p> {
+impl<'p> ContainerExit<'p> {
     /// Parses a `state` or `lastState`; `None` unless it is `terminated`.
     fn parse(state: &'p Value) -> Option<Self> {
         let terminated = state.get("terminated").filter(|value| value.is_object())?;
@@ -213,7 +213,7 @@ impl fmt::Display for ContainerState<'_> {
         let text = match self {
             Self::Waiting { reason, message } => format!("waiting {reason} {message}"),
             Self::Running { .. } => "running".to_owned(),
-            Self::Terminated(Exit { reason, code, message, .. }) => {
+            Self::Terminated(ContainerExit { reason, code, message, .. }) => {
                 format!("terminated {reason} with exit code {code} {message}")
             }
         };
@@ -259,16 +259,16 @@ mod tests {
     #[test]
     fn a_native_sidecar_has_a_status_like_any_container() {
         let pod = pod(&json!({}));
-        let redis = ContainerStatus::of(&pod, "redis");
+        let redis = ContainerStatus::for_container(&pod, "redis");
         assert_eq!(
             (redis.is_running(), redis.restarts, redis.last_exit.map(|exit| exit.code)),
             (true, 2, Some(137))
         );
         assert_eq!(
-            ContainerStatus::lasting(&pod).map(|status| status.name).collect::<Vec<_>>(),
+            ContainerStatus::long_running(&pod).map(|status| status.name).collect::<Vec<_>>(),
             ["redis", "app"]
         );
-        assert_eq!(ContainerStatus::only(&pod).name, "app");
+        assert_eq!(ContainerStatus::first_main(&pod).name, "app");
     }
 
     #[rstest::rstest]

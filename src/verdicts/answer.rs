@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     manifest::Place,
-    plan::spec::{Citation, Coverage, Mismatch},
+    plan::spec::{Citation, CitationMismatch, Coverage},
 };
 
 impl Fix {
@@ -63,7 +63,7 @@ impl ScenarioResult {
     }
 
     /// The lines to edit: the scenario's own list or, if that is empty, the lines of its errors.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = &Place> {
+    pub(crate) fn lines_to_edit(&self) -> impl Iterator<Item = &Place> {
         let places: Vec<&Place> = if self.manifests.is_empty() {
             self.errors().filter_map(|error| error.place.as_ref()).collect()
         } else {
@@ -91,7 +91,7 @@ impl Verdict {
 
     /// Gives each citation its lines in the documents, and warns of the sections that are not
     /// found.
-    pub(crate) fn cite(&mut self, coverage: &Coverage) {
+    pub(crate) fn locate_citations(&mut self, coverage: &Coverage) {
         for scenario in &mut self.scenarios {
             if scenario.system == coverage.system {
                 fill_in_citations(scenario, coverage);
@@ -113,7 +113,7 @@ fn fill_in_citations(scenario: &mut ScenarioResult, coverage: &Coverage) {
 
 fn warn_of_mismatches(scenario: &mut ScenarioResult, coverage: &Coverage) {
     let Some(mismatches) = coverage.mismatches.get(&scenario.guarantee) else { return };
-    for Mismatch { id, text, place, fix } in mismatches {
+    for CitationMismatch { id, text, place, fix } in mismatches {
         let warning =
             Finding::warning(id, scenario.guarantee.clone(), text.clone(), Some(place.clone()));
         scenario.findings.push(Finding { fix: Some(Fix::advice(fix.clone(), true)), ..warning });

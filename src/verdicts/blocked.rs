@@ -4,7 +4,7 @@
 use super::{
     Cause, Guarantee, Outcome, ScenarioResult, Verdict,
     cause::BLOCKED,
-    finding::{Finding, Gap, Severity},
+    finding::{Finding, GuaranteeGap, Severity},
     step_and_message,
 };
 use crate::manifest::Place;
@@ -16,13 +16,13 @@ impl ScenarioResult {
             && let Outcome::Failed { message, .. } = &mut self.outcome
         {
             message.insert_str(0, BLOCKED);
-            self.gap = Some(Gap::Blocked);
+            self.gap = Some(GuaranteeGap::Blocked);
         }
     }
 
     /// Whether it failed by a fault that its guarantee is not about.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.gap == Some(Gap::Blocked)
+        self.gap == Some(GuaranteeGap::Blocked)
     }
 
     /// Returns the first line of the reason why the scenario did not pass.
@@ -40,7 +40,7 @@ impl Finding {
     pub(super) fn blocker(text: &str, place: Option<Place>) -> Self {
         Self {
             severity: Severity::Error,
-            gap: Some(Gap::Blocked),
+            gap: Some(GuaranteeGap::Blocked),
             ..Self::warning("blocked", String::new(), text.to_owned(), place)
         }
     }

@@ -23,8 +23,8 @@ pub struct Cause {
 
 impl ScenarioResult {
     /// Whether both ended for the same reason.
-    pub(crate) fn ends_like(&self, other: &Self) -> bool {
-        self.system == other.system && Key::of(self) == Key::of(other)
+    pub(crate) fn has_same_cause_as(&self, other: &Self) -> bool {
+        self.system == other.system && CauseKey::for_scenario(self) == CauseKey::for_scenario(other)
     }
 
     /// Whether it was not tried since the manifests do not contain what it is about.
@@ -37,15 +37,15 @@ impl ScenarioResult {
 
 /// A key that is equal for two scenarios that ended for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct CauseKey {
     standing: Standing,
     text: String,
     manifests: Vec<Place>,
 }
 
-impl Key {
+impl CauseKey {
     /// Returns `None` for a scenario that passed.
-    pub(crate) fn of(scenario: &ScenarioResult) -> Option<Self> {
+    pub(crate) fn for_scenario(scenario: &ScenarioResult) -> Option<Self> {
         let standing = scenario.outcome.standing();
         let text = match (&scenario.cause, &scenario.outcome) {
             (_, Outcome::Passed) => return None,
@@ -58,7 +58,7 @@ impl Key {
             }
             // Lines for the config file differ even if only a number does.
             (None, Outcome::Skipped { reason }) if reason.contains('\n') => reason.clone(),
-            (None, outcome) => without_names(step_and_message(outcome).1),
+            (None, outcome) => mask_numbered_words(step_and_message(outcome).1),
         };
         Some(Self { standing, text, manifests: scenario.manifests.clone() })
     }
@@ -68,7 +68,7 @@ impl Key {
 ///
 /// That hides the pods, times, addresses and ports, which differ from one attempt to the next. It
 /// also hides lines of the manifests, so those are compared separately.
-pub(crate) fn without_names(text: &str) -> String {
+pub(crate) fn mask_numbered_words(text: &str) -> String {
     let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
     let mut words = Vec::new();
     for word in text.split_whitespace() {

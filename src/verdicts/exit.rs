@@ -76,7 +76,7 @@ impl fmt::Display for Exit {
 
 impl Exit {
     /// Returns the name that reports show.
-    pub(crate) fn words(self) -> String {
+    pub(crate) fn label(self) -> String {
         match self {
             Self::Undecided => "not tested".into(),
             Self::Unusable => "no verdict".into(),
@@ -102,8 +102,8 @@ pub struct Ending {
 
 impl Ending {
     /// The last line of a report: `not tested (exit 4): A-1`. `paint` colours its first words.
-    pub(crate) fn line(&self, paint: impl FnOnce(String) -> String) -> String {
-        let words = self.exit.words();
+    pub(crate) fn summary_line(&self, paint: impl FnOnce(String) -> String) -> String {
+        let words = self.exit.label();
         let reason = self.reason.strip_prefix(&format!("{words}: ")).unwrap_or(&self.reason);
         format!("{} (exit {}): {reason}", paint(words), self.exit.code())
     }
@@ -446,7 +446,7 @@ impl Verdict {
     /// Like [`Self::exit`], with the events of `--require`: a loss at one of them fails the run,
     /// and so does one that was not tried.
     #[must_use]
-    pub(crate) fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
+    pub(crate) fn exit_with_required(&self, strict: bool, required: &[survival::Event]) -> Ending {
         use survival::Fate;
         let ending = self.exit(strict);
         let results = self.required(required);
@@ -760,7 +760,7 @@ mod tests {
         }
         let required = |allowed_by| {
             Verdict::of_events([kept().losing_in_flight(allowed_by)])
-                .exit_with(false, &[Event::PodDeleted])
+                .exit_with_required(false, &[Event::PodDeleted])
                 .exit
         };
         assert_eq!(

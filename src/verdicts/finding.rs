@@ -58,7 +58,7 @@ pub struct Finding {
     pub(crate) is_failure: bool,
     /// In `gate`, it blocks guarantees. In JSON, such an entry also holds the gap of a scenario.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) gap: Option<Gap>,
+    pub(crate) gap: Option<GuaranteeGap>,
     /// Where the document states the guarantee, if the finding is a guarantee's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) citation: Option<Box<crate::plan::spec::Citation>>,
@@ -80,7 +80,7 @@ pub struct Finding {
 /// Why a guarantee was not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Gap {
+pub(crate) enum GuaranteeGap {
     /// A precondition failed.
     Blocked,
     /// The scenario cannot run here, and those that passed are side checks.

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::manifest::{
     Place,
-    compose::{Names, in_compose_words},
+    compose::{ComposeNames, in_compose_words},
 };
 use serde::Serialize;
 use std::{cmp::Reverse, fmt};
@@ -33,7 +33,7 @@ pub struct Reported {
     #[serde(skip)]
     pub(crate) of_compose: bool,
     #[serde(skip)]
-    pub(crate) names: Names,
+    pub(crate) names: ComposeNames,
     #[serde(skip)]
     pub(crate) scaled_services: Vec<String>,
 }
@@ -49,7 +49,7 @@ impl Reported {
             system: system.into(),
             excerpt,
             of_compose: false,
-            names: Names::default(),
+            names: ComposeNames::default(),
             scaled_services: Vec::new(),
         }
     }
@@ -64,7 +64,7 @@ impl Reported {
     }
 
     /// Prepares a text of the finding for display. For Compose, it names services in place of pods.
-    pub(crate) fn for_people(&self, text: &str) -> String {
+    pub(crate) fn display_text(&self, text: &str) -> String {
         if self.of_compose {
             self.names.without_pods(text, &self.scaled_services)
         } else {
@@ -73,7 +73,7 @@ impl Reported {
     }
 
     /// Whether `other` has the same system, id, subject and location.
-    pub(super) fn is(&self, system: &str, other: &Finding) -> bool {
+    pub(super) fn is_same_finding(&self, system: &str, other: &Finding) -> bool {
         let own = &self.finding;
         self.system == system
             && (&own.id, &own.subject, &own.place) == (&other.id, &other.subject, &other.place)
@@ -320,7 +320,7 @@ impl Verdict {
 
         for other in &self.other_findings {
             merged.retain(|known| {
-                let is_same = known.is(&other.system, &other.finding);
+                let is_same = known.is_same_finding(&other.system, &other.finding);
                 !is_same || known.finding.severity >= other.finding.severity
             });
             merged.push(other.clone());
@@ -395,7 +395,7 @@ fn add_event_finding(
     system: &str,
     survival: &Survival,
 ) {
-    if let Some(known) = merged.iter_mut().find(|known| known.is(system, &finding)) {
+    if let Some(known) = merged.iter_mut().find(|known| known.is_same_finding(system, &finding)) {
         known.finding.merge(finding);
         return;
     }
@@ -435,7 +435,7 @@ fn is_duplicate(known: &Reported, finding: &Finding, scenario: &ScenarioResult) 
             && (&other.id, &other.text, &other.place)
                 == (&finding.id, &finding.text, &finding.place);
     }
-    known.is(&scenario.system, finding)
+    known.is_same_finding(&scenario.system, finding)
 }
 
 /// Replaces each finding without a known cause by the finding of one of `events` that explains it.

@@ -1,6 +1,6 @@
 //! Groups the results of scenarios by guarantee. The worst scenario decides the guarantee's status.
 
-use super::{Outcome, ScenarioResult, Verdict, finding::Gap};
+use super::{Outcome, ScenarioResult, Verdict, finding::GuaranteeGap};
 use serde::Serialize;
 
 /// The status of a guarantee after a run, from best to worst.
@@ -123,13 +123,15 @@ impl Outcome {
 
 /// Returns the status of a guarantee with these scenarios.
 fn combined_standing(scenarios: &[&ScenarioResult]) -> Standing {
-    let has_gap = |gap: Gap| scenarios.iter().any(|scenario| scenario.gap == Some(gap));
+    let has_gap = |gap: GuaranteeGap| scenarios.iter().any(|scenario| scenario.gap == Some(gap));
     let any_passed = scenarios.iter().any(|scenario| scenario.outcome == Outcome::Passed);
     let worst = scenarios.iter().map(|scenario| scenario.outcome.standing()).max();
 
     match worst.unwrap_or(Standing::Undecided) {
-        Standing::Holds if has_gap(Gap::InPart) => Standing::HoldsInPart,
-        Standing::NotProven if any_passed && !has_gap(Gap::OnlySideChecks) => Standing::HoldsInPart,
+        Standing::Holds if has_gap(GuaranteeGap::InPart) => Standing::HoldsInPart,
+        Standing::NotProven if any_passed && !has_gap(GuaranteeGap::OnlySideChecks) => {
+            Standing::HoldsInPart
+        }
         standing => standing,
     }
 }

@@ -9,13 +9,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The user's requirements for one Redis.
 #[derive(Debug, Default)]
-pub(crate) struct Limits {
+pub(crate) struct SurvivalLimits {
     pub(crate) require: Vec<Event>,
     pub(crate) max_outage: Option<Duration>,
     pub(crate) max_loss: Option<Duration>,
 }
 
-impl Limits {
+impl SurvivalLimits {
     /// Describes the outage if it was too long and the loss is within its limit. The load of the
     /// run may be the cause of such an outage.
     pub(crate) fn long_outage(&self, survival: &Survival) -> Option<String> {
@@ -90,7 +90,7 @@ fn unproven(survival: &Survival) -> Option<Finding> {
 
 impl Verdict {
     /// Fails the events that exceed their limits. `limits` takes a system and the name of a Redis.
-    pub(crate) fn enforce(&mut self, limits: impl Fn(&str, &str) -> Limits) {
+    pub(crate) fn enforce(&mut self, limits: impl Fn(&str, &str) -> SurvivalLimits) {
         let mut by_redis: BTreeMap<(String, String), Vec<&mut ScenarioResult>> = BTreeMap::new();
         for scenario in &mut self.scenarios {
             if let Some(survival) = &scenario.survival {
@@ -158,7 +158,7 @@ fn report_untried_events(survival: &mut Survival, events: Vec<Event>) {
 
 impl ScenarioResult {
     /// Checks the event of this scenario against each of the limits.
-    fn check_limits(&mut self, limits: &Limits) {
+    fn check_limits(&mut self, limits: &SurvivalLimits) {
         if let Some(limit) = limits.max_outage {
             let setting = format!("max-outage {limit:?}");
             self.check("outage-too-long", &setting, |survival| outage(survival, limit));
@@ -242,7 +242,7 @@ mod tests {
         change(&mut survival);
         let mut verdict = Verdict::of_events([survival]);
         let second = Some(Duration::from_secs(1));
-        verdict.enforce(|_, _| Limits {
+        verdict.enforce(|_, _| SurvivalLimits {
             require: vec![Event::Failover],
             max_outage: second,
             max_loss: second,

@@ -32,7 +32,7 @@ pub(crate) enum Reaction {
 
 /// A mistake by its name, with the reaction of one guarantee.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Attempt {
+pub(crate) struct MistakeAttempt {
     pub(crate) mutant: &'static str,
     #[serde(flatten)]
     pub(crate) reaction: Reaction,
@@ -57,7 +57,7 @@ pub(crate) struct Challenged {
     pub(crate) feature: String,
     pub(crate) id: String,
     pub(crate) promise: String,
-    pub(crate) mistakes: Vec<Attempt>,
+    pub(crate) mistakes: Vec<MistakeAttempt>,
     /// A mistake changed something that the guarantee checks, or it checks nothing. Only then is it
     /// a fault if the guarantee holds under every mistake.
     #[serde(skip)]
@@ -129,7 +129,7 @@ pub(crate) struct MistakeResult {
 /// Whether a run can judge the guarantees, the mistakes or both. A selection of mistakes need not
 /// turn every guarantee red, and a selection of guarantees need not notice every mistake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum MutationScope {
     #[default]
     Both,
     Guarantees,
@@ -145,7 +145,7 @@ pub(crate) struct Mistakes {
     pub(crate) systems: Vec<String>,
     pub(crate) guarantees: Vec<Challenged>,
     pub(crate) results: Vec<MistakeResult>,
-    pub(crate) scope: Scope,
+    pub(crate) scope: MutationScope,
 }
 
 /// All results of `mutate`: the baseline, the mutants of built-in systems, and the general mistakes
@@ -234,22 +234,26 @@ impl Mistakes {
         };
 
         let summary = match (exit, self.scope) {
-            (Exit::Conformant, Scope::Both) if !undecided.is_empty() => {
+            (Exit::Conformant, MutationScope::Both) if !undecided.is_empty() => {
                 Some("every guarantee turns red, and no tested mistake goes unnoticed")
             }
-            (Exit::Conformant, Scope::Both) => {
+            (Exit::Conformant, MutationScope::Both) => {
                 Some("every guarantee turns red, and no mistake goes unnoticed")
             }
-            (Exit::Conformant, Scope::Guarantees | Scope::Selected) => {
+            (Exit::Conformant, MutationScope::Guarantees | MutationScope::Selected) => {
                 Some("every selected guarantee turns red")
             }
-            (Exit::Conformant, Scope::Mistakes) => Some("no selected mistake goes unnoticed"),
+            (Exit::Conformant, MutationScope::Mistakes) => {
+                Some("no selected mistake goes unnoticed")
+            }
             (Exit::Undecided, _) if killed == 0 => Some("no mistake proves anything here"),
             _ => None,
         };
 
         let (no_mistake_turns, no_guarantee_notices) = match self.scope {
-            Scope::Selected => ("no selected mistake turns", "no selected guarantee notices"),
+            MutationScope::Selected => {
+                ("no selected mistake turns", "no selected guarantee notices")
+            }
             _ => ("nothing turns", "no guarantee notices"),
         };
         let parts = [
@@ -265,7 +269,7 @@ impl Mistakes {
 
     /// Returns the ids of the guarantees with this proof, or none if the run cannot judge them.
     fn guarantees_with(&self, proof: Proof) -> Vec<&str> {
-        if self.scope == Scope::Mistakes {
+        if self.scope == MutationScope::Mistakes {
             return Vec::new();
         }
         self.guarantees
@@ -277,7 +281,7 @@ impl Mistakes {
 
     /// Returns the names of the mistakes with a wanted fate, or none if the run cannot judge them.
     fn mistakes_with(&self, wanted: fn(&MistakeFate) -> bool) -> Vec<&str> {
-        if self.scope == Scope::Guarantees {
+        if self.scope == MutationScope::Guarantees {
             return Vec::new();
         }
         self.results
@@ -311,13 +315,17 @@ mod tests {
     }
 
     /// Each reaction is that of another guarantee.
-    fn mistakes(reactions: Vec<Reaction>, fates: Vec<MistakeFate>, scope: Scope) -> Mistakes {
+    fn mistakes(
+        reactions: Vec<Reaction>,
+        fates: Vec<MistakeFate>,
+        scope: MutationScope,
+    ) -> Mistakes {
         let guarantees = reactions.into_iter().zip(1..).map(|(reaction, number)| Challenged {
             system: "shop".into(),
             feature: String::new(),
             id: format!("A-{number}"),
             promise: String::new(),
-            mistakes: vec![Attempt { mutant: "a", reaction }],
+            mistakes: vec![MistakeAttempt { mutant: "a", reaction }],
             is_touched: true,
             misses_lost_data: false,
         });
@@ -336,21 +344,21 @@ mod tests {
     }
 
     #[rstest]
-    #[case(vec![red()], vec![killed()], Scope::Both, 0, "every guarantee turns red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], Scope::Both, 5, "nothing turns A-2 red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], Scope::Guarantees, 5, "nothing turns A-2 red")]
-    #[case(vec![red(), Reaction::Holds], vec![killed()], Scope::Mistakes, 0, "no selected mistake goes unnoticed")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Survived], Scope::Both, 5, "no guarantee notices b")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Survived], Scope::Guarantees, 0, "every selected guarantee turns red")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Stillborn { reason: String::new() }], Scope::Both, 0, "every guarantee")]
-    #[case(vec![red()], vec![killed(), MistakeFate::Undecided { reason: String::new() }], Scope::Both, 0, "not tested: b")]
-    #[case(vec![red(), Reaction::Blocked { reason: String::new() }], vec![killed()], Scope::Both, 4, "not tested: A-2")]
-    #[case(vec![], vec![MistakeFate::NotApplicable { reason: String::new() }], Scope::Mistakes, 4, "no mistake proves anything")]
-    #[case(vec![Reaction::Holds, Reaction::Broken { reason: String::new() }], vec![killed()], Scope::Both, 3, "failed for A-2; nothing")]
+    #[case(vec![red()], vec![killed()], MutationScope::Both, 0, "every guarantee turns red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Both, 5, "nothing turns A-2 red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Guarantees, 5, "nothing turns A-2 red")]
+    #[case(vec![red(), Reaction::Holds], vec![killed()], MutationScope::Mistakes, 0, "no selected mistake goes unnoticed")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::Both, 5, "no guarantee notices b")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Survived], MutationScope::Guarantees, 0, "every selected guarantee turns red")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Stillborn { reason: String::new() }], MutationScope::Both, 0, "every guarantee")]
+    #[case(vec![red()], vec![killed(), MistakeFate::Undecided { reason: String::new() }], MutationScope::Both, 0, "not tested: b")]
+    #[case(vec![red(), Reaction::Blocked { reason: String::new() }], vec![killed()], MutationScope::Both, 4, "not tested: A-2")]
+    #[case(vec![], vec![MistakeFate::NotApplicable { reason: String::new() }], MutationScope::Mistakes, 4, "no mistake proves anything")]
+    #[case(vec![Reaction::Holds, Reaction::Broken { reason: String::new() }], vec![killed()], MutationScope::Both, 3, "failed for A-2; nothing")]
     fn guarantees_and_mistakes_make_an_exit_code(
         #[case] reactions: Vec<Reaction>,
         #[case] fates: Vec<MistakeFate>,
-        #[case] scope: Scope,
+        #[case] scope: MutationScope,
         #[case] code: u8,
         #[case] reason: &str,
     ) {
@@ -379,7 +387,7 @@ mod tests {
             ..Mutation::default()
         };
         let run = MutationRun {
-            mistakes: mistakes(vec![red()], vec![killed()], Scope::Both),
+            mistakes: mistakes(vec![red()], vec![killed()], MutationScope::Both),
             ..MutationRun::from(&mutation)
         };
         assert_eq!(run.exit().exit, Exit::Survived);

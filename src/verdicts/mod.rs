@@ -26,21 +26,21 @@ mod untested;
 pub(crate) mod workers;
 
 use crate::{
-    base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::Line,
+    base::assumption::Assumption, config_file::Exemption, manifest::Place, plan::spec::StepLine,
     targets::Capability,
 };
 use cause::BLOCKED;
 pub use cause::Cause;
-pub(crate) use cause::{Key, step_and_message, without_names};
+pub(crate) use cause::{CauseKey, mask_numbered_words, step_and_message};
 pub use exit::{Ending, Exit};
-use finding::Gap;
+use finding::GuaranteeGap;
 pub use findings::Reported;
 pub(crate) use findings::SURVIVAL;
 pub use guarantee::{Counts, Standing};
 pub(crate) use guarantee::{Guarantee, id_order, sorted_ids};
 pub use history::History;
 use history::Span;
-pub(crate) use limits::Limits;
+pub(crate) use limits::SurvivalLimits;
 pub use mutation::{Fate, MutantResult, Mutation};
 pub(crate) use qualifier::Qualifier;
 use serde::{Deserialize, Serialize};
@@ -117,7 +117,7 @@ pub struct ScenarioResult {
     pub(crate) stated_title: Option<String>,
     /// Why it did not try its guarantee. JSON has it among the findings.
     #[serde(skip)]
-    pub(crate) gap: Option<Gap>,
+    pub(crate) gap: Option<GuaranteeGap>,
     /// Its caveats, if it passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) qualifiers: Vec<Qualifier>,
@@ -134,7 +134,7 @@ pub struct ScenarioResult {
     pub(crate) last_step: Option<usize>,
     /// The line of the step that did not hold, then that of each definition down to the inner step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) step_lines: Vec<Line>,
+    pub(crate) step_lines: Vec<StepLine>,
     /// Measurements and observations: `RTO 412 ms`, `lost 200 of 200`; one sentence each.
     #[serde(default)]
     pub notes: Vec<String>,

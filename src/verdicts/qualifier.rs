@@ -3,8 +3,8 @@
 //! A run records each way in which it differed from production as an [`Assumption`]. A
 //! [`Qualifier`] is the form of such a record that is shown beside the guarantee's check mark.
 
-use super::{Guarantee, Outcome, ScenarioResult, finding::Gap};
-use crate::base::assumption::{Assumption, Effect, Kind};
+use super::{Guarantee, Outcome, ScenarioResult, finding::GuaranteeGap};
+use crate::base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 use serde::{Deserialize, Serialize};
 
 /// A line names at most so many members or containers.
@@ -34,31 +34,33 @@ pub(crate) enum Qualifier {
 }
 
 impl Qualifier {
-    pub(crate) fn of(record: &Assumption) -> Self {
+    pub(crate) fn from_assumption(record: &Assumption) -> Self {
         let subject = record.subject.clone();
         let reason = record.text.clone();
-        if record.effect == Effect::Narrows {
+        if record.effect == VerdictEffect::Narrows {
             return Self::NotAsked { member: subject, reason };
         }
 
         let phrase = match record.kind {
-            Kind::Added => return Self::Added { what: subject },
-            Kind::Caveat => subject,
-            Kind::WithoutContainer => return Self::WithoutContainer { container: subject },
-            Kind::RepairedCopy => return Self::RepairedCopy,
-            Kind::Shortened => return Self::Shortened { by: subject },
-            Kind::Removed => return Self::Changed { what: subject },
-            Kind::Ignored => format!("ignoring {subject}"),
-            Kind::MoreNodes => format!("on {subject}"),
-            Kind::OwnProgram => format!("with a program in place of {subject}"),
-            Kind::LostFiles => format!("with {subject} reset"),
-            Kind::Interpreted
-            | Kind::StandIn
-            | Kind::OtherVersion
-            | Kind::Invented
-            | Kind::UnconfirmedVariant
-            | Kind::NotAsked
-            | Kind::Repeated => {
+            AssumptionKind::Added => return Self::Added { what: subject },
+            AssumptionKind::Caveat => subject,
+            AssumptionKind::WithoutContainer => {
+                return Self::WithoutContainer { container: subject };
+            }
+            AssumptionKind::RepairedCopy => return Self::RepairedCopy,
+            AssumptionKind::Shortened => return Self::Shortened { by: subject },
+            AssumptionKind::Removed => return Self::Changed { what: subject },
+            AssumptionKind::Ignored => format!("ignoring {subject}"),
+            AssumptionKind::MoreNodes => format!("on {subject}"),
+            AssumptionKind::OwnProgram => format!("with a program in place of {subject}"),
+            AssumptionKind::LostFiles => format!("with {subject} reset"),
+            AssumptionKind::Interpreted
+            | AssumptionKind::StandIn
+            | AssumptionKind::OtherVersion
+            | AssumptionKind::Invented
+            | AssumptionKind::UnconfirmedVariant
+            | AssumptionKind::NotAsked
+            | AssumptionKind::Repeated => {
                 format!("assuming {subject}")
             }
         };
@@ -80,7 +82,7 @@ impl ScenarioResult {
             }
         }
         if self.not_asked().next().is_some() {
-            self.gap = Some(Gap::InPart);
+            self.gap = Some(GuaranteeGap::InPart);
         }
     }
 
@@ -93,7 +95,7 @@ impl ScenarioResult {
     }
 
     /// One sentence for each assumption that its short description does not explain.
-    pub(crate) fn helps(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn assumption_reasons(&self) -> impl Iterator<Item = &str> {
         self.qualifiers.iter().filter_map(|qualifier| match qualifier {
             Qualifier::Assumed { reason, .. } => Some(reason.as_str()),
             _ => None,
@@ -208,12 +210,13 @@ mod tests {
     #[test]
     fn additions_and_removals_share_one_phrase() {
         let changes = [
-            (Kind::Removed, "environment"),
-            (Kind::Added, "environment"),
-            (Kind::Added, "password"),
+            (AssumptionKind::Removed, "environment"),
+            (AssumptionKind::Added, "environment"),
+            (AssumptionKind::Added, "password"),
         ];
-        let qualifiers = changes
-            .map(|(kind, what)| Qualifier::of(&Assumption::new(kind, Effect::Helps, what, "")));
+        let qualifiers = changes.map(|(kind, what)| {
+            Qualifier::from_assumption(&Assumption::new(kind, VerdictEffect::Helps, what, ""))
+        });
         assert_eq!(
             phrases(&qualifiers),
             ["in a variant with the environment and password that the run changed"]

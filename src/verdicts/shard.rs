@@ -30,7 +30,7 @@ impl ShardScope {
 mod tests {
     use super::*;
     use crate::verdicts::{
-        Exit, Limits, Verdict,
+        Exit, SurvivalLimits, Verdict,
         survival::{Fate, Survival},
     };
     use rstest::rstest;
@@ -63,8 +63,11 @@ mod tests {
             .into_iter()
             .collect();
         verdict.shard = Some(ShardScope { elsewhere, ..ShardScope::default() });
-        assert_eq!(verdict.exit_with(false, &[Event::Rollout]).exit, exit, "by the flag");
-        verdict.enforce(|_, _| Limits { require: vec![Event::Rollout], ..Limits::default() });
+        assert_eq!(verdict.exit_with_required(false, &[Event::Rollout]).exit, exit, "by the flag");
+        verdict.enforce(|_, _| SurvivalLimits {
+            require: vec![Event::Rollout],
+            ..SurvivalLimits::default()
+        });
         assert_eq!(verdict.exit(false).exit, exit, "by the config file");
     }
 
@@ -82,6 +85,6 @@ mod tests {
             shard: Some(ShardScope { is_empty, elsewhere, ..ShardScope::default() }),
             ..Verdict::default()
         };
-        assert_eq!(verdict.exit_with(false, &[required]).exit, exit);
+        assert_eq!(verdict.exit_with_required(false, &[required]).exit, exit);
     }
 }

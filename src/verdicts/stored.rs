@@ -5,7 +5,7 @@
 
 use super::{
     BLOCKED, Outcome, ScenarioResult,
-    finding::{Finding, Gap},
+    finding::{Finding, GuaranteeGap},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -13,7 +13,7 @@ impl ScenarioResult {
     /// Moves the gap into the findings.
     pub(crate) fn into_stored(mut self) -> Self {
         if let Some(gap) = self.gap.take() {
-            let text = if gap == Gap::InPart {
+            let text = if gap == GuaranteeGap::InPart {
                 Vec::from_iter(self.not_asked()).join("; ")
             } else {
                 self.first_line().to_owned()
@@ -58,7 +58,7 @@ pub(super) fn scenarios<'de, D: Deserializer<'de>>(
         if let Outcome::Failed { message, .. } = &scenario.outcome
             && message.starts_with(BLOCKED)
         {
-            scenario.gap = Some(Gap::Blocked);
+            scenario.gap = Some(GuaranteeGap::Blocked);
         }
     }
     Ok(scenarios)

@@ -14,10 +14,10 @@ pub use crate::survival::{Capacity, Failover, Fate, InFlight, Probe, Rollback, W
 use crate::{
     manifest::{
         Place,
-        applications::{Origin, Purpose, Use},
-        compose::Names,
+        applications::{RedisPurpose, Use, UseOrigin},
+        compose::ComposeNames,
     },
-    survival::{check::listening::Listens, observation::Attempt},
+    survival::{check::listening::ListeningResult, observation::ConnectionAttempt},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
@@ -85,8 +85,8 @@ pub struct Details {
     /// The Redis is a service of a Compose file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) of_compose: bool,
-    #[serde(skip_serializing_if = "Names::is_empty")]
-    pub(crate) compose_names: Names,
+    #[serde(skip_serializing_if = "ComposeNames::is_empty")]
+    pub(crate) compose_names: ComposeNames,
     /// The Compose services with several containers, by their names in JSON.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) scaled_services: Vec<String>,
@@ -125,7 +125,7 @@ pub struct Details {
     pub clients: Option<String>,
     /// The attempts to connect as the applications do.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) connections: Vec<Attempt>,
+    pub(crate) connections: Vec<ConnectionAttempt>,
     /// The result of each application that ran.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) workers: Vec<WorkerResult>,
@@ -134,7 +134,7 @@ pub struct Details {
     pub(crate) only_workers: bool,
     /// The purpose of the Redis, if it is known.
     #[serde(rename = "use", skip_serializing_if = "Option::is_none")]
-    pub(crate) purpose: Option<Purpose>,
+    pub(crate) purpose: Option<RedisPurpose>,
     /// Lost data is no finding for that use.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_lose_data: bool,
@@ -175,7 +175,8 @@ impl Survival {
     /// Whether the event did not run, or an application has no result.
     pub(crate) fn is_untested(&self) -> bool {
         let workers = &self.details.workers;
-        let is_open = |result: &WorkerResult| matches!(result.listens, Listens::NotTested { .. });
+        let is_open =
+            |result: &WorkerResult| matches!(result.listens, ListeningResult::NotTested { .. });
         self.fate == Fate::NotTried && (!self.details.only_workers || workers.iter().any(is_open))
     }
 
@@ -208,7 +209,7 @@ impl Survival {
     /// Whether the config file states a use that needs its data at this event.
     pub(super) fn must_keep_data(&self) -> bool {
         let stated =
-            self.details.purpose.as_ref().filter(|purpose| purpose.origin == Origin::Stated);
+            self.details.purpose.as_ref().filter(|purpose| purpose.origin == UseOrigin::Stated);
         let applies = !self.details.for_development && !self.event.changes_manifests();
         applies && stated.is_some_and(|purpose| purpose.kind != Use::Cache)
     }
@@ -350,7 +351,9 @@ impl Verdict {
         for (scenario, system, survival) in of_events.into_iter().chain(of_workers) {
             let mut indices = Vec::new();
             for finding in self.findings_of(scenario) {
-                if let Some(index) = reported.iter().position(|known| known.is(system, &finding)) {
+                if let Some(index) =
+                    reported.iter().position(|known| known.is_same_finding(system, &finding))
+                {
                     indices.push(index);
                 }
             }

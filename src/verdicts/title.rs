@@ -7,7 +7,7 @@
 
 use super::{
     Outcome, ScenarioResult,
-    finding::{Finding, Gap, Severity},
+    finding::{Finding, GuaranteeGap, Severity},
     step_and_message,
 };
 
@@ -53,7 +53,7 @@ impl Finding {
             };
         }
         match (self.severity, self.gap) {
-            (Severity::Error, Some(Gap::Blocked)) => {
+            (Severity::Error, Some(GuaranteeGap::Blocked)) => {
                 "A fault keeps guarantees from being tested".into()
             }
             _ if self.id == super::SURVIVAL => "Redis does not survive an event".into(),

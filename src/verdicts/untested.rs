@@ -4,7 +4,7 @@ use super::{
     Outcome, ScenarioResult, Verdict,
     survival::{Details, Fate, Survival},
 };
-use crate::{manifest::Untested, survival::events::Needs};
+use crate::{manifest::Untested, survival::events::EventNeeds};
 use std::collections::BTreeMap;
 
 impl Verdict {
@@ -17,8 +17,8 @@ impl Verdict {
         {
             templates.insert(survival.event, (scenario.clone(), survival.clone()));
         }
-        if templates.keys().any(|event| event.spec().needs == Needs::Any) {
-            templates.retain(|event, _| event.spec().needs == Needs::Any);
+        if templates.keys().any(|event| event.spec().needs == EventNeeds::Any) {
+            templates.retain(|event, _| event.spec().needs == EventNeeds::Any);
         }
 
         for redis in untested {

@@ -3,7 +3,7 @@
 //! Their scenarios add lines and findings to the result of an event, but do not change its fate.
 
 use super::{Outcome, Verdict, rule_ids::WORKER_NOT_TESTED};
-use crate::survival::check::listening::Listens;
+use crate::survival::check::listening::ListeningResult;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub(crate) struct WorkerResult {
     /// `Redis comes back empty`.
     pub(crate) fault: String,
     #[serde(flatten)]
-    pub(crate) listens: Listens,
+    pub(crate) listens: ListeningResult,
 }
 
 impl fmt::Display for WorkerResult {
@@ -44,7 +44,7 @@ impl Verdict {
                 tested.iter().filter(|worker| worker.system == scenario.system).collect();
 
             for result in &row.details.workers {
-                if !matches!(result.listens, Listens::NoWorker { .. }) {
+                if !matches!(result.listens, ListeningResult::NoWorker { .. }) {
                     continue;
                 }
                 if is_excused(&result.workload, &row.redis, &in_system, are_named) {

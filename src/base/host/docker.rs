@@ -1,9 +1,9 @@
 //! Checks of Docker, and of what kind and k3d need of the kernel on which Docker runs.
 
 use super::{
-    Check, Host, Status,
+    Host, HostCheck, HostCheckStatus,
     pods::MAX_NAMESPACES,
-    programs::{Version, installed},
+    programs::{ProgramVersion, installed},
 };
 use crate::base::remedy;
 
@@ -27,55 +27,58 @@ const INOTIFY: [InotifyLimit; 2] = [
     InotifyLimit { name: "fs.inotify.max_user_watches", per_node: 2048, recommended: 524_288 },
 ];
 
-pub(crate) const CLIENT: Check = Check {
+pub(crate) const CLIENT: HostCheck = HostCheck {
     name: "docker",
     purpose: "builds and loads images for the targets docker, kind and k3d",
     run: |host| installed(host, "docker", &["--version"], host.os().install_docker()),
 };
 
-pub(crate) const DAEMON: Check =
-    Check { name: "docker daemon", purpose: "runs the containers of those targets", run: daemon };
+pub(crate) const DAEMON: HostCheck = HostCheck {
+    name: "docker daemon",
+    purpose: "runs the containers of those targets",
+    run: daemon,
+};
 
-pub(crate) const KIND: Check = Check {
+pub(crate) const KIND: HostCheck = HostCheck {
     name: "kind",
     purpose: "creates the cluster for --target kind",
     run: |host| installed(host, "kind", &["version"], &host.os().install("kind", remedy::KIND)),
 };
 
-pub(crate) const K3D: Check = Check {
+pub(crate) const K3D: HostCheck = HostCheck {
     name: "k3d",
     purpose: "creates the cluster for --target k3d",
     run: |host| installed(host, "k3d", &["version"], &host.os().install("k3d", remedy::K3D)),
 };
 
-pub(crate) const USER_NAMESPACES: Check = Check {
+pub(crate) const USER_NAMESPACES: HostCheck = HostCheck {
     name: "docker namespaces",
     purpose: "with --target docker, each pod has its own namespaces inside the container",
     run: |host| unknown_if_other_kernel(host, user_namespaces(host)),
 };
 
-pub(crate) const INOTIFY_LIMITS: Check = Check {
+pub(crate) const INOTIFY_LIMITS: HostCheck = HostCheck {
     name: "inotify",
     purpose: "the nodes of kind and k3d share these limits, and do not join without them",
     run: |host| unknown_if_other_kernel(host, inotify_limits(host)),
 };
 
-pub(crate) const BR_NETFILTER: Check = Check {
+pub(crate) const BR_NETFILTER: HostCheck = HostCheck {
     name: "br_netfilter",
     purpose: "on k3d, Services and network policies between the pods of one node",
     run: |host| unknown_if_other_kernel(host, br_netfilter(host)),
 };
 
-pub(crate) const CGROUP_V2: Check =
-    Check { name: "cgroup v2", purpose: "Kubernetes 1.35 and later on kind", run: cgroup_v2 };
+pub(crate) const CGROUP_V2: HostCheck =
+    HostCheck { name: "cgroup v2", purpose: "Kubernetes 1.35 and later on kind", run: cgroup_v2 };
 
-fn daemon(host: &dyn Host) -> Status {
+fn daemon(host: &dyn Host) -> HostCheckStatus {
     if host.find("docker").is_none() {
         return (CLIENT.run)(host);
     }
     match host.run("docker", &["version", "--format", "{{.Server.Version}}"]) {
-        Ok(version) => Status::Works(version),
-        Err(reason) => Status::fails(
+        Ok(version) => HostCheckStatus::Works(version),
+        Err(reason) => HostCheckStatus::fails(
             format!("Docker does not answer ({reason})"),
             format!("start it with {}", host.os().start_docker()),
         ),
@@ -83,16 +86,16 @@ fn daemon(host: &dyn Host) -> Status {
 }
 
 /// This machine's settings say nothing about a remote Docker, or one in a virtual machine.
-fn unknown_if_other_kernel(host: &dyn Host, status: Status) -> Status {
+fn unknown_if_other_kernel(host: &dyn Host, status: HostCheckStatus) -> HostCheckStatus {
     let Some(ours) = host.read("/proc/sys/kernel/osrelease") else {
-        return Status::Unknown("Docker runs on another kernel".into());
+        return HostCheckStatus::Unknown("Docker runs on another kernel".into());
     };
-    if matches!(status, Status::Works(_)) {
+    if matches!(status, HostCheckStatus::Works(_)) {
         return status;
     }
     match docker_info(host, "KernelVersion") {
         Some(theirs) if theirs != ours.trim() => {
-            Status::Unknown(format!("Docker runs on another kernel, {theirs}"))
+            HostCheckStatus::Unknown(format!("Docker runs on another kernel, {theirs}"))
         }
         _ => status,
     }
@@ -105,24 +108,24 @@ fn docker_info(host: &dyn Host, field: &str) -> Option<String> {
     output.strip_prefix(&format!("{field}=")).filter(|value| !value.is_empty()).map(Into::into)
 }
 
-fn user_namespaces(host: &dyn Host) -> Status {
+fn user_namespaces(host: &dyn Host) -> HostCheckStatus {
     match host.sysctl(MAX_NAMESPACES) {
-        Some(0) => Status::fails(
+        Some(0) => HostCheckStatus::fails(
             format!("{MAX_NAMESPACES} is 0"),
             format!("run `sudo sysctl -w {MAX_NAMESPACES}=15000`"),
         ),
-        Some(limit) => Status::Works(format!("{MAX_NAMESPACES} is {limit}")),
-        None => Status::Unknown(format!("{MAX_NAMESPACES} cannot be read")),
+        Some(limit) => HostCheckStatus::Works(format!("{MAX_NAMESPACES} is {limit}")),
+        None => HostCheckStatus::Unknown(format!("{MAX_NAMESPACES} cannot be read")),
     }
 }
 
-fn inotify_limits(host: &dyn Host) -> Status {
+fn inotify_limits(host: &dyn Host) -> HostCheckStatus {
     let mut current = Vec::new();
     let mut low = Vec::new();
     let mut settings = Vec::new();
     for InotifyLimit { name, per_node, recommended } in INOTIFY {
         let Some(limit) = host.sysctl(name) else {
-            return Status::Unknown(format!("{name} cannot be read"));
+            return HostCheckStatus::Unknown(format!("{name} cannot be read"));
         };
         current.push(format!("{name} is {limit}"));
         if limit < per_node * NODES {
@@ -132,16 +135,16 @@ fn inotify_limits(host: &dyn Host) -> Status {
     }
 
     if low.is_empty() {
-        return Status::Works(current.join(", "));
+        return HostCheckStatus::Works(current.join(", "));
     }
-    Status::fails(low.join("; "), format!("run `sudo sysctl -w {}`", settings.join(" ")))
+    HostCheckStatus::fails(low.join("; "), format!("run `sudo sysctl -w {}`", settings.join(" ")))
 }
 
 /// Docker does not load the module since 27.3, and k3d's nodes cannot.
-fn br_netfilter(host: &dyn Host) -> Status {
+fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
     match host.sysctl("net.bridge.bridge-nf-call-iptables") {
-        Some(_) => Status::Works("loaded".into()),
-        None => Status::fails(
+        Some(_) => HostCheckStatus::Works("loaded".into()),
+        None => HostCheckStatus::fails(
             "the kernel module br_netfilter is not loaded",
             "run `sudo modprobe br_netfilter`",
         ),
@@ -153,33 +156,35 @@ fn br_netfilter(host: &dyn Host) -> Status {
 fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
     if let Some(image) = host.variable(NODE_IMAGE) {
         let (_, tag) = image.rsplit_once(":v")?;
-        let (kubernetes, _) = Version::find(tag)?;
-        return Some(kubernetes >= Version(1, 35));
+        let (kubernetes, _) = ProgramVersion::find(tag)?;
+        return Some(kubernetes >= ProgramVersion(1, 35));
     }
 
     let output = host.run("kind", &["version"]).ok()?;
-    let (kind, _) = Version::find(&output)?;
-    Some(kind >= Version(0, 31))
+    let (kind, _) = ProgramVersion::find(&output)?;
+    Some(kind >= ProgramVersion(0, 31))
 }
 
-fn cgroup_v2(host: &dyn Host) -> Status {
+fn cgroup_v2(host: &dyn Host) -> HostCheckStatus {
     let Some(cgroups) = docker_info(host, "CgroupVersion") else {
-        return Status::Unknown("Docker names no cgroup version".into());
+        return HostCheckStatus::Unknown("Docker names no cgroup version".into());
     };
     if cgroups != "1" {
-        return Status::Works(format!("Docker uses cgroup v{cgroups}"));
+        return HostCheckStatus::Works(format!("Docker uses cgroup v{cgroups}"));
     }
 
     match nodes_need_cgroup_v2(host) {
-        Some(true) => Status::fails(
+        Some(true) => HostCheckStatus::fails(
             "Docker uses cgroup v1, on which Kubernetes 1.35 and later do not start",
             format!(
                 "run `export {NODE_IMAGE}=kindest/node:v1.34.3`, or boot with \
                  `systemd.unified_cgroup_hierarchy=1`"
             ),
         ),
-        Some(false) => Status::Works("not needed: the nodes run a Kubernetes before 1.35".into()),
-        None => Status::Unknown(
+        Some(false) => {
+            HostCheckStatus::Works("not needed: the nodes run a Kubernetes before 1.35".into())
+        }
+        None => HostCheckStatus::Unknown(
             "Docker uses cgroup v1, and the nodes' version of Kubernetes is unknown".into(),
         ),
     }
@@ -187,7 +192,7 @@ fn cgroup_v2(host: &dyn Host) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::recorded::Recorded, *};
+    use super::{super::recorded::RecordedHost, *};
     use rstest::rstest;
 
     #[rstest]
@@ -195,7 +200,7 @@ mod tests {
     #[case::docker_desktop("6.10.14-linuxkit", true)]
     fn low_limits_stop_only_a_docker_on_this_kernel(#[case] kernel: &str, #[case] goes_on: bool) {
         let command = "docker info --format KernelVersion={{.KernelVersion}}";
-        let host = Recorded::load("ubuntu-24.04")
+        let host = RecordedHost::load("ubuntu-24.04")
             .with_command(command, &format!("KernelVersion={kernel}"));
         assert_eq!(
             super::super::require(&host, &[&INOTIFY_LIMITS, &BR_NETFILTER]).is_ok(),
@@ -205,9 +210,9 @@ mod tests {
 
     #[test]
     fn the_remedy_lowers_no_limit() {
-        let host = Recorded::load("hosted-runner")
+        let host = RecordedHost::load("hosted-runner")
             .with_file("/proc/sys/fs/inotify/max_user_watches", "8192");
-        let Status::Fails(failure) = inotify_limits(&host) else {
+        let HostCheckStatus::Fails(failure) = inotify_limits(&host) else {
             panic!("8192 watches are too few")
         };
         assert_eq!(failure.remedy, "run `sudo sysctl -w fs.inotify.max_user_watches=524288`");
@@ -225,7 +230,7 @@ mod tests {
         #[case] goes_on: bool,
     ) {
         let command = "docker info --format CgroupVersion={{.CgroupVersion}}";
-        let mut host = Recorded::load("hosted-runner")
+        let mut host = RecordedHost::load("hosted-runner")
             .with_command(command, "CgroupVersion=1")
             .with_command("kind version", kind);
         host.variables.extend(image.map(|image| (NODE_IMAGE.into(), image.into())));

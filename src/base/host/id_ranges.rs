@@ -1,12 +1,12 @@
 //! The ranges of user and group ids that an ordinary user may give to pods.
 
-use super::{Failure, Host};
+use super::{Host, HostCheckFailure};
 
 /// The programs that map the range of user ids, and that of group ids.
 pub(crate) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
 
 /// The start and length of this user's two ranges.
-pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
+pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure> {
     let (uid, user) = host.user();
     // A missing file gives no range.
     let [uids, gids] =
@@ -15,7 +15,7 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
 
     match range(&uids, &user, uid).zip(range(&gids, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
-        Some(_) => Err(Failure {
+        Some(_) => Err(HostCheckFailure {
             reason: "newuidmap is not installed".into(),
             remedy: "run `sudo apt-get install uidmap`".into(),
         }),
@@ -26,7 +26,7 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], Failure> {
             let remedy = format!(
                 "run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"
             );
-            Err(Failure { reason: format!("{user} has no uid range"), remedy })
+            Err(HostCheckFailure { reason: format!("{user} has no uid range"), remedy })
         }
     }
 }

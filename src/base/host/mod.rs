@@ -36,7 +36,7 @@ pub(crate) trait Host: Send + Sync {
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, String>;
 
     /// The result of this program's attempt to enter its namespaces, if it made one.
-    fn trial(&self) -> Option<&pods::Trial>;
+    fn trial(&self) -> Option<&pods::NamespaceTrial>;
 
     /// The value of a kernel setting such as `fs.inotify.max_user_instances`.
     fn sysctl(&self, name: &str) -> Option<u64> {
@@ -45,19 +45,19 @@ pub(crate) trait Host: Send + Sync {
 }
 
 /// A check of one requirement on the machine.
-pub(crate) struct Check {
+pub(crate) struct HostCheck {
     pub(crate) name: &'static str,
     /// The feature that has this requirement.
     pub(crate) purpose: &'static str,
-    pub(crate) run: fn(&dyn Host) -> Status,
+    pub(crate) run: fn(&dyn Host) -> HostCheckStatus,
 }
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Status {
+pub(crate) enum HostCheckStatus {
     /// The check passed. The text has details, such as a version and a path.
     Works(String),
-    Fails(Failure),
+    Fails(HostCheckFailure),
     /// Why it could not be checked. This stops no run.
     Unknown(String),
 }
@@ -65,21 +65,21 @@ pub(crate) enum Status {
 /// Why a check failed, and the command that fixes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}; {remedy}")]
-pub(crate) struct Failure {
+pub(crate) struct HostCheckFailure {
     pub(crate) reason: String,
     pub(crate) remedy: String,
 }
 
-impl Status {
+impl HostCheckStatus {
     pub(crate) fn fails(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self::Fails(Failure { reason: reason.into(), remedy: remedy.into() })
+        Self::Fails(HostCheckFailure { reason: reason.into(), remedy: remedy.into() })
     }
 }
 
 /// Runs the checks in order, and returns the first failure.
-pub(crate) fn require(host: &dyn Host, checks: &[&Check]) -> Result<(), Failure> {
+pub(crate) fn require(host: &dyn Host, checks: &[&HostCheck]) -> Result<(), HostCheckFailure> {
     for check in checks {
-        if let Status::Fails(failure) = (check.run)(host) {
+        if let HostCheckStatus::Fails(failure) = (check.run)(host) {
             return Err(failure);
         }
     }

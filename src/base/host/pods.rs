@@ -1,6 +1,6 @@
 //! Checks of what pods need on this machine: nftables, namespaces, a uid range and cgroups.
 
-use super::{Check, Host, Status, id_ranges};
+use super::{Host, HostCheck, HostCheckStatus, id_ranges};
 use std::path::Path;
 
 /// Ubuntu's AppArmor takes all capabilities from a user namespace whose creator has neither a
@@ -23,7 +23,7 @@ const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top c
 /// The result of an attempt to enter new namespaces as a run does.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
-pub(crate) enum Trial {
+pub(crate) enum NamespaceTrial {
     /// Each field is the reason why that does not work, if it does not.
     Entered { no_other_users: Option<String>, no_memory_limits: Option<String> },
     /// The kernel refused.
@@ -32,63 +32,68 @@ pub(crate) enum Trial {
     Failed { reason: String },
 }
 
-pub(crate) const NFT: Check = Check {
+pub(crate) const NFT: HostCheck = HostCheck {
     name: "nft",
     purpose: "Services and network policies",
     run: |host| match host.find("nft") {
-        Some(path) => Status::Works(path.display().to_string()),
-        None => {
-            Status::fails("nft is not installed", "install it with `sudo apt-get install nftables`")
-        }
+        Some(path) => HostCheckStatus::Works(path.display().to_string()),
+        None => HostCheckStatus::fails(
+            "nft is not installed",
+            "install it with `sudo apt-get install nftables`",
+        ),
     },
 };
 
-pub(crate) const NAMESPACES: Check = Check {
+pub(crate) const NAMESPACES: HostCheck = HostCheck {
     name: "namespaces",
     purpose: "each pod runs in its own namespaces",
     run: |host| match host.trial() {
-        Some(Trial::Entered { .. }) => Status::Works("this program may create them".into()),
-        Some(Trial::Refused { reason }) => Status::fails(reason, namespaces_remedy(host)),
-        Some(Trial::Failed { reason }) => {
-            Status::fails(reason, "fix that, or add `--target docker`")
+        Some(NamespaceTrial::Entered { .. }) => {
+            HostCheckStatus::Works("this program may create them".into())
         }
-        None => Status::Unknown("not tried".into()),
+        Some(NamespaceTrial::Refused { reason }) => {
+            HostCheckStatus::fails(reason, namespaces_remedy(host))
+        }
+        Some(NamespaceTrial::Failed { reason }) => {
+            HostCheckStatus::fails(reason, "fix that, or add `--target docker`")
+        }
+        None => HostCheckStatus::Unknown("not tried".into()),
     },
 };
 
-pub(crate) const UID_RANGE: Check = Check {
+pub(crate) const UID_RANGE: HostCheck = HostCheck {
     name: "uid range",
     purpose: "the official Redis image changes its user, and so may a manifest (capability \
               run-as-user)",
     run: uid_range,
 };
 
-pub(crate) const MEMORY_LIMITS: Check = Check {
+pub(crate) const MEMORY_LIMITS: HostCheck = HostCheck {
     name: "memory limits",
     purpose: "a container that exceeds its memory limit is killed (capability memory-limit)",
     run: |host| match host.trial() {
-        Some(Trial::Entered { no_memory_limits: None, .. }) => {
-            Status::Works("a cgroup with a limit can be created".into())
+        Some(NamespaceTrial::Entered { no_memory_limits: None, .. }) => {
+            HostCheckStatus::Works("a cgroup with a limit can be created".into())
         }
-        Some(Trial::Entered { no_memory_limits: Some(reason), .. }) => {
-            Status::fails(reason, cgroup_remedy(host))
+        Some(NamespaceTrial::Entered { no_memory_limits: Some(reason), .. }) => {
+            HostCheckStatus::fails(reason, cgroup_remedy(host))
         }
-        _ => Status::Unknown("not tried without namespaces".into()),
+        _ => HostCheckStatus::Unknown("not tried without namespaces".into()),
     },
 };
 
-fn uid_range(host: &dyn Host) -> Status {
+fn uid_range(host: &dyn Host) -> HostCheckStatus {
     let range = match host.user() {
         (0, _) => Ok("root".into()),
         _ => id_ranges::find(host).map(|[(start, count), _]| format!("{count} ids from {start}")),
     };
     match (range, host.trial()) {
-        (Err(failure), _) => Status::Fails(failure),
-        (Ok(_), Some(Trial::Entered { no_other_users: Some(reason), .. })) => {
+        (Err(failure), _) => HostCheckStatus::Fails(failure),
+        (Ok(_), Some(NamespaceTrial::Entered { no_other_users: Some(reason), .. })) => {
             let remedy = users_remedy(host);
-            Status::fails(reason.trim_end_matches(&format!("; {remedy}")), remedy)
+            HostCheckStatus::fails(reason.trim_end_matches(&format!("; {remedy}")), remedy)
         }
-        (Ok(range), _) => Status::Works(range),
+        (Ok(range), _) => HostCheckStatus::Works(range),
     }
 }
 
@@ -210,7 +215,7 @@ fn apparmor_command(program: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::recorded::Recorded, *};
+    use super::{super::recorded::RecordedHost, *};
     use rstest::rstest;
 
     #[rstest]
@@ -247,13 +252,13 @@ mod tests {
         #[case] file: &str,
         #[case] expected: &str,
     ) {
-        let remedy = namespaces_remedy(&Recorded::load(host).with_file(file, "0"));
+        let remedy = namespaces_remedy(&RecordedHost::load(host).with_file(file, "0"));
         assert!(remedy.ends_with(expected), "{remedy}");
     }
 
     #[test]
     fn root_gets_the_remedy_of_its_kind_of_container() {
-        let root = || Recorded::load("debian-12").with_root();
+        let root = || RecordedHost::load("debian-12").with_root();
         let docker = root().with_file("/.dockerenv", "");
         assert!(namespaces_remedy(&docker).ends_with("systempaths=unconfined`"));
         assert!(cgroup_remedy(&docker).ends_with("`--privileged`"));

@@ -1,24 +1,24 @@
 //! Checks of the programs that read manifests: kustomize, Helm and git.
 
-use super::{Check, Failure, Host, Status};
+use super::{Host, HostCheck, HostCheckFailure, HostCheckStatus};
 use crate::base::remedy;
 
 /// The first kustomize that names the file of each object.
-const OLDEST_KUSTOMIZE: Version = Version(4, 5);
+const OLDEST_KUSTOMIZE: ProgramVersion = ProgramVersion(4, 5);
 /// The first Helm with all the flags that charts are rendered with.
-const OLDEST_HELM: Version = Version(3, 13);
+const OLDEST_HELM: ProgramVersion = ProgramVersion(3, 13);
 const HELM_VERSION: [&str; 2] = ["version", "--short"];
 
-pub(crate) const KUSTOMIZE: Check = Check {
+pub(crate) const KUSTOMIZE: HostCheck = HostCheck {
     name: "kubectl",
     purpose: "renders kustomizations; kustomize 4.5 or later does that too",
     run: kustomize,
 };
 
-pub(crate) const HELM: Check =
-    Check { name: "helm", purpose: "renders Helm charts and releases", run: helm };
+pub(crate) const HELM: HostCheck =
+    HostCheck { name: "helm", purpose: "renders Helm charts and releases", run: helm };
 
-pub(crate) const GIT: Check = Check {
+pub(crate) const GIT: HostCheck = HostCheck {
     name: "git",
     purpose: "gate reads the base version with it",
     run: |host| installed(host, "git", &["--version"], host.os().install_git()),
@@ -26,9 +26,9 @@ pub(crate) const GIT: Check = Check {
 
 /// A major and a minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Version(pub(crate) u32, pub(crate) u32);
+pub(crate) struct ProgramVersion(pub(crate) u32, pub(crate) u32);
 
-impl Version {
+impl ProgramVersion {
     /// The first version in a program's output, and its full text.
     pub(crate) fn find(output: &str) -> Option<(Self, &str)> {
         let mut words = output.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
@@ -43,7 +43,7 @@ impl Version {
     }
 }
 
-impl std::fmt::Display for Version {
+impl std::fmt::Display for ProgramVersion {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "{}.{}", self.0, self.1)
     }
@@ -56,40 +56,41 @@ pub(crate) fn installed(
     program: &str,
     arguments: &[&str],
     install: &str,
-) -> Status {
+) -> HostCheckStatus {
     let remedy = format!("install it with {install}");
     let Some(path) = host.find(program) else {
-        return Status::fails(format!("{program} is not installed"), remedy);
+        return HostCheckStatus::fails(format!("{program} is not installed"), remedy);
     };
     match host.run(program, arguments) {
-        Ok(output) => Status::Works(format!(
+        Ok(output) => HostCheckStatus::Works(format!(
             "{} at {}",
-            Version::find(&output).map_or("unknown version", |(_, text)| text),
+            ProgramVersion::find(&output).map_or("unknown version", |(_, text)| text),
             path.display()
         )),
-        Err(reason) => Status::fails(reason, remedy),
+        Err(reason) => HostCheckStatus::fails(reason, remedy),
     }
 }
 
-fn helm(host: &dyn Host) -> Status {
+fn helm(host: &dyn Host) -> HostCheckStatus {
     if let Some(failure) = old_helm(host) {
-        return Status::Fails(failure);
+        return HostCheckStatus::Fails(failure);
     }
     installed(host, "helm", &HELM_VERSION, &host.os().install("helm", remedy::HELM))
 }
 
 /// Returns a failure if Helm is too old. Many charts still render with an old Helm, so a run checks
 /// this only after Helm has failed.
-pub(crate) fn old_helm(host: &dyn Host) -> Option<Failure> {
+pub(crate) fn old_helm(host: &dyn Host) -> Option<HostCheckFailure> {
     let output = host.run("helm", &HELM_VERSION).ok()?;
-    let (_, version) = Version::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
-    Some(Failure {
+    let (_, version) =
+        ProgramVersion::find(&output).filter(|(version, _)| *version < OLDEST_HELM)?;
+    Some(HostCheckFailure {
         reason: format!("this is Helm {version}, and {OLDEST_HELM} or later is needed"),
         remedy: format!("replace it with {}", host.os().install("helm", remedy::NEW_HELM)),
     })
 }
 
-fn kustomize(host: &dyn Host) -> Status {
+fn kustomize(host: &dyn Host) -> HostCheckStatus {
     let mut reasons = Vec::new();
     for (program, arguments, heading) in [
         ("kubectl", &["version", "--client"][..], "Kustomize Version"),
@@ -98,9 +99,9 @@ fn kustomize(host: &dyn Host) -> Status {
         let path = host.find(program).unwrap_or_else(|| program.into());
         let path = path.display();
         let output = host.run(program, arguments);
-        match output.as_deref().map(|output| Version::find(output.split_once(heading)?.1)) {
+        match output.as_deref().map(|output| ProgramVersion::find(output.split_once(heading)?.1)) {
             Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => {
-                return Status::Works(format!("kustomize {text} in {path}"));
+                return HostCheckStatus::Works(format!("kustomize {text} in {path}"));
             }
             Ok(Some((_, text))) => reasons.push(format!(
                 "{path} has kustomize {text}, and {OLDEST_KUSTOMIZE} or later is needed"
@@ -109,7 +110,7 @@ fn kustomize(host: &dyn Host) -> Status {
             Err(reason) => reasons.push(reason.clone()),
         }
     }
-    Status::fails(
+    HostCheckStatus::fails(
         reasons.join("; "),
         format!("install it with {}", host.os().install("kubectl", remedy::KUBECTL)),
     )
@@ -117,7 +118,7 @@ fn kustomize(host: &dyn Host) -> Status {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::recorded::Recorded, *};
+    use super::{super::recorded::RecordedHost, *};
     use rstest::rstest;
 
     #[rstest]
@@ -130,7 +131,7 @@ mod tests {
         #[case] output: &str,
         #[case] expected: Option<&str>,
     ) {
-        assert_eq!(Version::find(output).map(|(_, text)| text), expected);
+        assert_eq!(ProgramVersion::find(output).map(|(_, text)| text), expected);
     }
 
     #[rstest]
@@ -142,12 +143,12 @@ mod tests {
     #[case(&HELM, "helm version --short", "v3.19.0+g3d8990f", true)]
     #[case(&HELM, "helm version --short", "v4.2.0+g3e5ed4b", true)]
     fn an_old_program_fails_its_check(
-        #[case] check: &Check,
+        #[case] check: &HostCheck,
         #[case] command: &str,
         #[case] output: &str,
         #[case] works: bool,
     ) {
-        let status = (check.run)(&Recorded::load("debian-12").with_command(command, output));
-        assert_eq!(matches!(status, Status::Works(_)), works, "{status:?}");
+        let status = (check.run)(&RecordedHost::load("debian-12").with_command(command, output));
+        assert_eq!(matches!(status, HostCheckStatus::Works(_)), works, "{status:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! Machines as the files of `fixtures/hosts/` describe them.
 
-use super::{Host, pods::Trial};
+use super::{Host, pods::NamespaceTrial};
 use crate::base::remedy::Os;
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordedHost {
     os: Os,
     uid: u32,
     user: String,
@@ -22,10 +22,10 @@ pub(crate) struct Recorded {
     installed: Vec<PathBuf>,
     /// The output of each command line. Any other command fails.
     commands: BTreeMap<String, String>,
-    trial: Option<Trial>,
+    trial: Option<NamespaceTrial>,
 }
 
-impl Recorded {
+impl RecordedHost {
     pub(crate) fn load(name: &str) -> Self {
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/hosts/{name}.json"));
@@ -52,7 +52,7 @@ impl Recorded {
     }
 }
 
-impl Host for Recorded {
+impl Host for RecordedHost {
     fn os(&self) -> Os {
         self.os
     }
@@ -85,7 +85,7 @@ impl Host for Recorded {
             .ok_or_else(|| format!("{} fails", path.display()))
     }
 
-    fn trial(&self) -> Option<&Trial> {
+    fn trial(&self) -> Option<&NamespaceTrial> {
         self.trial.as_ref()
     }
 }

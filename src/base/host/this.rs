@@ -1,6 +1,6 @@
 //! The machine on which this program runs.
 
-use super::{Host, pods::Trial};
+use super::{Host, pods::NamespaceTrial};
 use crate::base::{remedy::Os, wait::at_most};
 use nix::unistd::{Uid, User};
 use std::{
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The real machine. Its `run` blocks, so async code calls it through `spawn_blocking`.
 #[derive(Default)]
 pub(crate) struct ThisHost {
-    pub(crate) trial: Option<Trial>,
+    pub(crate) trial: Option<NamespaceTrial>,
 }
 
 /// Looks in PATH, then in the system's folders, which an ordinary user's PATH often lacks.
@@ -88,7 +88,7 @@ impl Host for ThisHost {
         Ok(if stdout.is_empty() { stderr } else { stdout })
     }
 
-    fn trial(&self) -> Option<&Trial> {
+    fn trial(&self) -> Option<&NamespaceTrial> {
         self.trial.as_ref()
     }
 }

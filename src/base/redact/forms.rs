@@ -14,7 +14,7 @@ const LONGEST_MESSAGE: usize = 4096;
 /// Compiling their pattern takes longer than checking a small set of manifests, so it is compiled
 /// only when a text contains the start of a secret.
 #[derive(Debug)]
-pub(super) struct Forms {
+pub(super) struct SecretForms {
     anywhere: BTreeSet<Vec<u8>>,
     /// Found only as whole words.
     words: BTreeSet<Vec<u8>>,
@@ -24,7 +24,7 @@ pub(super) struct Forms {
     pattern: OnceLock<Regex>,
 }
 
-impl Forms {
+impl SecretForms {
     pub(super) fn new(anywhere: BTreeSet<Vec<u8>>, words: BTreeSet<Vec<u8>>) -> Self {
         let starts: Vec<&[u8]> =
             anywhere.iter().chain(&words).filter_map(|form| runs(form).next()).collect();
@@ -119,7 +119,7 @@ mod tests {
         #[test]
         fn a_text_with_a_secret_gets_the_pattern(all in btree_set(bytes_regex("[a-h'$ ]{1,12}").unwrap(), 1..3), around in "[a-h ]{0,3}", is_word: bool) {
             let text = format!("{around}{}{around}", String::from_utf8_lossy(all.last().unwrap()).replace('\'', "\\'"));
-            let forms = if is_word { Forms::new(BTreeSet::new(), all) } else { Forms::new(all, BTreeSet::new()) };
+            let forms = if is_word { SecretForms::new(BTreeSet::new(), all) } else { SecretForms::new(all, BTreeSet::new()) };
             prop_assert!(forms.pattern_for(text.as_bytes()).is_some() || !forms.pattern().is_match(text.as_bytes()));
         }
     }
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn another_text_compiles_nothing() {
         assert!(
-            Forms::new([b"hunter22".to_vec()].into(), BTreeSet::new())
+            SecretForms::new([b"hunter22".to_vec()].into(), BTreeSet::new())
                 .pattern_for(b"no hunter here")
                 .is_none()
         );

@@ -15,9 +15,9 @@ mod value;
 mod webhooks;
 
 use base64::{Engine as _, engine::general_purpose as alphabets};
-use forms::Forms;
-use ordinary::Ordinary;
-use passwords::Search;
+use forms::SecretForms;
+use ordinary::OrdinaryWords;
+use passwords::PasswordSearch;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::{Map, Value};
 use std::{
@@ -48,7 +48,7 @@ struct KnownSecrets {
     secrets: BTreeSet<Vec<u8>>,
     /// Pieces of passwords, which are found only as whole words.
     pieces: BTreeSet<Vec<u8>>,
-    ordinary: Ordinary,
+    ordinary: OrdinaryWords,
     /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
     searched: HashSet<u64>,
     /// Compiled on first use, and reset whenever a secret or a name is added.
@@ -57,14 +57,14 @@ struct KnownSecrets {
 
 #[derive(Debug)]
 struct Patterns {
-    secrets: Forms,
+    secrets: SecretForms,
     /// Matches secrets that are ordinary words, but only after text that marks them as passwords.
     ordinary: Option<Regex>,
 }
 
 impl Redactor {
     /// Creates a redactor with the secrets of these objects; see [`Self::objects`].
-    pub(crate) fn of<'v>(objects: impl IntoIterator<Item = &'v Value>) -> Self {
+    pub(crate) fn from_objects<'v>(objects: impl IntoIterator<Item = &'v Value>) -> Self {
         let mut known = KnownSecrets::default();
         known.learn(objects);
         Self { known: Arc::new(RwLock::new(known)) }
@@ -128,7 +128,7 @@ impl Redactor {
     /// Redacts lines of a source file. The text itself is searched too, because comments and
     /// overridden defaults hold passwords that no object has.
     pub(crate) fn source(&self, text: &str) -> String {
-        let text_redactor = Self::of([&text.into()]);
+        let text_redactor = Self::from_objects([&text.into()]);
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let in_text = &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
 
@@ -146,7 +146,7 @@ impl Redactor {
     }
 
     /// Whether a text is a secret or contains one. An ordinary word counts too.
-    pub(crate) fn finds(&self, text: &str) -> bool {
+    pub(crate) fn contains_secret(&self, text: &str) -> bool {
         self.is_known_secret(text) || self.source(text) != text
     }
 
@@ -219,14 +219,14 @@ impl Redactor {
 
 impl KnownSecrets {
     fn learn<'v>(&mut self, objects: impl IntoIterator<Item = &'v Value>) {
-        let mut search = Search::default();
+        let mut search = PasswordSearch::default();
         for object in objects {
             self.ordinary.learn(object);
             search.value("", object);
         }
 
         let mut secrets: Vec<Vec<u8>> =
-            search.of_secrets.iter().flat_map(|value| secrets_in(value)).collect();
+            search.secret_values.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
             self.pieces.extend(value::pieces(&password.value).map(Vec::from));
             // Kubernetes and Compose read `$$` as one sign.
@@ -276,7 +276,7 @@ impl KnownSecrets {
 fn replace_spans<'b>(
     bytes: &'b [u8],
     mut spans: Vec<Range<usize>>,
-    ordinary: &Ordinary,
+    ordinary: &OrdinaryWords,
 ) -> Cow<'b, [u8]> {
     spans.retain(|span| !ordinary.is_within_name(bytes, span));
     if spans.is_empty() {
@@ -366,7 +366,7 @@ fn patterns(known: &KnownSecrets) -> Patterns {
     } else {
         Some(compiled(&known.ordinary.as_passwords(&alternatives)))
     };
-    Patterns { secrets: Forms::new(forms, words), ordinary }
+    Patterns { secrets: SecretForms::new(forms, words), ordinary }
 }
 
 /// Compiles a pattern of literals. Only a size limit can make that fail. The result then matches

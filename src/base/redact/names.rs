@@ -1,11 +1,11 @@
 //! Decides from the name of a variable, field or option whether its value is a secret. No other
 //! module lists such words.
 
-use Kind::{Auth, Key, Password, Secret, Token};
+use SecretKind::{Auth, Key, Password, Secret, Token};
 
 /// The kind of secret that a word in a name suggests. Callers choose the kinds they look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum SecretKind {
     Password,
     /// A password, or the settings of a login: `REDIS_AUTH`, `tls-auth-clients`.
     Auth,
@@ -15,13 +15,13 @@ pub(crate) enum Kind {
     Key,
 }
 
-pub(crate) const ANY: &[Kind] = &[Password, Auth, Secret, Token, Key];
+pub(crate) const ANY: &[SecretKind] = &[Password, Auth, Secret, Token, Key];
 /// The kinds that a client logs in with.
-pub(crate) const CREDENTIALS: &[Kind] = &[Password, Auth, Secret, Token];
+pub(crate) const CREDENTIALS: &[SecretKind] = &[Password, Auth, Secret, Token];
 
 /// The words for one kind of secret. Each also counts at the end of a longer word: `PGPASSWORD`.
 struct Vocabulary {
-    kind: Kind,
+    kind: SecretKind,
     usual: &'static [&'static str],
     rare: &'static [&'static str],
 }
@@ -59,7 +59,7 @@ const WORDS: [Vocabulary; 5] = [
 /// Words that only end like one of them.
 const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
 /// Parts that mention a secret anywhere in a word: `passwordfile`.
-const PARTS: [(Kind, &str); 4] =
+const PARTS: [(SecretKind, &str); 4] =
     [(Password, "passw"), (Auth, "authenticat"), (Auth, "oauth"), (Secret, "secret")];
 
 /// How strongly the context says that a value is a password.
@@ -93,13 +93,13 @@ pub(super) fn is_listed(list: &str, word: &str) -> bool {
     list.contains(word) && list.split_ascii_whitespace().any(|listed| listed == word)
 }
 
-fn kind(word: &str) -> Option<Kind> {
+fn kind(word: &str) -> Option<SecretKind> {
     let vocabulary = WORDS.iter().find(|vocabulary| vocabulary.matches(word))?;
     if is_listed(LOOKALIKES, word) { None } else { Some(vocabulary.kind) }
 }
 
 /// The usual words of these kinds, in lower case.
-pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
+pub(crate) fn usual_words(kinds: &[SecretKind]) -> Vec<&'static str> {
     WORDS
         .iter()
         .filter(|vocabulary| kinds.contains(&vocabulary.kind))
@@ -110,12 +110,12 @@ pub(crate) fn usual_words(kinds: &[Kind]) -> Vec<&'static str> {
 
 /// Whether a name or a line is about a secret of these kinds. It need not hold one:
 /// `PASSWORD_FILE`.
-pub(crate) fn mentions(text: &str, kinds: &[Kind]) -> bool {
+pub(crate) fn mentions(text: &str, kinds: &[SecretKind]) -> bool {
     words(text).iter().any(|word| word_mentions(word, kinds))
 }
 
 /// Whether a word, its singular or a part of it names a secret of these kinds.
-fn word_mentions(word: &str, kinds: &[Kind]) -> bool {
+fn word_mentions(word: &str, kinds: &[SecretKind]) -> bool {
     let word_kind = kind(word).or_else(|| kind(word.strip_suffix('s')?));
     if word_kind.is_some_and(|kind| kinds.contains(&kind)) {
         return true;
@@ -124,7 +124,7 @@ fn word_mentions(word: &str, kinds: &[Kind]) -> bool {
 }
 
 /// Whether the value of a variable or option is a secret of these kinds.
-pub(crate) fn holds(name: &str, kinds: &[Kind]) -> bool {
+pub(crate) fn holds(name: &str, kinds: &[SecretKind]) -> bool {
     match confidence(name) {
         Confidence::None => false,
         Confidence::Weak => kinds.iter().any(|kind| *kind != Auth && mentions(name, &[*kind])),

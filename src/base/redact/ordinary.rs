@@ -34,7 +34,7 @@ const ROOTS: &str = "api app bitnami certs conf config data dev etc home mnt opt
 
 /// The words that the manifests also use for something other than a secret.
 #[derive(Debug, Default)]
-pub(super) struct Ordinary {
+pub(super) struct OrdinaryWords {
     /// Keys and names of the manifests.
     used: HashSet<String>,
     /// The names of objects, files and folders.
@@ -46,7 +46,7 @@ pub(super) struct Ordinary {
     keys: BTreeSet<String>,
 }
 
-impl Ordinary {
+impl OrdinaryWords {
     /// Learns the words that an object uses as keys and names.
     pub(super) fn learn(&mut self, object: &Value) {
         let mut words = Vec::new();

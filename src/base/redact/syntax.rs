@@ -7,7 +7,7 @@
 use super::{
     byte_expression, expression,
     names::{Confidence, STEMS, confidence},
-    value::{Reach, SUBSTITUTION, is_literal, is_mixed, line_from, readings, without_quotes},
+    value::{SUBSTITUTION, ValueReach, is_literal, is_mixed, line_from, readings, without_quotes},
 };
 use regex::{Regex, bytes};
 use std::sync::{LazyLock, OnceLock};
@@ -302,7 +302,7 @@ static PRIVATE_KEY: LazyLock<Regex> =
 
 /// A value that may be a password.
 #[derive(Clone, Debug)]
-pub(super) struct Candidate {
+pub(super) struct PossiblePassword {
     /// The variable, field or option that has the value; empty if there is none.
     pub(super) name: String,
     pub(super) value: String,
@@ -310,7 +310,7 @@ pub(super) struct Candidate {
 }
 
 /// Returns the possible passwords in a command line. Any other text is passed as one argument.
-pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
+pub(super) fn candidates(arguments: &[&str]) -> Vec<PossiblePassword> {
     let command = JoinedArguments::new(arguments);
     let text = command.text.as_str();
     let folded = folded(text);
@@ -318,22 +318,23 @@ pub(super) fn candidates(arguments: &[&str]) -> Vec<Candidate> {
     let mut candidates = command.pattern_candidates(&folded);
     candidates.extend(command.misspelt_directive_candidates());
     if has_cue(&folded, &["user", "+@", "~*", "on >"]) {
-        candidates
-            .extend(command.acl_passwords().iter().map(|password| Candidate::strong(password)));
+        candidates.extend(
+            command.acl_passwords().iter().map(|password| PossiblePassword::strong(password)),
+        );
     }
     for argument in arguments {
-        candidates.extend(login_passwords(argument).into_iter().map(Candidate::strong));
+        candidates.extend(login_passwords(argument).into_iter().map(PossiblePassword::strong));
     }
     if has_cue(&folded, &["private key"]) {
         for key in PRIVATE_KEY.captures_iter(text) {
             let body = key[1].replace("\\n", " ");
-            candidates.extend(body.split_whitespace().map(Candidate::strong));
+            candidates.extend(body.split_whitespace().map(PossiblePassword::strong));
         }
     }
     candidates
 }
 
-impl Candidate {
+impl PossiblePassword {
     fn new(name: &str, value: &str, confidence: Confidence) -> Self {
         Self { name: name.to_owned(), value: value.to_owned(), confidence }
     }
@@ -365,7 +366,7 @@ impl<'a> JoinedArguments<'a> {
     }
 
     /// Returns the possible readings of the value that begins at `offset` of the text.
-    fn readings_at(&self, offset: usize, reach: Reach) -> Vec<String> {
+    fn readings_at(&self, offset: usize, reach: ValueReach) -> Vec<String> {
         match self.starts.binary_search(&offset) {
             Ok(index) => self.readings_of_argument(index, reach),
             // The value begins inside the argument before `next`.
@@ -374,7 +375,7 @@ impl<'a> JoinedArguments<'a> {
     }
 
     /// Reads an argument with those that continue it, alone, and without its quotes.
-    fn readings_of_argument(&self, index: usize, reach: Reach) -> Vec<String> {
+    fn readings_of_argument(&self, index: usize, reach: ValueReach) -> Vec<String> {
         let first = self.arguments[index];
         let rest = &self.arguments[index + 1..];
         let surplus =
@@ -387,7 +388,7 @@ impl<'a> JoinedArguments<'a> {
     }
 
     /// Returns the values that [`PATTERNS`] find. `folded` is the [`folded`] text.
-    fn pattern_candidates(&self, folded: &str) -> Vec<Candidate> {
+    fn pattern_candidates(&self, folded: &str) -> Vec<PossiblePassword> {
         let lowercase = self.text.to_ascii_lowercase();
         let mut candidates = Vec::new();
         for pattern in PATTERNS.iter().filter(|pattern| has_cue(folded, pattern.cues)) {
@@ -401,7 +402,11 @@ impl<'a> JoinedArguments<'a> {
     }
 
     /// Returns the readings of the value of one match.
-    fn match_candidates(&self, form: ValueForm, groups: &bytes::Captures<'_>) -> Vec<Candidate> {
+    fn match_candidates(
+        &self,
+        form: ValueForm,
+        groups: &bytes::Captures<'_>,
+    ) -> Vec<PossiblePassword> {
         let text = self.text.as_str();
         let matched = groups.get_match();
         let name = groups.name("name").map(|group| &text[group.range()]).unwrap_or_default();
@@ -410,8 +415,8 @@ impl<'a> JoinedArguments<'a> {
             form == ValueForm::Setting && is_sentence(line_from(text, matched.end()));
 
         let reach = match form {
-            ValueForm::Directive | ValueForm::Setting => Reach::Argument,
-            ValueForm::Argument | ValueForm::Ambiguous => Reach::Word,
+            ValueForm::Directive | ValueForm::Setting => ValueReach::Argument,
+            ValueForm::Argument | ValueForm::Ambiguous => ValueReach::Word,
         };
         let values = match groups.name("value") {
             Some(value) => vec![without_quotes(&text[value.range()]).to_owned()],
@@ -425,21 +430,25 @@ impl<'a> JoinedArguments<'a> {
             let is_passphrase = !is_comment_or_message || is_appended_to_file;
             // Only the whole passphrase counts. Its first word alone is no secret.
             if is_passphrase && let Some(whole) = values.first() {
-                candidates.push(Candidate::new(name, whole, name_confidence));
+                candidates.push(PossiblePassword::new(name, whole, name_confidence));
             }
         }
         for value in &values {
             if sentence_follows || form == ValueForm::Ambiguous {
-                candidates.push(Candidate::new("", value, name_confidence.min(Confidence::Weak)));
+                candidates.push(PossiblePassword::new(
+                    "",
+                    value,
+                    name_confidence.min(Confidence::Weak),
+                ));
             } else {
-                candidates.push(Candidate::new(name, value, name_confidence));
+                candidates.push(PossiblePassword::new(name, value, name_confidence));
             }
         }
         candidates
     }
 
     /// Returns the values of password directives that have a typing error.
-    fn misspelt_directive_candidates(&self) -> Vec<Candidate> {
+    fn misspelt_directive_candidates(&self) -> Vec<PossiblePassword> {
         let text = self.text.as_str();
         let mut candidates = Vec::new();
         for (name, value_start) in misspelt_directives(text) {
@@ -449,8 +458,8 @@ impl<'a> JoinedArguments<'a> {
                 || !is_sentence(line_from(text, value_start));
             let confidence = if is_setting { Confidence::Strong } else { Confidence::Weak };
 
-            for value in self.readings_at(value_start, Reach::Argument) {
-                candidates.push(Candidate::new(name, &value, confidence));
+            for value in self.readings_at(value_start, ValueReach::Argument) {
+                candidates.push(PossiblePassword::new(name, &value, confidence));
             }
         }
         candidates
@@ -467,7 +476,7 @@ impl<'a> JoinedArguments<'a> {
                     continue;
                 }
 
-                let rules = self.readings_at(start, Reach::Word);
+                let rules = self.readings_at(start, ValueReach::Word);
                 passwords.extend(rules.iter().filter_map(|rule| acl_rule_password(rule)));
             }
         }

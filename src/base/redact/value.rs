@@ -67,7 +67,7 @@ static FILE_OR_ADDRESS: LazyLock<Regex> =
 
 /// Which words after its first one belong to a value without quotes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum ValueReach {
     /// Only those that look generated: `-a password ping`.
     Word,
     /// All up to the next option or field: `--requirepass two words --port 1`.
@@ -76,7 +76,7 @@ pub(super) enum Reach {
     Line,
 }
 
-impl Reach {
+impl ValueReach {
     /// Whether the first word of `rest` continues the value.
     pub(super) fn includes(self, rest: &str) -> bool {
         let Some(word) = rest.split_whitespace().next() else { return false };
@@ -100,7 +100,7 @@ pub(super) fn line_from(text: &str, start: usize) -> &str {
 
 /// Returns the readings of the value at `start`: first all of it as it is written, then as programs
 /// may read it. The text before the value can change `reach`.
-pub(super) fn readings(text: &str, start: usize, reach: Reach) -> Vec<String> {
+pub(super) fn readings(text: &str, start: usize, reach: ValueReach) -> Vec<String> {
     let (open, key) = open_quotes(line_before(text, start));
     let is_field = FIELD_KEY.is_match(key);
     let mut line = line_from(text, start);
@@ -111,17 +111,17 @@ pub(super) fn readings(text: &str, start: usize, reach: Reach) -> Vec<String> {
     let first = ValueWord::at(line, 0, &open);
     let first_as_written = &line[..first.text_end];
     let reach = if stands_alone(first_as_written, key) {
-        Reach::Word
+        ValueReach::Word
     } else if ONLY_KEY.is_match(key) {
-        Reach::Line
+        ValueReach::Line
     } else if is_field || key.ends_with(": ") {
-        Reach::Argument
+        ValueReach::Argument
     } else {
         reach
     };
 
     let last = last_word(line, first, &open, key, reach);
-    let end = if reach == Reach::Line { last.end } else { last.text_end };
+    let end = if reach == ValueReach::Line { last.end } else { last.text_end };
 
     let mut readings = vec![without_quotes(&line[..end]).to_owned()];
     readings.extend(first_word_readings(line, first_as_written));
@@ -158,13 +158,19 @@ fn stands_alone(as_written: &str, key: &str) -> bool {
 }
 
 /// Returns the last word of the value that begins with `first`.
-fn last_word(line: &str, first: ValueWord, open: &[&str], key: &str, reach: Reach) -> ValueWord {
-    let may_be_command = reach != Reach::Line || key.ends_with('=');
+fn last_word(
+    line: &str,
+    first: ValueWord,
+    open: &[&str],
+    key: &str,
+    reach: ValueReach,
+) -> ValueWord {
+    let may_be_command = reach != ValueReach::Line || key.ends_with('=');
     let mut last = first;
     while !last.ends_string {
         let closers = &line[last.text_end..last.end];
         let ends_command = may_be_command && closers.contains([';', ')', ']', '}']);
-        let next_reach = if ends_command { Reach::Word } else { reach };
+        let next_reach = if ends_command { ValueReach::Word } else { reach };
 
         let rest = line[last.end..].trim_start();
         if !next_reach.includes(rest) {

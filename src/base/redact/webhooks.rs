@@ -71,7 +71,7 @@ mod tests {
     use serde_json::json;
 
     fn shown(kind: &str, name: &str, text: &str) -> String {
-        Redactor::of([&json!({ "kind": kind, "stringData": { name: text } })]).text(text)
+        Redactor::from_objects([&json!({ "kind": kind, "stringData": { name: text } })]).text(text)
     }
 
     #[rstest::rstest]

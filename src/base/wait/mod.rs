@@ -6,7 +6,7 @@ mod watched;
 
 use std::{future::Future, time::Duration};
 use tokio::{sync::watch, time::Instant};
-use watched::Open;
+use watched::OpenWaitGuard;
 pub use watched::{Waiting, watched};
 
 /// The result of polling a condition once.
@@ -88,7 +88,7 @@ impl Until {
         let what = what.into();
         let start = Instant::now();
         let deadline = start + self.limit;
-        let _open = Open::new(&what, deadline);
+        let _open = OpenWaitGuard::new(&what, deadline);
 
         let mut last = String::from("nothing, no look came back in time");
         let mut blind = true;
@@ -126,14 +126,14 @@ impl Until {
 /// Awaits `work` with a timeout. Returns `None` if it is not done within `limit`.
 pub async fn at_most<F: Future>(limit: Duration, what: &str, work: F) -> Option<F::Output> {
     let deadline = Instant::now() + limit;
-    let _open = Open::new(what, deadline);
+    let _open = OpenWaitGuard::new(what, deadline);
     tokio::time::timeout_at(deadline, work).await.ok()
 }
 
 /// Sleeps for `time`. Use it only where the duration itself matters, as in the period of a probe or
 /// a guarantee that nothing happens for some time.
 pub async fn pause(time: Duration) {
-    let _open = Open::new("the time to pass", Instant::now() + time);
+    let _open = OpenWaitGuard::new("the time to pass", Instant::now() + time);
     nap(time).await;
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn poll<T, E>(
         let is_new = awaited.as_ref() != Some(&what);
         if is_new || now + time_left > deadline + LONGEST {
             deadline = now + time_left;
-            drop(open_wait.replace(Open::new(&what, deadline)));
+            drop(open_wait.replace(OpenWaitGuard::new(&what, deadline)));
         }
         if is_new {
             awaited = Some(what);

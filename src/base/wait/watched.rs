@@ -20,7 +20,7 @@ pub struct Waiting {
 tokio::task_local! {
     /// Waits happen deep in steps and targets, far from the code that shows them. The listener is
     /// local to the task that runs the work, so the background waits of a target are not shown.
-    static WATCH: Arc<Watch>;
+    static WATCH: Arc<WaitWatcher>;
 }
 
 /// The waits in progress, numbered in the order in which they began.
@@ -31,12 +31,12 @@ struct OpenWaits {
 }
 
 /// The open waits of a piece of work, and their listener.
-struct Watch {
+struct WaitWatcher {
     open: Mutex<OpenWaits>,
     notify: Box<dyn Fn(Option<Waiting>) + Send + Sync>,
 }
 
-impl fmt::Debug for Watch {
+impl fmt::Debug for WaitWatcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch").field("open", &self.open).finish_non_exhaustive()
     }
@@ -49,14 +49,16 @@ pub async fn watched<F: Future>(
     notify: impl Fn(Option<Waiting>) + Send + Sync + 'static,
     work: F,
 ) -> F::Output {
-    WATCH.scope(Arc::new(Watch { open: Mutex::default(), notify: Box::new(notify) }), work).await
+    WATCH
+        .scope(Arc::new(WaitWatcher { open: Mutex::default(), notify: Box::new(notify) }), work)
+        .await
 }
 
 /// A guard that reports a wait as in progress until it is dropped.
 #[derive(Debug)]
-pub(super) struct Open(Option<(Arc<Watch>, u64)>);
+pub(super) struct OpenWaitGuard(Option<(Arc<WaitWatcher>, u64)>);
 
-impl Open {
+impl OpenWaitGuard {
     /// Begins a wait. Does nothing outside [`watched`].
     pub(super) fn new(what: &str, until: Instant) -> Self {
         let Ok(watch) = WATCH.try_with(Arc::clone) else { return Self(None) };
@@ -65,7 +67,7 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenWaitGuard {
     fn drop(&mut self) {
         if let Some((watch, number)) = self.0.take() {
             watch.end(number);
@@ -73,7 +75,7 @@ impl Drop for Open {
     }
 }
 
-impl Watch {
+impl WaitWatcher {
     fn begin(&self, waiting: Waiting) -> u64 {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let number = open.next_number;

@@ -2,7 +2,7 @@
 
 use crate::{
     base::trust::Trust,
-    scenario::protocol::{Call, Ended, Request, TestFilter, TestOutcome},
+    scenario::protocol::{RunRequest, TestFilter, TestOutcome, VerifyCommand, VerifyOutput},
     verdicts::Exit,
 };
 use anyhow::Context as _;
@@ -66,8 +66,9 @@ impl TargetRun {
     /// Runs `verify` to its end. Tests that got no outcome by then fail.
     pub(super) fn execute(self, shows_log: bool) -> Summary {
         let Self { target, arguments, skipped, trust, mut waiting } = self;
-        let request = Request::Tests(TestFilter::new(waiting.keys().cloned().collect(), skipped));
-        let call = Call {
+        let request =
+            RunRequest::Tests(TestFilter::new(waiting.keys().cloned().collect(), skipped));
+        let call = VerifyCommand {
             request,
             arguments: &arguments,
             folder: Path::new("."),
@@ -106,7 +107,7 @@ impl TargetRun {
 
 /// Returns why the run failed. `None` if it succeeded, or if a failed test explains it.
 fn unexplained_failure(
-    ended: &Ended,
+    ended: &VerifyOutput,
     tally: &OutcomeTally,
     lacks_outcomes: bool,
 ) -> Option<String> {

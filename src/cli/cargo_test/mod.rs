@@ -7,12 +7,13 @@ mod outcome;
 mod plan;
 
 use super::{
-    Arguments, Command, Problem, describe, hidden, output::print_error, parse, shard, target,
+    CliArguments, CliCommand, CommandError, describe, hidden, output::print_error, parse, shard,
+    target,
 };
 use crate::{
     scenario::{
         case::Case,
-        protocol::{PROGRAM, Request, TestFilter, TestOutcome},
+        protocol::{PROGRAM, RunRequest, TestFilter, TestOutcome},
     },
     verdicts::Exit,
 };
@@ -21,7 +22,7 @@ use child::TargetRun;
 use clap::Parser as _;
 use flags::Flags;
 use libtest_mimic::{Completion, Trial};
-pub(super) use plan::Plan;
+pub(super) use plan::TestPlan;
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
@@ -79,7 +80,7 @@ pub fn cargo_test(arguments: &[&str]) -> ExitCode {
     if env::args_os().nth(1).is_some_and(|first| first == "--cli") {
         return exec_as_cli();
     }
-    if let Some(code) = hidden::played() {
+    if let Some(code) = hidden::run_internal_command() {
         return code;
     }
 
@@ -98,14 +99,14 @@ fn exec_as_cli() -> ExitCode {
 }
 
 /// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
-fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
+fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
     let shard = if has_flag(arguments, "--shard") { None } else { shard::flag_of_variable()? };
     let arguments = &[shard.as_deref().as_slice(), arguments].concat();
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
-    if let Ok(Arguments { command: Command::Verify(verify), .. }) = &mut parsed {
-        verify.request = Some(Request::Tests(TestFilter::Skip(Vec::new())));
+    if let Ok(CliArguments { command: CliCommand::Verify(verify), .. }) = &mut parsed {
+        verify.request = Some(RunRequest::Tests(TestFilter::Skip(Vec::new())));
     }
-    let Ok(parsed @ Arguments { command: Command::Verify(verify), .. }) = &parsed else {
+    let Ok(parsed @ CliArguments { command: CliCommand::Verify(verify), .. }) = &parsed else {
         return Ok(Exit::Usage.into());
     };
 
@@ -118,10 +119,10 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
     let targets = if has_flag(arguments, "--target") {
         vec![what.place.target.as_str()]
     } else {
-        target::of_cargo_test()
+        target::cargo_test_targets()
     };
     if targets.is_empty() {
-        return Err(Problem::usage(
+        return Err(CommandError::usage(
             "pods need Linux; enable the feature docker or kind of redis-conformance",
         ));
     }
@@ -129,7 +130,7 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, Problem> {
     let mut trials = Vec::new();
     let mut runs = Vec::new();
     for name in targets {
-        let place = target::Place { target: name.to_owned(), ..what.place.clone() };
+        let place = target::TargetArgs { target: name.to_owned(), ..what.place.clone() };
         let mut run = TargetRun {
             target: name.to_owned(),
             arguments: verify_arguments(arguments, flags, &place),
@@ -157,7 +158,7 @@ fn has_flag(arguments: &[&str], flag: &str) -> bool {
     arguments.iter().any(|argument| argument.split('=').next() == Some(flag))
 }
 
-fn print_notes(cases: &[Case], shard: Option<shard::Shard>) {
+fn print_notes(cases: &[Case], shard: Option<shard::ShardNumber>) {
     let remarks: BTreeSet<String> = cases.iter().flat_map(|case| case.subject.remarks()).collect();
     for remark in remarks {
         print_error(&format!("note: {remark}"));
@@ -171,7 +172,7 @@ fn print_notes(cases: &[Case], shard: Option<shard::Shard>) {
 
 /// Returns the arguments of `verify` for one target: the given ones, and `--target` and `--jobs`
 /// unless they are among them.
-fn verify_arguments(given: &[&str], flags: &Flags, place: &target::Place) -> Vec<String> {
+fn verify_arguments(given: &[&str], flags: &Flags, place: &target::TargetArgs) -> Vec<String> {
     let mut arguments: Vec<String> = given.iter().map(ToString::to_string).collect();
     if !has_flag(given, "--target") {
         let name = &place.target;
@@ -225,7 +226,7 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 }
 
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
-fn default_jobs(flags: &Flags, place: &target::Place) -> Option<usize> {
+fn default_jobs(flags: &Flags, place: &target::TargetArgs) -> Option<usize> {
     let usual = if place.is_local() { local_jobs() } else { usize::from(super::what::jobs(place)) };
     if let Some(most) = flags.most_threads
         && most < usual
@@ -250,12 +251,13 @@ fn local_jobs() -> usize {
 fn trial(name: &str, outcome: mpsc::Receiver<TestOutcome>) -> Trial {
     Trial::ignorable_test(name, move || match outcome.recv()? {
         TestOutcome::Passed { .. } => Ok(Completion::Completed),
-        TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => {
-            Err(format!("incomplete: {}\n{INCOMPLETE_IN_NEXTEST}", crate::report::inert(&reason))
-                .into())
-        }
+        TestOutcome::Incomplete { reason } if env::var_os("NEXTEST").is_some() => Err(format!(
+            "incomplete: {}\n{INCOMPLETE_IN_NEXTEST}",
+            crate::report::escape_ci_commands(&reason)
+        )
+        .into()),
         TestOutcome::Incomplete { reason } => {
-            Ok(Completion::ignored_with(crate::report::inert(&reason)))
+            Ok(Completion::ignored_with(crate::report::escape_ci_commands(&reason)))
         }
         TestOutcome::Failed { report } => Err(report.into()),
     })

@@ -1,7 +1,7 @@
 //! The outcome of one test.
 
 use crate::{
-    report::{Format, Run, Style},
+    report::{Format, RunReport, Style},
     scenario::protocol::TestOutcome,
     verdicts::{Exit, Outcome, ScenarioResult, Verdict},
 };
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 impl TestOutcome {
     /// Judges a run that holds only the scenarios of one test.
-    pub(super) fn of(run: &Run, is_variant: bool) -> Self {
+    pub(super) fn from_run(run: &RunReport, is_variant: bool) -> Self {
         let ending = run.exit();
         let verdict = &run.verdict;
 

@@ -1,11 +1,11 @@
 //! Which test each scenario belongs to, and when a test is complete.
 
 use crate::{
-    cli::target::Place,
-    report::Run,
+    cli::target::TargetArgs,
+    report::RunReport,
     scenario::{
         case::{Case, VARIANT},
-        protocol::{Message, TestFilter, TestOutcome},
+        protocol::{RunMessage, TestFilter, TestOutcome},
     },
     verdicts::{ScenarioResult, survival::Event},
 };
@@ -21,7 +21,7 @@ pub(super) struct Test {
 }
 
 impl Test {
-    fn for_case(case: &Case, place: &Place) -> Self {
+    fn for_case(case: &Case, place: &TargetArgs) -> Self {
         let is_variant = case.is_tagged(VARIANT);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
@@ -33,7 +33,7 @@ impl Test {
 }
 
 /// The tests on a target, in the order of the features.
-pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
+pub(super) fn tests(cases: &[Case], place: &TargetArgs) -> Vec<Test> {
     let mut seen = BTreeSet::new();
     cases
         .iter()
@@ -44,7 +44,7 @@ pub(super) fn tests(cases: &[Case], place: &Place) -> Vec<Test> {
 
 /// The tests of one run. It is empty unless a test program started the run.
 #[derive(Default)]
-pub(in crate::cli) struct Plan {
+pub(in crate::cli) struct TestPlan {
     /// The test of each case.
     tests: Vec<Test>,
     /// The results by test name and index of the case. `None` until the case has finished.
@@ -53,11 +53,11 @@ pub(in crate::cli) struct Plan {
     pub(in crate::cli) skipped_events: BTreeSet<Event>,
 }
 
-impl Plan {
+impl TestPlan {
     /// Removes the cases of skipped tests, and plans the others.
     pub(in crate::cli) fn select(
         filter: Option<TestFilter>,
-        place: &Place,
+        place: &TargetArgs,
         cases: &mut Vec<Case>,
     ) -> Self {
         let mut plan = Self::default();
@@ -80,7 +80,7 @@ impl Plan {
         &mut self,
         index: usize,
         result: &ScenarioResult,
-        judge: impl FnOnce(Vec<ScenarioResult>) -> Run,
+        judge: impl FnOnce(Vec<ScenarioResult>) -> RunReport,
     ) -> io::Result<()> {
         let Some(test) = self.tests.get(index) else { return Ok(()) };
         let results = self.results.entry(test.name.clone()).or_default();
@@ -90,7 +90,7 @@ impl Plan {
         }
 
         let scenarios = std::mem::take(results).into_values().flatten().collect();
-        let outcome = TestOutcome::of(&judge(scenarios), test.is_variant);
-        Message::Test { name: test.name.clone(), outcome }.send()
+        let outcome = TestOutcome::from_run(&judge(scenarios), test.is_variant);
+        RunMessage::Test { name: test.name.clone(), outcome }.send()
     }
 }

@@ -1,9 +1,9 @@
 //! Which commands work with what `doctor` found.
 
-use super::Row;
+use super::DoctorRow;
 use crate::{
     base::{
-        host::{Check, docker, pods, programs},
+        host::{HostCheck, docker, pods, programs},
         remedy::Os,
     },
     report::{Paint, Style},
@@ -20,7 +20,7 @@ enum TargetNeed {
 }
 
 /// A command or a kind of input, its target, and what else it needs.
-const COMMANDS: &[(&str, TargetNeed, &[&Check])] = &[
+const COMMANDS: &[(&str, TargetNeed, &[&HostCheck])] = &[
     ("check, list, init, explain, steps", TargetNeed::None, &[]),
     ("verify, fix, demo, mutate, images", TargetNeed::Default, &[]),
     ("gate", TargetNeed::Default, &[&programs::GIT]),
@@ -61,7 +61,7 @@ const COMMANDS: &[(&str, TargetNeed, &[&Check])] = &[
 
 /// The results of the checks, and what else decides whether a command works.
 pub(super) struct Commands<'r> {
-    pub(super) rows: &'r [Row],
+    pub(super) rows: &'r [DoctorRow],
     pub(super) os: Os,
     pub(super) has_feature: fn(&str) -> bool,
 }
@@ -80,7 +80,7 @@ impl Commands<'_> {
 
     /// Returns the names of the needed checks that failed, and the install command if this build
     /// lacks the target's Cargo feature.
-    fn lacks(&self, target: &TargetNeed, checks: &[&Check]) -> Vec<String> {
+    fn lacks(&self, target: &TargetNeed, checks: &[&HostCheck]) -> Vec<String> {
         let mut missing = Vec::new();
         for row in self.rows {
             let is_listed = checks.iter().any(|check| check.name == row.name);

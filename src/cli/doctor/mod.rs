@@ -4,10 +4,10 @@
 mod commands;
 mod resources;
 
-use super::{Arguments, Problem, output::print, target::has_feature};
+use super::{CliArguments, CommandError, output::print, target::has_feature};
 use crate::{
     base::{
-        host::{Check, Host, Status, ThisHost, docker, pods, programs},
+        host::{Host, HostCheck, HostCheckStatus, ThisHost, docker, pods, programs},
         remedy::Os,
     },
     report::{Paint, Style},
@@ -17,7 +17,7 @@ use crate::{
 use std::fmt::Write as _;
 
 /// Checks for any system.
-const EVERYWHERE: &[&Check] = &[
+const EVERYWHERE: &[&HostCheck] = &[
     &programs::KUSTOMIZE,
     &programs::HELM,
     &programs::GIT,
@@ -29,7 +29,7 @@ const EVERYWHERE: &[&Check] = &[
 ];
 
 /// Checks of the Linux kernel.
-const ON_LINUX: &[&Check] = &[
+const ON_LINUX: &[&HostCheck] = &[
     &docker::INOTIFY_LIMITS,
     &docker::BR_NETFILTER,
     &docker::USER_NAMESPACES,
@@ -40,22 +40,22 @@ const ON_LINUX: &[&Check] = &[
 ];
 
 /// The result of one check.
-struct Row {
+struct DoctorRow {
     name: &'static str,
     purpose: &'static str,
     /// Whether `verify` cannot run on its default target without it.
     is_required: bool,
-    status: Status,
+    status: HostCheckStatus,
 }
 
-impl Row {
+impl DoctorRow {
     fn fails(&self) -> bool {
-        matches!(self.status, Status::Fails(_))
+        matches!(self.status, HostCheckStatus::Fails(_))
     }
 }
 
 /// Prints the result of each check. The exit code says whether `verify` can run.
-pub(super) fn run(arguments: &Arguments, style: &Style) -> Result<Exit, Problem> {
+pub(super) fn run(arguments: &CliArguments, style: &Style) -> Result<Exit, CommandError> {
     let host = ThisHost { trial: node::trial() };
     let mut rows = check(&host);
     rows.extend(resources::rows(&host, arguments));
@@ -64,7 +64,7 @@ pub(super) fn run(arguments: &Arguments, style: &Style) -> Result<Exit, Problem>
     Ok(if commands.verify_lacks().is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
-fn check(host: &dyn Host) -> Vec<Row> {
+fn check(host: &dyn Host) -> Vec<DoctorRow> {
     let (kernel_checks, required) = match host.os() {
         Os::Linux => (ON_LINUX, [pods::NFT.name, pods::NAMESPACES.name]),
         Os::MacOs => (&[][..], [docker::CLIENT.name, docker::DAEMON.name]),
@@ -72,7 +72,7 @@ fn check(host: &dyn Host) -> Vec<Row> {
 
     let mut rows = Vec::new();
     for check in EVERYWHERE.iter().chain(kernel_checks) {
-        rows.push(Row {
+        rows.push(DoctorRow {
             name: check.name,
             purpose: check.purpose,
             is_required: required.contains(&check.name),
@@ -88,15 +88,15 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
     let width = commands.rows.iter().map(|row| row.name.len()).max().unwrap_or(0);
     for row in commands.rows {
         let (sign, detail) = match &row.status {
-            Status::Works(detail) => (style.paint(Paint::Good, "✓"), detail),
-            Status::Unknown(reason) => (style.paint(Paint::Quiet, "?"), reason),
-            Status::Fails(failure) if row.is_required => {
+            HostCheckStatus::Works(detail) => (style.paint(Paint::Good, "✓"), detail),
+            HostCheckStatus::Unknown(reason) => (style.paint(Paint::Quiet, "?"), reason),
+            HostCheckStatus::Fails(failure) if row.is_required => {
                 (style.paint(Paint::Bad, "✗"), &failure.reason)
             }
-            Status::Fails(failure) => (style.paint(Paint::Odd, "–"), &failure.reason),
+            HostCheckStatus::Fails(failure) => (style.paint(Paint::Warning, "–"), &failure.reason),
         };
         let _ = writeln!(out, "{sign} {:width$}  {detail}", row.name);
-        if let Status::Fails(failure) = &row.status {
+        if let HostCheckStatus::Fails(failure) = &row.status {
             for line in format!("for: {}\nfix: {}", row.purpose, failure.remedy).lines() {
                 let _ = writeln!(out, "  {:width$}  {}", "", style.paint(Paint::Quiet, line));
             }
@@ -105,7 +105,7 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
 
     let verdict = match commands.verify_lacks().len() {
         0 if !commands.official_image_starts() => style.paint(
-            Paint::Odd,
+            Paint::Warning,
             "verify can run here, but the official Redis image will not start: it needs a uid \
              range",
         ),
@@ -120,7 +120,7 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::host::recorded::Recorded;
+    use crate::base::host::recorded::RecordedHost;
     use std::{env, fs, path::Path};
 
     #[rstest::rstest]
@@ -129,7 +129,7 @@ mod tests {
     #[case("hosted-runner", false)]
     #[case("macos", true)]
     fn a_recorded_host_gets_its_report(#[case] name: &str, #[case] can_verify: bool) {
-        let host = Recorded::load(name);
+        let host = RecordedHost::load(name);
         let rows = check(&host);
         let commands = commands::Commands { rows: &rows, os: host.os(), has_feature: |_| true };
         assert_eq!(commands.verify_lacks().is_empty(), can_verify);
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn without_a_uid_range_the_last_line_warns_of_the_official_image() {
-        let status = Status::fails("tester has no uid range", "add one");
-        let rows = [Row {
+        let status = HostCheckStatus::fails("tester has no uid range", "add one");
+        let rows = [DoctorRow {
             name: pods::UID_RANGE.name,
             purpose: pods::UID_RANGE.purpose,
             is_required: false,

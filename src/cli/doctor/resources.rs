@@ -1,12 +1,12 @@
 //! The checks of `doctor` for resources: images, the programs that stand in for them, cores, open
 //! files and disk space.
 
-use super::{super::Arguments, Row};
+use super::{super::CliArguments, DoctorRow};
 use crate::{
     base::{
         host::{
-            Host, Status,
-            programs::{Version, installed},
+            Host, HostCheckStatus,
+            programs::{ProgramVersion, installed},
         },
         open_files,
         remedy::Os,
@@ -21,7 +21,7 @@ use crate::{
 };
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 
-pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
+pub(super) fn rows(host: &dyn Host, arguments: &CliArguments) -> Vec<DoctorRow> {
     let mut rows = Vec::new();
     // Elsewhere the container has its own programs and images.
     if host.os() == Os::Linux {
@@ -38,31 +38,31 @@ pub(super) fn rows(host: &dyn Host, arguments: &Arguments) -> Vec<Row> {
         "scenarios run at the same time, and Redis takes 10000 clients",
         open_files(),
     ));
-    rows.push(Row {
+    rows.push(DoctorRow {
         is_required: true,
         ..optional("disk", "volumes of the pods and evidence", disk())
     });
     rows
 }
 
-fn optional(name: &'static str, purpose: &'static str, status: Status) -> Row {
-    Row { name, purpose, is_required: false, status }
+fn optional(name: &'static str, purpose: &'static str, status: HostCheckStatus) -> DoctorRow {
+    DoctorRow { name, purpose, is_required: false, status }
 }
 
 /// Checks the programs of this machine that can run in place of images.
-fn stand_ins(host: &dyn Host) -> [Row; 6] {
+fn stand_ins(host: &dyn Host) -> [DoctorRow; 6] {
     let programs = Programs::new(BUILT_INS, &BTreeMap::new());
     let postgres = postgres(&programs);
     let redis_7_2 = redis_servers(
         &programs,
-        Version(7, 2),
+        ProgramVersion(7, 2),
         "`ci/bootstrap --all` in a checkout of redis-conformance, which installs Redis 8.8",
     );
     [
         required_without_registries(
             "redis-server",
             "runs in the pods if no image comes from a registry",
-            redis_servers(&programs, Version(0, 0), &apt_command("redis-server")),
+            redis_servers(&programs, ProgramVersion(0, 0), &apt_command("redis-server")),
         ),
         required_without_registries(
             "redis-cli",
@@ -84,61 +84,70 @@ fn stand_ins(host: &dyn Host) -> [Row; 6] {
     ]
 }
 
-fn required_without_registries(name: &'static str, purpose: &'static str, status: Status) -> Row {
-    Row { name, purpose, is_required: is_without_registries(), status }
+fn required_without_registries(
+    name: &'static str,
+    purpose: &'static str,
+    status: HostCheckStatus,
+) -> DoctorRow {
+    DoctorRow { name, purpose, is_required: is_without_registries(), status }
 }
 
 fn apt_command(package: &str) -> String {
     format!("`sudo apt-get install {package}`")
 }
 
-fn program(host: &dyn Host, name: &str, package: &str) -> Status {
+fn program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus {
     installed(host, name, &["--version"], &apt_command(package))
 }
 
 /// Lists the installed Redis servers that are not older than `oldest`.
-fn redis_servers(programs: &Programs, oldest: Version, install: &str) -> Status {
+fn redis_servers(programs: &Programs, oldest: ProgramVersion, install: &str) -> HostCheckStatus {
     let remedy = format!("install it with {install}");
     let servers = match programs.redis_servers() {
         Ok(servers) => servers,
-        Err(missing) => return Status::fails(missing.reason, remedy),
+        Err(missing) => return HostCheckStatus::fails(missing.reason, remedy),
     };
 
     let new_enough: Vec<String> = servers
         .iter()
-        .filter(|(version, _)| Version::find(version).is_none_or(|(version, _)| version >= oldest))
+        .filter(|(version, _)| {
+            ProgramVersion::find(version).is_none_or(|(version, _)| version >= oldest)
+        })
         .map(|(version, path)| format!("{version} at {}", path.display()))
         .collect();
     if new_enough.is_empty() {
-        Status::fails("each redis-server is older", remedy)
+        HostCheckStatus::fails("each redis-server is older", remedy)
     } else {
-        Status::Works(new_enough.join(", "))
+        HostCheckStatus::Works(new_enough.join(", "))
     }
 }
 
-fn postgres(programs: &Programs) -> Status {
+fn postgres(programs: &Programs) -> HostCheckStatus {
     match programs.image("postgres") {
         Ok(image) => {
             let path = image.programs.values().next_back();
-            Status::Works(path.map(|path| path.display().to_string()).unwrap_or_default())
+            HostCheckStatus::Works(path.map(|path| path.display().to_string()).unwrap_or_default())
         }
-        Err(missing) => {
-            Status::fails(missing.reason, format!("install it with {}", apt_command("postgresql")))
-        }
+        Err(missing) => HostCheckStatus::fails(
+            missing.reason,
+            format!("install it with {}", apt_command("postgresql")),
+        ),
     }
 }
 
 /// Reports where images come from and where they are cached, without contacting a registry.
-fn images(arguments: &Arguments) -> Status {
+fn images(arguments: &CliArguments) -> HostCheckStatus {
     if is_without_registries() {
-        return Status::fails(
+        return HostCheckStatus::fails(
             "from no registry: REDIS_CONFORMANCE_WITHOUT_REGISTRY is set",
             "run `unset REDIS_CONFORMANCE_WITHOUT_REGISTRY`",
         );
     }
     let registries = match arguments.config() {
         Ok(config) => config.registries,
-        Err(problem) => return Status::fails(problem.error.to_string(), "correct the config file"),
+        Err(problem) => {
+            return HostCheckStatus::fails(problem.error.to_string(), "correct the config file");
+        }
     };
 
     let source = if registries.offline {
@@ -153,34 +162,36 @@ fn images(arguments: &Arguments) -> Status {
         .collect();
     match cache().and_then(|folder| Ok((Store::open(&folder)?.list()?.len(), folder))) {
         Ok((number, folder)) => {
-            Status::Works(format!("{source}{mirrors}; {number} in {}", folder.display()))
+            HostCheckStatus::Works(format!("{source}{mirrors}; {number} in {}", folder.display()))
         }
-        Err(error) => Status::fails(
+        Err(error) => HostCheckStatus::fails(
             format!("they cannot be kept: {error}"),
             "name a folder for images in XDG_CACHE_HOME",
         ),
     }
 }
 
-fn cores() -> Status {
+fn cores() -> HostCheckStatus {
     match available_parallelism() {
-        Ok(cores) if cores.get() >= 2 => Status::Works(cores.to_string()),
-        Ok(cores) => Status::fails(cores.to_string(), "use two or more cores, or add `--jobs 2`"),
-        Err(error) => Status::Unknown(error.to_string()),
+        Ok(cores) if cores.get() >= 2 => HostCheckStatus::Works(cores.to_string()),
+        Ok(cores) => {
+            HostCheckStatus::fails(cores.to_string(), "use two or more cores, or add `--jobs 2`")
+        }
+        Err(error) => HostCheckStatus::Unknown(error.to_string()),
     }
 }
 
-fn open_files() -> Status {
+fn open_files() -> HostCheckStatus {
     match open_files::limit() {
-        limit if limit >= open_files::ENOUGH => Status::Works(limit.to_string()),
-        limit => Status::fails(
+        limit if limit >= open_files::ENOUGH => HostCheckStatus::Works(limit.to_string()),
+        limit => HostCheckStatus::fails(
             format!("the hard limit is {limit}, enough for `--jobs {}`", open_files::jobs()),
             open_files::REMEDY,
         ),
     }
 }
 
-fn disk() -> Status {
+fn disk() -> HostCheckStatus {
     const MIN_VOLUMES_MIB: u64 = 512;
     const MIN_EVIDENCE_MIB: u64 = 64;
     const REMEDY: &str = "free some disk space, or use a folder on another disk: TMPDIR for \
@@ -190,21 +201,24 @@ fn disk() -> Status {
         |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
     let temporary = match node::folder_of_runs() {
         Ok(folder) => folder,
-        Err(reason) => return Status::fails(reason, REMEDY),
+        Err(reason) => return HostCheckStatus::fails(reason, REMEDY),
     };
     match (free(&temporary), free(Path::new("."))) {
         (Ok(volumes), Ok(evidence))
             if volumes >= MIN_VOLUMES_MIB && evidence >= MIN_EVIDENCE_MIB =>
         {
-            Status::Works(format!("{volumes} MiB in {}, {evidence} MiB here", temporary.display()))
+            HostCheckStatus::Works(format!(
+                "{volumes} MiB in {}, {evidence} MiB here",
+                temporary.display()
+            ))
         }
-        (Ok(volumes), Ok(evidence)) => Status::fails(
+        (Ok(volumes), Ok(evidence)) => HostCheckStatus::fails(
             format!(
                 "{volumes} MiB in {} (512 wanted), {evidence} MiB here (64 wanted)",
                 temporary.display()
             ),
             REMEDY,
         ),
-        (Err(reason), _) | (_, Err(reason)) => Status::fails(reason, REMEDY),
+        (Err(reason), _) | (_, Err(reason)) => HostCheckStatus::fails(reason, REMEDY),
     }
 }

@@ -1,20 +1,20 @@
 //! Finds the documents of the built-in systems by their titles, and the manifests that they are
 //! about.
 
-use super::{Found, Problem, links::Links};
+use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
-        guard::real,
+        guard::canonical_path,
         home_under,
-        inventory::{Kind, markdown_files},
-        kustomization_in, normal, relative,
+        inventory::{CandidateKind, markdown_files},
+        kustomization_in, normalize_path, relative,
     },
     plan::{
         built_in::{BuiltIn, BuiltIns},
         spec::{Document, Markdown},
     },
-    scenario::selection::home::home,
+    scenario::selection::home::locate_built_ins,
 };
 use anyhow::Context as _;
 use std::{
@@ -31,20 +31,20 @@ pub(super) struct DocumentedSystem<'f> {
     pub(super) name: &'static str,
     pub(super) documents: Vec<PathBuf>,
     pub(super) manifests: Vec<PathBuf>,
-    pub(super) redis: &'f Found<'f>,
+    pub(super) redis: &'f DiscoveredRedis<'f>,
 }
 
 impl DocumentedSystem<'_> {
     pub(super) fn summary(&self) -> String {
-        let documents = listed(&self.documents);
+        let documents = join_paths(&self.documents);
         format!(
             "The built-in system {} tests the guarantees of {documents} (manifests: {}).",
             self.name,
-            listed(&self.manifests)
+            join_paths(&self.manifests)
         )
     }
 
-    pub(super) fn covers(&self, redis: &Found<'_>) -> bool {
+    pub(super) fn covers(&self, redis: &DiscoveredRedis<'_>) -> bool {
         let is_in_its_tree = redis.paths().iter().all(|path| is_below_any(path, &self.manifests));
         is_in_its_tree && redis.workload.name == self.redis.workload.name
     }
@@ -52,7 +52,7 @@ impl DocumentedSystem<'_> {
 
 pub(super) struct SystemSearch<'f> {
     pub(super) built_ins: BuiltIns,
-    pub(super) found: &'f [Found<'f>],
+    pub(super) found: &'f [DiscoveredRedis<'f>],
     /// The paths on the command line.
     pub(super) paths: &'f [PathBuf],
 }
@@ -63,7 +63,7 @@ impl<'f> SystemSearch<'f> {
     pub(super) fn run(
         &self,
         named: &[Markdown],
-    ) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), Problem> {
+    ) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), CommandError> {
         // What cannot be read may lie outside the paths that the user gave, so it is no error.
         let files = if named.is_empty() {
             markdown_files(Path::new(".")).unwrap_or_default()
@@ -71,9 +71,9 @@ impl<'f> SystemSearch<'f> {
             Vec::new()
         };
         let unnamed: Vec<Markdown> =
-            files.iter().filter_map(|file| Markdown::read(&normal(file)).ok()).collect();
+            files.iter().filter_map(|file| Markdown::read(&normalize_path(file)).ok()).collect();
         let temporary = tempfile::tempdir().context("there is no temporary folder")?;
-        let features = home(temporary.path(), Root::CURRENT)?.join("features");
+        let features = locate_built_ins(temporary.path(), BaseFolder::CURRENT)?.join("features");
 
         let mut systems = Vec::new();
         let mut remarks = Vec::new();
@@ -137,9 +137,9 @@ impl<'f> SystemSearch<'f> {
         system: &BuiltIn,
         documents: &[&Markdown],
         are_named: bool,
-    ) -> Option<&'f Found<'f>> {
-        let document = real(&documents.first()?.path);
-        let links = Links::of(documents.iter().copied());
+    ) -> Option<&'f DiscoveredRedis<'f>> {
+        let document = canonical_path(&documents.first()?.path);
+        let links = ManifestLinks::in_documents(documents.iter().copied());
         let is_asked_for = are_named || is_below_any(&document, self.paths);
 
         let mut ranked = Vec::new();
@@ -152,11 +152,11 @@ impl<'f> SystemSearch<'f> {
                 continue;
             }
 
-            let tree = real(&self.tree(system, redis)[0]);
+            let tree = canonical_path(&self.tree(system, redis)[0]);
             let shared_folders =
                 tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
             let rank = SystemRedisRank {
-                is_compose: redis.deployment.candidate.kind == Kind::Compose,
+                is_compose: redis.deployment.candidate.kind == CandidateKind::Compose,
                 has_name: Reverse(has_name),
                 links: Reverse(link_count),
                 shared_folders: Reverse(shared_folders),
@@ -170,14 +170,14 @@ impl<'f> SystemSearch<'f> {
 
     /// For an overlay, the folder that also holds its base, if that folder has the kustomization
     /// that the system applies.
-    fn tree(&self, system: &BuiltIn, redis: &Found<'_>) -> Vec<PathBuf> {
+    fn tree(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
         let candidate = &redis.deployment.candidate;
-        if candidate.kind == Kind::Kustomization {
-            let tree = home_under(candidate.path(), Root::CURRENT);
+        if candidate.kind == CandidateKind::Kustomization {
+            let tree = home_under(candidate.path(), BaseFolder::CURRENT);
             if is_below_any(&tree, self.paths)
-                && kustomization_in(&tree.join(system.entry), Root::CURRENT).is_some()
+                && kustomization_in(&tree.join(system.entry), BaseFolder::CURRENT).is_some()
             {
-                return vec![relative(&real(Path::new(".")), &real(&tree))];
+                return vec![relative(&canonical_path(Path::new(".")), &canonical_path(&tree))];
             }
         }
         redis.paths()
@@ -216,16 +216,16 @@ fn outlines(features: &Path) -> anyhow::Result<Outlines> {
 }
 
 /// Whether the system's name is a word of its namespace or its path.
-fn is_named_after(redis: &Found<'_>, system: &BuiltIn) -> bool {
+fn is_named_after(redis: &DiscoveredRedis<'_>, system: &BuiltIn) -> bool {
     let text = format!("{} {}", redis.workload.namespace, redis.deployment.candidate.name());
     text.split(|letter: char| !letter.is_alphanumeric())
         .any(|word| word.eq_ignore_ascii_case(system.name))
 }
 
-pub(super) fn listed(paths: &[PathBuf]) -> String {
+pub(super) fn join_paths(paths: &[PathBuf]) -> String {
     paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
 }
 
 fn is_below_any(path: &Path, folders: &[PathBuf]) -> bool {
-    folders.iter().any(|folder| real(path).starts_with(real(folder)))
+    folders.iter().any(|folder| canonical_path(path).starts_with(canonical_path(folder)))
 }

@@ -1,8 +1,8 @@
 //! Makes the Rules of a first feature from the sections of a document.
 
 use super::{
-    statements::{Statement, statements},
-    usual::{Claim, Topology, Usual},
+    statements::{DocumentStatement, statements},
+    usual::{ExampleTopology, RecognizedRule, RedisClaim},
     words::{NEGATIONS, Words},
 };
 use crate::{base::products::mentions_redis, plan::spec::Markdown};
@@ -41,25 +41,25 @@ const FIRM: &str =
 
 /// A Rule of the feature that `init` writes.
 #[derive(Debug)]
-pub(super) struct Rule {
+pub(super) struct DraftedRule {
     /// The citations of its sections. The text before the first heading has none.
     pub(super) sections: Vec<String>,
     /// The statements that its scenario is made from.
     pub(super) sources: Vec<String>,
-    pub(super) body: Body,
+    pub(super) body: RuleBody,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Body {
+pub(super) enum RuleBody {
     /// A recognized guarantee with its scenario.
-    Tried(Usual),
+    Tested(RecognizedRule),
     /// The statements of a section that no scenario tests. Never empty.
     Draft(Vec<String>),
 }
 
 /// Returns the Rules in the order of the document. Sections with the same scenario share a Rule.
-pub(super) fn rules(document: &Markdown, topology: Topology) -> Vec<Rule> {
-    let mut rules: Vec<Rule> = Vec::new();
+pub(super) fn rules(document: &Markdown, topology: ExampleTopology) -> Vec<DraftedRule> {
+    let mut rules: Vec<DraftedRule> = Vec::new();
     // `None` is the text before the first heading.
     let indices = std::iter::once(None).chain((0..document.sections.len()).map(Some));
     for index in indices {
@@ -71,8 +71,8 @@ pub(super) fn rules(document: &Markdown, topology: Topology) -> Vec<Rule> {
     rules
 }
 
-fn add_or_merge(rules: &mut Vec<Rule>, rule: Rule) {
-    let has_scenario = matches!(rule.body, Body::Tried(_));
+fn add_or_merge(rules: &mut Vec<DraftedRule>, rule: DraftedRule) {
+    let has_scenario = matches!(rule.body, RuleBody::Tested(_));
     let Some(existing) = rules.iter_mut().find(|other| has_scenario && other.body == rule.body)
     else {
         rules.push(rule);
@@ -90,7 +90,7 @@ fn add_or_merge(rules: &mut Vec<Rule>, rule: Rule) {
 /// Returns the heading of a section, after as many parent headings as make it unique.
 fn citation(document: &Markdown, index: usize) -> String {
     let mut cited = quotable_heading(document, index);
-    for parent in document.lineage(Some(index)).skip(1) {
+    for parent in document.self_and_ancestors(Some(index)).skip(1) {
         if document.find(&cited) == [index] {
             break;
         }
@@ -108,7 +108,7 @@ fn single_spaced(text: &str) -> String {
 }
 
 fn is_about_redis(text: &str) -> bool {
-    mentions_redis(text) || Words::of(text).has(REDIS_TERMS)
+    mentions_redis(text) || Words::new(text).has(REDIS_TERMS)
 }
 
 /// The server that a heading or a sentence is about.
@@ -121,7 +121,7 @@ enum MentionedServer {
 
 impl MentionedServer {
     fn in_text(text: &str) -> Option<Self> {
-        match (is_about_redis(text), Words::of(text).has(OTHER_SERVERS)) {
+        match (is_about_redis(text), Words::new(text).has(OTHER_SERVERS)) {
             (true, true) => Some(Self::Both),
             (true, false) => Some(Self::Redis),
             (false, true) => Some(Self::Other),
@@ -132,7 +132,7 @@ impl MentionedServer {
     /// Returns the server of the nearest heading that names one; `None` if it names Redis and
     /// another server. The default is Redis, because the user chose the document.
     fn in_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
-        for above in document.lineage(index) {
+        for above in document.self_and_ancestors(index) {
             match Self::in_text(&document.sections[above].heading) {
                 Some(Self::Both) => return None,
                 Some(server) if !document.is_title(above) => return Some(server),
@@ -144,7 +144,7 @@ impl MentionedServer {
 
     /// Returns the server that the statement or its lead names. A sentence such as "It keeps them
     /// for a day" is about the `previous` server.
-    fn in_statement(statement: &Statement, previous: Option<Self>) -> Option<Self> {
+    fn in_statement(statement: &DocumentStatement, previous: Option<Self>) -> Option<Self> {
         let named = Self::in_text(&statement.text)
             .or_else(|| Self::in_text(&statement.lead.all().join(" ")));
         let refers_back = statement.words.starts_with("it|its|this|they|their|data|the data|keys");
@@ -153,8 +153,8 @@ impl MentionedServer {
 }
 
 /// Whether a statement without a scenario deserves a draft.
-fn deserves_draft(statement: &Statement, is_hypothetical: bool) -> bool {
-    let Statement { words, lead, text, .. } = statement;
+fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool {
+    let DocumentStatement { words, lead, text, .. } = statement;
     let is_sentence = !text.ends_with([':', '?']) && words.all().len() >= 3;
     if statement.is_code || statement.is_instruction || !is_sentence {
         return false;
@@ -178,17 +178,21 @@ fn deserves_draft(statement: &Statement, is_hypothetical: bool) -> bool {
 fn heading_path(document: &Markdown, index: Option<usize>) -> Option<Words> {
     // The document's title names its subject, whatever other words it has.
     let headings: Vec<&str> = document
-        .lineage(index)
+        .self_and_ancestors(index)
         .filter(|index| !document.is_title(*index))
         .map(|index| document.sections[index].heading.as_str())
         .collect();
-    let words = Words::of(&headings.join(" "));
+    let words = Words::new(&headings.join(" "));
     let is_plan = headings.iter().any(|heading| heading.eq_ignore_ascii_case("plan"));
     if words.has(IGNORED) || is_plan { None } else { Some(words) }
 }
 
 /// Returns the Rules of one section, or of the text before the first heading, without citations.
-fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) -> Vec<Rule> {
+fn section_rules(
+    document: &Markdown,
+    index: Option<usize>,
+    topology: ExampleTopology,
+) -> Vec<DraftedRule> {
     let Some(headings) = heading_path(document, index) else { return Vec::new() };
     let is_hypothetical = headings.has(HYPOTHETICAL);
     let is_factual = !is_hypothetical && !headings.has(NEGATIONS);
@@ -197,14 +201,14 @@ fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) 
     let section = index.map(|index| &document.sections[index]);
     let name = section.map(|section| single_spaced(&section.heading)).unwrap_or_default();
     let text = section.map_or(&document.preamble, |section| &section.body);
-    let heading = Words::of(&name);
+    let heading = Words::new(&name);
 
     let mut section_statements = statements(text);
     let has_code = section_statements.iter().any(|statement| statement.is_code);
     // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
     if !section_statements.is_empty() {
         for statement in statements(&name) {
-            section_statements.push(Statement { is_code: true, ..statement });
+            section_statements.push(DocumentStatement { is_code: true, ..statement });
         }
     }
 
@@ -219,7 +223,7 @@ fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) 
             Some(MentionedServer::Other) | None => continue,
         };
         let scenarios = if is_factual && statement.is_claim && is_only_about_redis {
-            Claim { statement, heading: &heading, topology }.promises()
+            RedisClaim { statement, heading: &heading, topology }.recognized_rules()
         } else {
             Vec::new()
         };
@@ -229,7 +233,11 @@ fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) 
         }
         for scenario in scenarios {
             let sources = vec![source(statement, &name)];
-            rules.push(Rule { sections: Vec::new(), sources, body: Body::Tried(scenario) });
+            rules.push(DraftedRule {
+                sections: Vec::new(),
+                sources,
+                body: RuleBody::Tested(scenario),
+            });
         }
     }
 
@@ -242,13 +250,17 @@ fn section_rules(document: &Markdown, index: Option<usize>, topology: Topology) 
     }
 
     if !untested.is_empty() {
-        rules.push(Rule { sections: Vec::new(), sources: Vec::new(), body: Body::Draft(untested) });
+        rules.push(DraftedRule {
+            sections: Vec::new(),
+            sources: Vec::new(),
+            body: RuleBody::Draft(untested),
+        });
     }
     rules
 }
 
 /// Describes where a scenario comes from. `name` is the heading of the statement's section.
-fn source(statement: &Statement, name: &str) -> String {
+fn source(statement: &DocumentStatement, name: &str) -> String {
     if statement.is_code {
         format!("code or the heading of the section {name}")
     } else {

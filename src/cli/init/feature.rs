@@ -1,11 +1,12 @@
 //! The text of the first feature: for the use of a Redis, or for the promises of documents.
 
 use super::{
-    draft::{Body, Rule, rules},
-    usual::{Topology, Usual},
+    draft::{DraftedRule, RuleBody, rules},
+    usual::{ExampleTopology, RecognizedRule},
 };
 use crate::{
-    base::redact::Redactor, config_file::Use, manifest::applications::Usage, plan::spec::Markdown,
+    base::redact::Redactor, config_file::Use, manifest::applications::RedisUsage,
+    plan::spec::Markdown,
 };
 use std::fmt::Write as _;
 
@@ -20,7 +21,7 @@ const DRAFT_INSTRUCTIONS: &str =
 const MAX_QUOTE_LENGTH: usize = 120;
 
 /// Returns a feature that fits the use of a Redis. `start` is the step that starts Redis.
-pub(super) fn of_use(start: &str, usage: &Usage) -> String {
+pub(super) fn for_use(start: &str, usage: &RedisUsage) -> String {
     let start = format!("      {start}\n");
     let recovers = format!(
         "    Scenario: Redis is killed\n{start}      When Redis is killed\n      Then Redis \
@@ -68,10 +69,10 @@ fn survival_scenarios(start: &str, data: &str) -> String {
 
 /// Returns the feature for the documents, and a summary for the user. The feature is `None` if the
 /// documents guarantee nothing.
-pub(super) fn of_documents(
+pub(super) fn for_documents(
     documents: &[Markdown],
     start: &str,
-    topology: Topology,
+    topology: ExampleTopology,
     redactor: &Redactor,
 ) -> (Option<String>, String) {
     let mut text = format!("{HEAD}{DRAFT_INSTRUCTIONS}");
@@ -89,7 +90,7 @@ pub(super) fn of_documents(
 }
 
 /// Appends the number of Rules to `summary`, and the headings that are too ambiguous to cite.
-fn summarize(document: &Markdown, rules: &[Rule], summary: &mut String) {
+fn summarize(document: &Markdown, rules: &[DraftedRule], summary: &mut String) {
     let path = document.path.display();
     if rules.is_empty() {
         let _ =
@@ -97,7 +98,7 @@ fn summarize(document: &Markdown, rules: &[Rule], summary: &mut String) {
         return;
     }
 
-    let drafts = rules.iter().filter(|rule| matches!(rule.body, Body::Draft(_))).count();
+    let drafts = rules.iter().filter(|rule| matches!(rule.body, RuleBody::Draft(_))).count();
     let _ = writeln!(
         summary,
         "{path}: Rules with a scenario: {}; drafts, which are not tested: {drafts}.",
@@ -132,7 +133,7 @@ fn title(document: &Markdown, documents: &[Markdown]) -> String {
 }
 
 fn render_rule(
-    Rule { sections, sources, body }: &Rule,
+    DraftedRule { sections, sources, body }: &DraftedRule,
     number: usize,
     title: &str,
     start: &str,
@@ -147,7 +148,7 @@ fn render_rule(
         ),
     };
     match body {
-        Body::Tried(Usual { rule, scenario, steps }) => {
+        RuleBody::Tested(RecognizedRule { rule, scenario, steps }) => {
             let steps = steps.replace('\n', "\n      ");
             let sources = comments("From", sources, redactor);
             format!(
@@ -155,7 +156,7 @@ fn render_rule(
                  {scenario}\n      {start}\n      {steps}\n"
             )
         }
-        Body::Draft(statements) => {
+        RuleBody::Draft(statements) => {
             format!(
                 "\n  @REDIS-{number} @draft\n  Rule: {}\n    {citation}\n{}",
                 shorten(&redactor.text(&statements[0])),

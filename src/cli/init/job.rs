@@ -2,7 +2,7 @@
 
 use crate::{
     base::build::{COMMIT, ORIGIN},
-    manifest::guard::real,
+    manifest::guard::canonical_path,
 };
 use anyhow::Context as _;
 use std::{fmt::Write as _, path::Path};
@@ -12,7 +12,7 @@ const GATE: &str = "redis-conformance gate";
 
 /// The job, below the instructions for it. `config` is the file of `--config`.
 pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
-    let here = real(Path::new("."));
+    let here = canonical_path(Path::new("."));
     let repository = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
     let uses_gitlab =
         [repository, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists());
@@ -38,7 +38,7 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
         writeln!(out, "The job builds commit {commit}. Push it first if it is only local.")?;
     }
 
-    if let Some(config) = config.map(real) {
+    if let Some(config) = config.map(canonical_path) {
         let from_top = config.strip_prefix(repository).unwrap_or(&config).to_string_lossy();
         job = job.replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&from_top)?));
     }

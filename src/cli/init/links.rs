@@ -1,8 +1,8 @@
 //! Finds the manifests that a document links or names.
 
 use crate::{
-    base::root::Root,
-    manifest::{guard::real, is_manifest_name},
+    base::root::BaseFolder,
+    manifest::{guard::canonical_path, is_manifest_name},
     plan::spec::Markdown,
 };
 use std::{
@@ -11,15 +11,15 @@ use std::{
 };
 
 /// The existing folders and manifests that documents refer to, as real paths.
-pub(super) struct Links {
+pub(super) struct ManifestLinks {
     pub(super) named: BTreeSet<PathBuf>,
     /// The manifests that commands of kubectl apply, in their order.
     pub(super) applied: Vec<PathBuf>,
 }
 
-impl Links {
+impl ManifestLinks {
     /// Collects the paths. Each is relative to its document, or else to the current folder.
-    pub(super) fn of<'m>(documents: impl IntoIterator<Item = &'m Markdown>) -> Self {
+    pub(super) fn in_documents<'m>(documents: impl IntoIterator<Item = &'m Markdown>) -> Self {
         let mut named = BTreeSet::new();
         let mut applied = Vec::new();
         for document in documents {
@@ -39,8 +39,8 @@ impl Links {
     /// Counts the named paths that are equal to, below or above one of `paths`. Being below the
     /// current folder does not count, because everything is.
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
-        let here = real(Path::new("."));
-        let paths: Vec<PathBuf> = paths.iter().map(|path| real(path)).collect();
+        let here = canonical_path(Path::new("."));
+        let paths: Vec<PathBuf> = paths.iter().map(|path| canonical_path(path)).collect();
         let leads_to = |link: &Path, path: &Path| {
             (link.starts_with(path) && path != here) || path.starts_with(link)
         };
@@ -63,7 +63,7 @@ fn named_path(document: &Markdown, word: &str) -> Option<PathBuf> {
     let candidates = [document.path.with_file_name(word), word.into()];
     let path =
         candidates.iter().find(|path| if is_file { path.is_file() } else { path.is_dir() })?;
-    Some(real(path))
+    Some(canonical_path(path))
 }
 
 /// The arguments of `-f` in each `kubectl apply` or `kubectl create` of a text.
@@ -88,10 +88,11 @@ fn applied_paths(text: &str) -> Vec<String> {
 /// The file, or the manifests directly in the folder.
 fn files_of(document: &Markdown, path: &str) -> Vec<PathBuf> {
     let candidates = [document.path.with_file_name(path), path.into()];
-    let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| real(path)) else {
+    let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| canonical_path(path))
+    else {
         return Vec::new();
     };
-    let Ok(entries) = Root::CURRENT.entries(&path) else { return vec![path] };
+    let Ok(entries) = BaseFolder::CURRENT.entries(&path) else { return vec![path] };
     let mut files: Vec<PathBuf> =
         entries.into_iter().filter(|file| is_manifest_name(file)).collect();
     files.sort();

@@ -1,11 +1,11 @@
 //! Chooses the plain manifests of a new system: what its documents apply, with their applications,
 //! and no alternatives.
 
-use super::{Found, links::Links};
+use super::{DiscoveredRedis, links::ManifestLinks};
 use crate::manifest::{
     ManifestSet, Object, Roles,
-    guard::real,
-    inventory::{Kind, is_example},
+    guard::canonical_path,
+    inventory::{CandidateKind, is_example},
     is_kustomization_file, relative,
 };
 use std::{
@@ -25,13 +25,13 @@ impl Manifests {
     ///
     /// A folder with a file that is no manifest cannot be read as a whole, so its
     /// files are the last choice.
-    pub(super) fn choices(redis: &Found<'_>, links: &Links) -> Vec<Self> {
+    pub(super) fn choices(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Vec<Self> {
         let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
         let Some(own_files) = plain_files(redis) else { return vec![whole] };
 
         let chosen = choose(&redis.own_file(), &own_files, links);
         let is_whole = own_files == chosen.iter().cloned().collect();
-        let here = real(Path::new("."));
+        let here = canonical_path(Path::new("."));
         let files = Self {
             paths: chosen.iter().map(|file| relative(&here, file)).collect(),
             with: Vec::new(),
@@ -41,20 +41,25 @@ impl Manifests {
 }
 
 /// The files that give the objects of a deployment; `None` if any is rendered.
-fn plain_files(redis: &Found<'_>) -> Option<BTreeSet<PathBuf>> {
+fn plain_files(redis: &DiscoveredRedis<'_>) -> Option<BTreeSet<PathBuf>> {
     let (set, releases) = redis.deployment.loaded.as_ref().ok()?;
-    if redis.deployment.candidate.kind != Kind::Manifests || !releases.declared.is_empty() {
+    if redis.deployment.candidate.kind != CandidateKind::Manifests || !releases.declared.is_empty()
+    {
         return None;
     }
     let files: BTreeSet<PathBuf> =
-        set.objects.iter().map(|object| real(&object.place.file)).collect();
+        set.objects.iter().map(|object| canonical_path(&object.place.file)).collect();
     files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
 }
 
 /// Chooses the files of a system. If two files define one object differently, the one that the
 /// documents apply or name wins.
-fn choose(redis_file: &Path, deployment_files: &BTreeSet<PathBuf>, links: &Links) -> Vec<PathBuf> {
-    let here = real(Path::new("."));
+fn choose(
+    redis_file: &Path,
+    deployment_files: &BTreeSet<PathBuf>,
+    links: &ManifestLinks,
+) -> Vec<PathBuf> {
+    let here = canonical_path(Path::new("."));
     let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
     let documents_apply_redis = is_applied(redis_file);
 

@@ -15,25 +15,25 @@ mod usual;
 mod words;
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     charts::ChartFlags,
     headings,
     list::{inventory, runtime},
     output::print,
 };
 use crate::{
-    base::{redact::Redactor, root::Root, trust::Trust},
+    base::{redact::Redactor, root::BaseFolder, trust::Trust},
     config_file::{Config, FILE},
     manifest::{
-        Index, LoadOptions, ManifestSet, ObjectKey, Roles,
-        applications::{Applications, Usage},
+        LoadOptions, ManifestSet, ObjectIndex, ObjectKey, Roles,
+        applications::{ApplicationAnalysis, RedisUsage},
         compose::{Development, in_compose_words},
-        guard::real,
-        inventory::{Candidate, Deployment, OnBuildError},
-        normal, relative,
+        guard::canonical_path,
+        inventory::{DeploymentCandidate, DiscoveredDeployment, OnBuildError},
+        normalize_path, relative,
     },
     plan::spec::Markdown,
-    report::{command_line, inert},
+    report::{command_line, escape_ci_commands},
     survival::run::peers,
     systems::BUILT_INS,
     verdicts::Exit,
@@ -41,7 +41,7 @@ use crate::{
 use anyhow::Context as _;
 use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
-use links::Links;
+use links::ManifestLinks;
 use manifests::Manifests;
 use serde_json::Value;
 use std::{
@@ -52,7 +52,7 @@ use std::{
     io::Write as _,
     path::{Path, PathBuf},
 };
-use usual::Topology;
+use usual::ExampleTopology;
 
 const SECRET_OMITTED: &str =
     "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
@@ -90,21 +90,21 @@ pub(super) struct Init {
 }
 
 /// A Redis that was discovered in the repository.
-struct Found<'d> {
-    deployment: &'d Deployment,
+struct DiscoveredRedis<'d> {
+    deployment: &'d DiscoveredDeployment,
     workload: ObjectKey,
     is_replica: bool,
-    usage: Usage,
+    usage: RedisUsage,
 }
 
 /// The Redis that the feature is about.
 struct Example<'f> {
-    found: &'f Found<'f>,
+    found: &'f DiscoveredRedis<'f>,
     /// The manifests of its system.
     manifests: Manifests,
     /// The shortest name that no other Redis of its system has.
     name: String,
-    topology: Topology,
+    topology: ExampleTopology,
     /// The YAML lines of the key `start` of its system.
     start: String,
 }
@@ -116,16 +116,22 @@ struct NewSystemNames {
 }
 
 impl Init {
-    pub(super) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let names = self.new_names();
         let feature_file = Path::new(&names.feature_file);
         let config_file = arguments.config.as_deref().unwrap_or(Path::new(FILE));
-        let config =
-            Config::find_before(arguments.config.as_deref(), Some(feature_file), Root::CURRENT)
-                .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+        let config = Config::find_before(
+            arguments.config.as_deref(),
+            Some(feature_file),
+            BaseFolder::CURRENT,
+        )
+        .map_err(|error| CommandError { exit: Exit::Usage, error: error.into() })?;
         let mut documents = self.documents()?;
         if let Some(missing) = self.values.iter().find(|path| !path.exists()) {
-            return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
+            return Err(CommandError::usage(format!(
+                "--values: {} does not exist",
+                missing.display()
+            )));
         }
 
         let inventory =
@@ -147,7 +153,8 @@ impl Init {
             !built_in.iter().any(|system| system.documents.contains(&document.path))
         });
         let candidates = self.needing_a_feature(&found, &built_in, &documents);
-        let example = self.example(candidates, &Links::of(&documents), &config)?;
+        let example =
+            self.example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
 
         let mut entries = self.built_in_entries(&built_in, &config);
         let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
@@ -158,7 +165,7 @@ impl Init {
         let is_new =
             write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
         for line in built_in.iter().map(DocumentedSystem::summary).chain(remarks) {
-            let _ = writeln!(out, "{}", inert(&line));
+            let _ = writeln!(out, "{}", escape_ci_commands(&line));
         }
 
         if let Some(example) = &example {
@@ -202,10 +209,10 @@ impl Init {
     /// The Redis that a new feature may be about. A built-in system brings its own features.
     fn needing_a_feature<'f>(
         &self,
-        found: &'f [Found<'f>],
+        found: &'f [DiscoveredRedis<'f>],
         built_in: &[DocumentedSystem<'_>],
         to_draft: &[Markdown],
-    ) -> Vec<&'f Found<'f>> {
+    ) -> Vec<&'f DiscoveredRedis<'f>> {
         if self.documents.is_empty() {
             return found
                 .iter()
@@ -250,14 +257,14 @@ impl Init {
     }
 
     /// Reads the files of `--document`, skipping duplicates.
-    fn documents(&self) -> Result<Vec<Markdown>, Problem> {
+    fn documents(&self) -> Result<Vec<Markdown>, CommandError> {
         let mut documents: Vec<Markdown> = Vec::new();
         for path in &self.documents {
-            if documents.iter().any(|known| real(&known.path) == real(path)) {
+            if documents.iter().any(|known| canonical_path(&known.path) == canonical_path(path)) {
                 continue;
             }
-            let document = Markdown::read(&normal(path))
-                .map_err(|error| Problem::usage(format!("{error:#}")))?;
+            let document = Markdown::read(&normalize_path(path))
+                .map_err(|error| CommandError::usage(format!("{error:#}")))?;
             documents.push(document);
         }
         Ok(documents)
@@ -267,10 +274,10 @@ impl Init {
     /// connections. It must be there when its paths are read as those of a system.
     fn example<'f>(
         &self,
-        mut ranked: Vec<&'f Found<'f>>,
-        links: &Links,
+        mut ranked: Vec<&'f DiscoveredRedis<'f>>,
+        links: &ManifestLinks,
         config: &Config,
-    ) -> Result<Option<Example<'f>>, Problem> {
+    ) -> Result<Option<Example<'f>>, CommandError> {
         ranked.sort_by_cached_key(|redis| ExampleRank::new(redis, links));
         let chart_options = self.charts.charts().options(&self.values, &[], config);
         let options = LoadOptions::new(chart_options, Trust::inherited());
@@ -279,7 +286,7 @@ impl Init {
         for redis in ranked {
             for manifests in Manifests::choices(redis, links) {
                 let deployment = runtime.block_on(Box::pin(
-                    Candidate::of_paths(&manifests.paths, &options).load(&options),
+                    DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
                 ));
                 let Ok((set, _)) = &deployment.loaded else { continue };
                 if let Some(example) = Example::new(redis, manifests, set, &deployment.roles) {
@@ -351,13 +358,13 @@ impl Init {
 /// Returns each Redis of the deployments. Those named for development count only if there is no
 /// other.
 fn discover_redis<'d>(
-    deployments: &'d [Deployment],
+    deployments: &'d [DiscoveredDeployment],
     config: &Config,
     redactor: &Redactor,
-) -> Vec<Found<'d>> {
+) -> Vec<DiscoveredRedis<'d>> {
     let mut discovered = Vec::new();
     for deployment in deployments {
-        discovered.extend(Found::in_deployment(deployment, config, redactor));
+        discovered.extend(DiscoveredRedis::in_deployment(deployment, config, redactor));
     }
     if discovered.iter().any(|redis| redis.usage.development != Some(Development::Named)) {
         discovered.retain(|redis| redis.usage.development != Some(Development::Named));
@@ -378,7 +385,7 @@ struct ExampleRank {
 }
 
 impl ExampleRank {
-    fn new(redis: &Found<'_>, links: &Links) -> Self {
+    fn new(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Self {
         let candidate = &redis.deployment.candidate;
         let own_file = redis.own_file();
         let apply_order = links.applied.iter().position(|file| *file == own_file);
@@ -393,12 +400,12 @@ impl ExampleRank {
     }
 }
 
-impl<'d> Found<'d> {
+impl<'d> DiscoveredRedis<'d> {
     /// The file of its workload, as a real path.
     fn own_file(&self) -> PathBuf {
         let server =
             self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
-        server.map(|server| real(&server.id.place.file)).unwrap_or_default()
+        server.map(|server| canonical_path(&server.id.place.file)).unwrap_or_default()
     }
 
     /// The paths of its deployment, and the file of its workload.
@@ -413,15 +420,15 @@ impl<'d> Found<'d> {
 
     /// Returns each Redis of a deployment, and adds the deployment's secrets to `redactor`.
     fn in_deployment(
-        deployment: &'d Deployment,
+        deployment: &'d DiscoveredDeployment,
         config: &Config,
         redactor: &Redactor,
     ) -> Vec<Self> {
         let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
-        let index = Index::of(set);
-        let roles = Roles::of_index(&index);
-        let applications = Applications::of(&index, &roles);
-        applications.teach_secrets(redactor);
+        let index = ObjectIndex::new(set);
+        let roles = Roles::from_index(&index);
+        let applications = ApplicationAnalysis::analyze(&index, &roles);
+        applications.register_secrets(redactor);
         set.teach_secrets(redactor);
 
         let discovered = roles.redis.iter().map(|redis| Self {
@@ -438,7 +445,7 @@ impl<'d> Found<'d> {
         if candidate.paths.len() == 1 {
             vec![candidate.name().into()]
         } else {
-            candidate.paths.iter().map(|path| normal(path)).collect()
+            candidate.paths.iter().map(|path| normalize_path(path)).collect()
         }
     }
 }
@@ -446,7 +453,7 @@ impl<'d> Found<'d> {
 impl<'f> Example<'f> {
     /// Returns `None` if `set` lacks the Redis, or if the Redis has no unique name there.
     fn new(
-        found: &'f Found<'f>,
+        found: &'f DiscoveredRedis<'f>,
         manifests: Manifests,
         set: &ManifestSet,
         roles: &Roles,
@@ -471,7 +478,7 @@ impl<'f> Example<'f> {
 
         let peers = peers(roles, redis);
         let redis_workloads = peers.iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-        let topology = Topology {
+        let topology = ExampleTopology {
             has_replicas: redis.server.replicas != Some(1) || redis_workloads > 1,
             has_sentinels: peers.iter().any(|(_, is_sentinel)| *is_sentinel),
             is_cluster: redis.is_cluster(),
@@ -487,10 +494,10 @@ impl<'f> Example<'f> {
         deployments: usize,
         redactor: &Redactor,
         out: &mut String,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         let start = format!("Given Redis {} runs", Value::from(self.name.as_str()));
-        let (drafted, summary) = feature::of_documents(documents, &start, self.topology, redactor);
-        let text = drafted.unwrap_or_else(|| feature::of_use(&start, &self.found.usage));
+        let (drafted, summary) = feature::for_documents(documents, &start, self.topology, redactor);
+        let text = drafted.unwrap_or_else(|| feature::for_use(&start, &self.found.usage));
 
         if create(file, &text, out)? && !documents.is_empty() {
             let choice =
@@ -500,9 +507,9 @@ impl<'f> Example<'f> {
                 if self.topology.is_compose { in_compose_words(&workload) } else { workload };
             let about = format!(
                 "It is about {workload} (manifests: {}).{choice}",
-                built_in::listed(&self.manifests.paths)
+                built_in::join_paths(&self.manifests.paths)
             );
-            let _ = write!(out, "{}", inert(&format!("{about}\n{summary}")));
+            let _ = write!(out, "{}", escape_ci_commands(&format!("{about}\n{summary}")));
         }
         Ok(())
     }
@@ -510,7 +517,7 @@ impl<'f> Example<'f> {
 
 /// Makes a path relative to the folder of the config file.
 fn from_config(path: &Path, config: &Config) -> String {
-    let here = relative(&real(&config.folder), &real(Path::new(".")));
+    let here = relative(&canonical_path(&config.folder), &canonical_path(Path::new(".")));
     if here == Path::new(".") {
         path.display().to_string()
     } else {
@@ -525,7 +532,7 @@ fn write_config(
     entries: &str,
     are_needed: bool,
     out: &mut String,
-) -> Result<bool, Problem> {
+) -> Result<bool, CommandError> {
     let systems = if entries.is_empty() { String::new() } else { format!("systems:\n{entries}") };
     let settings = format!("{uses}{systems}");
     let is_new = create(file, &settings, out)?;
@@ -538,15 +545,15 @@ fn write_config(
         );
     }
     if !is_new && are_needed {
-        let _ = writeln!(out, "It needs this system:\n\n{}", inert(&systems));
+        let _ = writeln!(out, "It needs this system:\n\n{}", escape_ci_commands(&systems));
     } else if !is_new {
-        let _ = writeln!(out, "It would hold:\n\n{}", inert(&settings));
+        let _ = writeln!(out, "It would hold:\n\n{}", escape_ci_commands(&settings));
     }
     Ok(is_new)
 }
 
 /// Writes a file unless it exists, and reports the outcome in `out`. Returns whether it wrote it.
-fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, Problem> {
+fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandError> {
     let written = match fs::File::create_new(path) {
         Ok(mut file) => file.write_all(text.as_bytes()),
         Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
@@ -561,8 +568,8 @@ fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, Problem> {
 }
 
 /// Returns the key `uses` of the config file, with a line for each name of a Redis.
-fn uses(found: &[Found<'_>], redactor: &Redactor) -> String {
-    let mut by_name: BTreeMap<&str, Vec<&Usage>> = BTreeMap::new();
+fn uses(found: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
+    let mut by_name: BTreeMap<&str, Vec<&RedisUsage>> = BTreeMap::new();
     for redis in found {
         by_name.entry(&redis.workload.name).or_default().push(&redis.usage);
     }
@@ -575,7 +582,7 @@ fn uses(found: &[Found<'_>], redactor: &Redactor) -> String {
 }
 
 /// Returns the line for all Redis called `name`. It is commented out if their use is unclear.
-fn use_line(name: &str, usages: &[&Usage], redactor: &Redactor) -> String {
+fn use_line(name: &str, usages: &[&RedisUsage], redactor: &Redactor) -> String {
     let first = usages[0];
     if let Some(purpose) = &first.purpose
         && usages.iter().all(|usage| usage.kind() == first.kind())

@@ -9,9 +9,9 @@ const MAX_SUGGESTIONS: usize = 10;
 
 /// The lines of the key, with a comment that names what else could start.
 pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
-    let started: Vec<String> = set.setting_redis_up(roles).into_iter().map(name).collect();
+    let started: Vec<String> = set.redis_setup_jobs(roles).into_iter().map(name).collect();
     let others: Vec<String> = set
-        .beside_redis(roles)
+        .non_redis_workloads(roles)
         .into_iter()
         .map(name)
         .filter(|name| !started.contains(name))

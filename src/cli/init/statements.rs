@@ -1,7 +1,7 @@
 //! Splits the text of a section into statements, and classifies each as a claim, an
 //! instruction or a plan.
 
-use super::words::{NEGATIONS, Words, is};
+use super::words::{NEGATIONS, Words, matches_any};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// Phrases that mark a sentence as hypothetical, or as true only in another environment.
@@ -32,7 +32,7 @@ const FAULTS: &str =
 
 /// A sentence, an item of a list, a row of a table or a block of code.
 #[derive(Debug)]
-pub(super) struct Statement {
+pub(super) struct DocumentStatement {
     pub(super) text: String,
     pub(super) words: Words,
     /// The sentence that introduces its list or its code.
@@ -46,14 +46,14 @@ pub(super) struct Statement {
     pub(super) is_claim: bool,
 }
 
-impl Statement {
+impl DocumentStatement {
     /// Splits the statement at punctuation and conjunctions. A negation applies to one clause.
     pub(super) fn clauses(&self) -> Vec<Words> {
         let mut text = self.text.clone();
         for separator in [", ", " - ", " but ", " and ", " so "] {
             text = text.replace(separator, ";");
         }
-        text.split([';', '—', '–', '(', ')']).map(Words::of).collect()
+        text.split([';', '—', '–', '(', ')']).map(Words::new).collect()
     }
 }
 
@@ -74,19 +74,19 @@ fn is_hedged(words: &Words) -> bool {
 }
 
 fn names_fault(words: &[&str]) -> bool {
-    words.iter().any(|word| is(word, FAULTS) || word.parse::<u64>().is_ok())
+    words.iter().any(|word| matches_any(word, FAULTS) || word.parse::<u64>().is_ok())
 }
 
 /// Whether the text starts with an imperative, possibly after a label: `Backup: Consider …`.
 fn is_instruction(text: &str) -> bool {
-    let is_imperative = |part: &str| Words::of(part).starts_with(INSTRUCTIONS);
+    let is_imperative = |part: &str| Words::new(part).starts_with(INSTRUCTIONS);
     is_imperative(text) || text.split_once(": ").is_some_and(|(_, rest)| is_imperative(rest))
 }
 
 /// Collects statements from the events of the Markdown parser.
 #[derive(Default)]
 struct StatementReader {
-    statements: Vec<Statement>,
+    statements: Vec<DocumentStatement>,
     /// The text of the current block.
     text: String,
     /// The last sentence before the current block.
@@ -106,8 +106,8 @@ impl StatementReader {
         if is_code {
             leads.push(&self.last_sentence);
         }
-        let words = Words::of(&text);
-        let lead = Words::of(&leads.join(" "));
+        let words = Words::new(&text);
+        let lead = Words::new(&leads.join(" "));
 
         // Code is classified by its lead alone.
         let is_prose = !is_code;
@@ -118,7 +118,7 @@ impl StatementReader {
         let has_uncertain_text = is_prose && (is_hedged(&words) || text.ends_with('?'));
         let is_uncertain = is_uncertain || has_uncertain_lead || has_uncertain_text;
 
-        self.statements.push(Statement {
+        self.statements.push(DocumentStatement {
             text,
             words,
             lead,
@@ -136,7 +136,7 @@ impl StatementReader {
         for sentence in sentences(&std::mem::take(&mut self.text)) {
             self.push(sentence.clone(), false, is_uncertain);
             // In a paragraph, a condition holds for the sentences after it too.
-            is_uncertain |= is_hedged(&Words::of(&sentence));
+            is_uncertain |= is_hedged(&Words::new(&sentence));
             self.last_sentence = sentence;
             self.is_open_task = false;
         }
@@ -151,7 +151,7 @@ impl StatementReader {
 }
 
 /// Splits Markdown into statements. Skips struck-out text, table headers and front matter.
-pub(super) fn statements(markdown: &str) -> Vec<Statement> {
+pub(super) fn statements(markdown: &str) -> Vec<DocumentStatement> {
     let mut reader = StatementReader::default();
     let mut is_struck = false;
     let options = Options::ENABLE_TABLES

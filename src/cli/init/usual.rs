@@ -4,13 +4,13 @@
 //! scenario. In a list of phrases, `|` separates them and `*` stands for the rest of a word.
 
 use super::{
-    statements::Statement,
-    words::{NEGATIONS, WordContext, Words, is},
+    statements::DocumentStatement,
+    words::{NEGATIONS, WordContext, Words, matches_any},
 };
 
 /// The traits of a deployment that decide which scenarios fit it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Topology {
+pub(super) struct ExampleTopology {
     pub(super) has_replicas: bool,
     pub(super) has_sentinels: bool,
     pub(super) is_cluster: bool,
@@ -19,7 +19,7 @@ pub(super) struct Topology {
 
 /// A Rule with its scenario.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Usual {
+pub(super) struct RecognizedRule {
     /// The name of the Rule. It claims no more than the steps test.
     pub(super) rule: String,
     pub(super) scenario: String,
@@ -28,10 +28,10 @@ pub(super) struct Usual {
 }
 
 /// A statement that asserts something about Redis, with the heading of its section.
-pub(super) struct Claim<'c> {
-    pub(super) statement: &'c Statement,
+pub(super) struct RedisClaim<'c> {
+    pub(super) statement: &'c DocumentStatement,
     pub(super) heading: &'c Words,
-    pub(super) topology: Topology,
+    pub(super) topology: ExampleTopology,
 }
 
 const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more than|maximum|max";
@@ -59,7 +59,7 @@ const POLICIES: [&str; 8] = [
     "volatile-ttl",
 ];
 
-impl Usual {
+impl RecognizedRule {
     fn new(rule: impl Into<String>, scenario: impl Into<String>, steps: impl Into<String>) -> Self {
         Self { rule: rule.into(), scenario: scenario.into(), steps: steps.into() }
     }
@@ -77,9 +77,9 @@ fn unanimous<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Option<T> {
     values.all(|value| value == first).then_some(first)
 }
 
-impl Claim<'_> {
+impl RedisClaim<'_> {
     /// Returns a Rule for each common guarantee that the claim makes.
-    pub(super) fn promises(&self) -> Vec<Usual> {
+    pub(super) fn recognized_rules(&self) -> Vec<RecognizedRule> {
         let mut rules = self.settings();
         if self.statement.is_code {
             rules.extend(self.backup());
@@ -144,7 +144,7 @@ impl Claim<'_> {
     }
 
     /// Recognizes that all data, no data or all but the latest data survives `fault`.
-    fn persistence(&self, fault: &str) -> Option<Usual> {
+    fn persistence(&self, fault: &str) -> Option<RecognizedRule> {
         let restart_target = self.restart_target();
         let is_about_other_things = self.has(
             "connection*|config|configuration|setting*|backup*|log|logs|acl*|script*|address*\
@@ -167,7 +167,7 @@ impl Claim<'_> {
             }
             let rule = format!("At most {time} of writes are lost when Redis is {fault}");
             let check = format!("at most {time} of acknowledged writes are lost");
-            return Some(Usual::after_writes(rule, "keep writing", fault, &check));
+            return Some(RecognizedRule::after_writes(rule, "keep writing", fault, &check));
         }
 
         let redis_restarts = restart_target == RestartTarget::Redis;
@@ -199,7 +199,7 @@ impl Claim<'_> {
         unanimous(answers.into_iter().flatten())
     }
 
-    fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<Usual> {
+    fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<RecognizedRule> {
         // A heading such as "Persistence" claims nothing.
         let is_stated = redis_restarts
             || self
@@ -209,10 +209,15 @@ impl Claim<'_> {
         }
 
         let rule = format!("Acknowledged writes survive when Redis is {fault}");
-        Some(Usual::after_writes(rule, "have written", fault, "no acknowledged writes are lost"))
+        Some(RecognizedRule::after_writes(
+            rule,
+            "have written",
+            fault,
+            "no acknowledged writes are lost",
+        ))
     }
 
-    fn total_loss(&self, fault: &str) -> Option<Usual> {
+    fn total_loss(&self, fault: &str) -> Option<RecognizedRule> {
         // One kind of persistence may be off and the other on, and a replica keeps the data of its
         // master.
         let is_partial = self.has(
@@ -224,11 +229,16 @@ impl Claim<'_> {
         }
 
         let rule = format!("All data is lost when Redis is {fault}");
-        Some(Usual::after_writes(rule, "have written", fault, "all acknowledged writes are lost"))
+        Some(RecognizedRule::after_writes(
+            rule,
+            "have written",
+            fault,
+            "all acknowledged writes are lost",
+        ))
     }
 
     /// Recognizes a save rule, such as "snapshots every 60 seconds if 10000 keys changed".
-    fn snapshots(&self) -> Option<Usual> {
+    fn snapshots(&self) -> Option<RecognizedRule> {
         if self.affirms("snapshot*|rdb") != Some(true) {
             return None;
         }
@@ -252,11 +262,11 @@ impl Claim<'_> {
         );
         let check =
             format!("Then Redis takes a snapshot after {seconds} seconds if {keys} keys changed");
-        Some(Usual::new(rule, "The save rules are read", check))
+        Some(RecognizedRule::new(rule, "The save rules are read", check))
     }
 
     /// Recognizes an automatic failover, with or without a time limit.
-    fn failover(&self) -> Option<Usual> {
+    fn failover(&self) -> Option<RecognizedRule> {
         let phrases = "failover|fail over|fails over|promot*|takes over|take over|new master";
         let is_promised = self.affirms(phrases) == Some(true);
         let can_fail_over = self.topology.has_sentinels || self.topology.is_cluster;
@@ -278,7 +288,7 @@ impl Claim<'_> {
             }
             None => "2 minutes".to_owned(),
         };
-        Some(Usual::new(
+        Some(RecognizedRule::new(
             format!("A replica takes over{within} when the master is stopped"),
             "The master is stopped",
             format!("When the master is stopped\nThen another Redis is master within {time}"),
@@ -286,8 +296,8 @@ impl Claim<'_> {
     }
 
     /// Returns a Rule for each setting to which the claim gives exactly one value.
-    fn settings(&self) -> Vec<Usual> {
-        let Statement { words, is_code, .. } = self.statement;
+    fn settings(&self) -> Vec<RecognizedRule> {
+        let DocumentStatement { words, is_code, .. } = self.statement;
         // `appendonly no` denies nothing.
         let is_denied =
             !*is_code && words.count(NEGATIONS) > words.count("appendonly no|appendfsync no");
@@ -308,7 +318,7 @@ impl Claim<'_> {
         let mut rules = Vec::new();
         for (name, value) in settings {
             let Some(value) = value else { continue };
-            rules.push(Usual::new(
+            rules.push(RecognizedRule::new(
                 format!("Redis runs with {name} {}", value.trim_matches('"')),
                 "The setting is read",
                 format!("Then the setting \"{name}\" of each Redis is {value}"),
@@ -318,7 +328,7 @@ impl Claim<'_> {
     }
 
     /// Recognizes that Redis evicts keys, or that it never does.
-    fn eviction(&self) -> Option<Usual> {
+    fn eviction(&self) -> Option<RecognizedRule> {
         if self.has("pod|pods|node|nodes|alert*|rate|metric*|total|ttl|expir*|invalidat*") {
             return None;
         }
@@ -329,7 +339,7 @@ impl Claim<'_> {
                 "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy} not \
                  \"noeviction\""
             );
-            return Some(Usual::new(
+            return Some(RecognizedRule::new(
                 "Redis has a memory limit and a policy that evicts",
                 "The settings are read",
                 steps,
@@ -343,7 +353,7 @@ impl Claim<'_> {
         if !is_general {
             return None;
         }
-        Some(Usual::new(
+        Some(RecognizedRule::new(
             "Redis runs with maxmemory-policy noeviction",
             "The setting is read",
             format!("Then {policy} \"noeviction\""),
@@ -351,7 +361,7 @@ impl Claim<'_> {
     }
 
     /// Recognizes that Redis requires a password.
-    fn login(&self) -> Option<Usual> {
+    fn login(&self) -> Option<RecognizedRule> {
         let is_about_other_login = self.has(
             "jwt|oauth|token*|api|reset|hash*|dashboard|grafana|ui|sentinel*|exporter|admin*\
              |staff|customer*",
@@ -365,7 +375,7 @@ impl Claim<'_> {
         if !is_stated && !self.implies_password() {
             return None;
         }
-        Some(Usual::new(
+        Some(RecognizedRule::new(
             "Redis refuses clients without a password",
             "A client sends no password",
             "When \"PING\" is sent to each Redis without a password\nThen each answer is \
@@ -395,7 +405,7 @@ impl Claim<'_> {
     }
 
     /// Recognizes that Redis cannot be reached from outside the cluster.
-    fn exposure(&self) -> Option<Usual> {
+    fn exposure(&self) -> Option<RecognizedRule> {
         if self.has("metric*|exporter|password*|secret*|dashboard") {
             return None;
         }
@@ -413,7 +423,7 @@ impl Claim<'_> {
         if !is_internal && !is_closed {
             return None;
         }
-        Some(Usual::new(
+        Some(RecognizedRule::new(
             "No object exposes Redis to the outside",
             "The manifests are searched",
             "Then no object exposes Redis outside the cluster",
@@ -421,7 +431,7 @@ impl Claim<'_> {
     }
 
     /// Recognizes the common backup commands, and rewrites them for the tested manifests.
-    fn backup(&self) -> Option<Usual> {
+    fn backup(&self) -> Option<RecognizedRule> {
         let is_about_backup =
             self.heading.has("backup*|back up") || self.statement.lead.has("backup*|back up");
         if !is_about_backup || self.topology.is_cluster || self.topology.is_compose {
@@ -445,7 +455,7 @@ impl Claim<'_> {
             "And clients have written keys\n{steps}\nThen a new Redis that loads \"dump.rdb\" has \
              every acknowledged write"
         );
-        Some(Usual::new(
+        Some(RecognizedRule::new(
             format!("A finished snapshot by {method} holds every acknowledged write"),
             "A new Redis loads a copy of it",
             steps,
@@ -470,18 +480,18 @@ fn is_restart_of_redis(mention: &WordContext<'_>) -> bool {
 
     // "a restart of the shop"
     if let ["of", rest @ ..] = mention.after.as_slice()
-        && let Some(object) = rest.iter().find(|word| !is(word, FILLERS))
+        && let Some(object) = rest.iter().find(|word| !matches_any(word, FILLERS))
     {
-        return is(object, REDIS);
+        return matches_any(object, REDIS);
     }
 
-    let mut before = mention.before.iter().copied().filter(|word| !is(word, FILLERS));
+    let mut before = mention.before.iter().copied().filter(|word| !matches_any(word, FILLERS));
     match before.next() {
         None => true,
-        Some("server") => before.next().is_some_and(|word| is(word, REDIS)),
+        Some("server") => before.next().is_some_and(|word| matches_any(word, REDIS)),
         Some(word) => {
-            is(word, REDIS)
-                || is(word, "across|on|upon|after|between|at|if|when|every|each|surviv*")
+            matches_any(word, REDIS)
+                || matches_any(word, "across|on|upon|after|between|at|if|when|every|each|surviv*")
         }
     }
 }
@@ -490,10 +500,11 @@ fn is_restart_of_redis(mention: &WordContext<'_>) -> bool {
 fn stated_choice(words: &Words, name: &str, values: &str) -> Option<String> {
     let mut stated_values = Vec::new();
     for mention in words.around(name) {
-        stated_values.extend(mention.after.into_iter().find(|word| !is(word, "is|to|set")));
+        stated_values
+            .extend(mention.after.into_iter().find(|word| !matches_any(word, "is|to|set")));
     }
     let value = unanimous(stated_values.into_iter())?;
-    is(value, values).then(|| format!("\"{value}\""))
+    matches_any(value, values).then(|| format!("\"{value}\""))
 }
 
 /// Returns the size after a mention of maxmemory. In prose, the size may also come before it.
@@ -502,7 +513,7 @@ fn stated_size(mention: &WordContext<'_>, is_code: bool) -> Option<String> {
         .after
         .iter()
         .copied()
-        .skip_while(|word| is(word, "is|of|to|set|at|limit"))
+        .skip_while(|word| matches_any(word, "is|of|to|set|at|limit"))
         .collect();
     if let [number, unit, ..] = after.as_slice()
         && let Some(following_size) = size(number, unit)
@@ -553,11 +564,12 @@ mod tests {
     const LOGIN: &str = "Redis refuses clients without a password";
     const INSIDE: &str = "No object exposes Redis to the outside";
 
-    fn rules(text: &str, topology: Topology) -> String {
-        let (statements, heading) = (statements(text), Words::of("Notes"));
+    fn rules(text: &str, topology: ExampleTopology) -> String {
+        let (statements, heading) = (statements(text), Words::new("Notes"));
         let claims = statements.iter().filter(|statement| statement.is_claim);
-        let all = claims
-            .flat_map(|statement| Claim { statement, heading: &heading, topology }.promises());
+        let all = claims.flat_map(|statement| {
+            RedisClaim { statement, heading: &heading, topology }.recognized_rules()
+        });
         all.map(|usual| usual.rule).collect::<Vec<_>>().join("; ")
     }
 
@@ -646,7 +658,7 @@ mod tests {
     #[case("Backups are kept across restarts.", "")]
     #[case::no_replica_to_take_over("Failover is automatic.", "")]
     fn a_claim_makes_only_the_promise_that_it_states(#[case] text: &str, #[case] expected: &str) {
-        assert_eq!(rules(text, Topology::default()), expected);
+        assert_eq!(rules(text, ExampleTopology::default()), expected);
     }
 
     #[rstest]
@@ -662,7 +674,11 @@ mod tests {
         assert_eq!(
             rules(
                 text,
-                Topology { has_replicas: true, has_sentinels: true, ..Topology::default() }
+                ExampleTopology {
+                    has_replicas: true,
+                    has_sentinels: true,
+                    ..ExampleTopology::default()
+                }
             ),
             expected
         );

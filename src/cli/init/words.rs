@@ -54,7 +54,7 @@ impl fmt::Display for StatedTime {
 }
 
 impl Words {
-    pub(super) fn of(text: &str) -> Self {
+    pub(super) fn new(text: &str) -> Self {
         let text = text
             .to_lowercase()
             .replace('’', "'")
@@ -153,7 +153,7 @@ fn needle(phrase: &str) -> String {
 }
 
 /// Whether a word matches one of the patterns, which `|` separates.
-pub(super) fn is(word: &str, patterns: &str) -> bool {
+pub(super) fn matches_any(word: &str, patterns: &str) -> bool {
     patterns.split('|').any(|pattern| match pattern.strip_suffix('*') {
         Some(stem) => word.starts_with(stem),
         None => word == pattern,
@@ -168,7 +168,7 @@ mod tests {
     #[case("`--maxmemory-policy` isn’t set", "maxmemory policy is not set")]
     #[case("10,000 keys in 1.5s on k8s, v1.2.", "10000 keys in 1.5 s on k8s v1 2")]
     fn a_text_becomes_words(#[case] text: &str, #[case] expected: &str) {
-        assert_eq!(Words::of(text).all().join(" "), expected);
+        assert_eq!(Words::new(text).all().join(" "), expected);
     }
 
     proptest::proptest! {
@@ -176,7 +176,7 @@ mod tests {
 
         #[test]
         fn each_word_of_a_text_is_found_in_it(text in "[a-cé0-2İ❌.,<' -]{0,30}") {
-            let words = Words::of(&text);
+            let words = Words::new(&text);
             assert!(words.all().iter().all(|word| words.has(word) && !words.around(word).is_empty()), "{words:?}");
         }
     }

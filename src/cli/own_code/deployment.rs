@@ -1,8 +1,11 @@
 //! The handle on a running deployment.
 
 use crate::{
-    report::inert,
-    scenario::protocol::{Answered, Ask, Question, Refusal, Replied, Reply, Served},
+    report::escape_ci_commands,
+    scenario::protocol::{
+        FixtureServer, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply, ScenarioRequest,
+        ScenarioRequestError,
+    },
 };
 use redis::{AsyncConnectionConfig, aio::MultiplexedConnection};
 use std::{fmt, net::SocketAddr, time::Duration};
@@ -40,9 +43,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// }
 /// ```
 pub struct Deployment {
-    pub(super) asks: UnboundedSender<Question>,
+    pub(super) asks: UnboundedSender<PendingRequest>,
     /// The program of a fixture. It is dropped after `asks`.
-    pub(super) served: Option<Served>,
+    pub(super) served: Option<FixtureServer>,
 }
 
 impl fmt::Debug for Deployment {
@@ -73,7 +76,7 @@ impl Deployment {
     /// The step is violated, is unknown, cannot run on this target, or checks something that did
     /// not happen.
     pub async fn step(&self, text: impl Into<String>) -> Result<(), Error> {
-        show_notes(self.ask(Ask::Steps(text.into())).await?)
+        show_notes(self.ask(ScenarioRequest::Steps(text.into())).await?)
     }
 
     /// The last answer to the last request.
@@ -97,7 +100,7 @@ impl Deployment {
     /// # Errors
     /// No step has sent a request.
     pub async fn answers(&self) -> Result<Vec<Answer>, Error> {
-        let Reply::Answers(answers) = self.ask(Ask::Answers).await? else {
+        let ScenarioReply::Answers(answers) = self.ask(ScenarioRequest::Answers).await? else {
             return Err(Error::unexpected_reply());
         };
         Ok(answers.into_iter().map(Answer).collect())
@@ -112,7 +115,9 @@ impl Deployment {
     /// # Errors
     /// The manifests have no such Service, or it has several ports and none is named.
     pub async fn address(&self, service: &str) -> Result<SocketAddr, Error> {
-        let Reply::Address(address) = self.ask(Ask::Service(service.to_owned())).await? else {
+        let ScenarioReply::Address(address) =
+            self.ask(ScenarioRequest::Service(service.to_owned())).await?
+        else {
             return Err(Error::unexpected_reply());
         };
         Ok(address)
@@ -127,8 +132,9 @@ impl Deployment {
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis(&self) -> Result<redis::Client, Error> {
-        redis::Client::open(self.redis_url().await?)
-            .map_err(|error| Error(Refusal::no_verdict(format!("no client can be made: {error}"))))
+        redis::Client::open(self.redis_url().await?).map_err(|error| {
+            Error(ScenarioRequestError::no_verdict(format!("no client can be made: {error}")))
+        })
     }
 
     /// A new connection of [`Self::redis`] that waits up to a minute to connect and for each reply.
@@ -145,7 +151,9 @@ impl Deployment {
         let connected =
             self.redis().await?.get_multiplexed_async_connection_with_config(&config).await;
         connected.map_err(|error| {
-            Error(Refusal::no_verdict(format!("the master does not accept a connection: {error}")))
+            Error(ScenarioRequestError::no_verdict(format!(
+                "the master does not accept a connection: {error}"
+            )))
         })
     }
 
@@ -154,18 +162,18 @@ impl Deployment {
     /// # Errors
     /// Redis does not run, or it is a Redis Cluster.
     pub async fn redis_url(&self) -> Result<String, Error> {
-        let Reply::Url(url) = self.ask(Ask::Master).await? else {
+        let ScenarioReply::Url(url) = self.ask(ScenarioRequest::Master).await? else {
             return Err(Error::unexpected_reply());
         };
         Ok(url.0)
     }
 
-    pub(super) async fn ask(&self, ask: Ask) -> Result<Reply, Error> {
+    pub(super) async fn ask(&self, ask: ScenarioRequest) -> Result<ScenarioReply, Error> {
         self.pass_on(ask).await.map_err(Error)
     }
 
     /// Sends a call to the running scenario, and waits for its reply.
-    pub(super) async fn pass_on(&self, ask: Ask) -> Replied {
+    pub(super) async fn pass_on(&self, ask: ScenarioRequest) -> ReplyResult {
         let (reply_sender, reply) = oneshot::channel();
         self.asks.send((ask, reply_sender)).map_err(|_| ended())?;
         reply.await.map_err(|_| ended())?
@@ -173,21 +181,21 @@ impl Deployment {
 }
 
 /// Prints the notes in the reply to a step call to standard error.
-pub(super) fn show_notes(reply: Reply) -> Result<(), Error> {
-    let Reply::Done(notes) = reply else { return Err(Error::unexpected_reply()) };
+pub(super) fn show_notes(reply: ScenarioReply) -> Result<(), Error> {
+    let ScenarioReply::Done(notes) = reply else { return Err(Error::unexpected_reply()) };
     for note in &notes {
-        eprintln!("{}", inert(note));
+        eprintln!("{}", escape_ci_commands(note));
     }
     Ok(())
 }
 
-pub(super) fn ended() -> Refusal {
-    Refusal::no_verdict("the deployment has ended")
+pub(super) fn ended() -> ScenarioRequestError {
+    ScenarioRequestError::no_verdict("the deployment has ended")
 }
 
 /// The response to a request that a step sent. `Debug` shows it without passwords.
 #[derive(Clone)]
-pub struct Answer(Answered);
+pub struct Answer(RecordedAnswer);
 
 impl Answer {
     /// The reply of Redis, the body of an HTTP response, or the output of a command. A list has
@@ -226,7 +234,7 @@ impl fmt::Debug for Answer {
 /// Why a deployment did not start or a call failed, with the cause and the manifest's line where
 /// they are known. It holds no password.
 #[derive(Clone)]
-pub struct Error(pub(super) Refusal);
+pub struct Error(pub(super) ScenarioRequestError);
 
 impl Error {
     /// Whether the manifests are at fault. Any other error says nothing about them.
@@ -236,7 +244,7 @@ impl Error {
     }
 
     fn unexpected_reply() -> Self {
-        Self(Refusal::no_verdict(
+        Self(ScenarioRequestError::no_verdict(
             "the reply does not fit the call; this is a bug in redis-conformance",
         ))
     }

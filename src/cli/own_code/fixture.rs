@@ -4,7 +4,7 @@ use super::{
     deployment::{Deployment, Error, ended, show_notes},
     program,
 };
-use crate::scenario::protocol::{Ask, Served};
+use crate::scenario::protocol::{FixtureServer, ScenarioRequest};
 use std::{
     ffi::{OsStr, OsString},
     fmt,
@@ -105,9 +105,9 @@ impl DeploymentBuilder {
 
         let (asks, questions) = unbounded_channel();
         let (reply_sender, first_reply) = oneshot::channel();
-        let first_question = (Ask::Steps(first_step), reply_sender);
+        let first_question = (ScenarioRequest::Steps(first_step), reply_sender);
         let served =
-            Served::start(&program, &arguments, first_question, questions).map_err(Error)?;
+            FixtureServer::start(&program, &arguments, first_question, questions).map_err(Error)?;
         let deployment = Deployment { asks, served: Some(served) };
 
         let reply = first_reply.await.unwrap_or_else(|_| Err(ended()));

@@ -7,7 +7,7 @@
 use super::serve::read_input;
 use crate::{
     cli::progress::interruption,
-    scenario::protocol::{Hidden, Message, Reply},
+    scenario::protocol::{Hidden, RunMessage, ScenarioReply},
     survival::traffic::{Client, Endpoint},
     targets::{Attached, docker::Conversation},
 };
@@ -75,8 +75,8 @@ async fn pass_replies(
         };
         let Some(line) = line else { return Ok(()) };
         match line.parse() {
-            Ok(Message::Reply(Ok(reply))) => {
-                Message::Reply(Ok(ports.translate(reply).await?)).send()?;
+            Ok(RunMessage::Reply(Ok(reply))) => {
+                RunMessage::Reply(Ok(ports.translate(reply).await?)).send()?;
             }
             _ => writeln!(io::stdout(), "{line}")?,
         }
@@ -92,18 +92,20 @@ struct PortForwards {
 
 impl PortForwards {
     /// Replaces the container's address in a reply with the forwarded one.
-    async fn translate(&mut self, reply: Reply) -> anyhow::Result<Reply> {
+    async fn translate(&mut self, reply: ScenarioReply) -> anyhow::Result<ScenarioReply> {
         Ok(match reply {
-            Reply::Address(remote) => Reply::Address(self.forward(remote.port()).await?),
-            Reply::Url(Hidden(url)) => {
+            ScenarioReply::Address(remote) => {
+                ScenarioReply::Address(self.forward(remote.port()).await?)
+            }
+            ScenarioReply::Url(Hidden(url)) => {
                 let remote_port = url.parse::<Endpoint>()?.port;
                 let local_port = self.forward(remote_port).await?.port();
                 // The login is percent-encoded, so it has no slash.
-                Reply::Url(Hidden(
+                ScenarioReply::Url(Hidden(
                     url.replace(&format!(":{remote_port}/"), &format!(":{local_port}/")),
                 ))
             }
-            Reply::Done(_) | Reply::Answers(_) => reply,
+            ScenarioReply::Done(_) | ScenarioReply::Answers(_) => reply,
         })
     }
 

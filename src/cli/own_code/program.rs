@@ -6,7 +6,7 @@
 
 use crate::{
     base::build,
-    scenario::protocol::{EXAMPLE, PROGRAM, Refusal},
+    scenario::protocol::{EXAMPLE, PROGRAM, ScenarioRequestError},
 };
 use anyhow::{Context as _, ensure};
 use std::{
@@ -19,13 +19,15 @@ use std::{
 
 /// Returns the program that `REDIS_CONFORMANCE` names, or else the example of the crate under
 /// test, or else the program in `PATH`.
-pub(super) fn find() -> Result<OsString, Refusal> {
-    static CRATE_EXAMPLE: OnceLock<Result<Option<PathBuf>, Refusal>> = OnceLock::new();
+pub(super) fn find() -> Result<OsString, ScenarioRequestError> {
+    static CRATE_EXAMPLE: OnceLock<Result<Option<PathBuf>, ScenarioRequestError>> = OnceLock::new();
     if let Some(named) = env::var_os("REDIS_CONFORMANCE") {
         return Ok(named);
     }
     let example = CRATE_EXAMPLE
-        .get_or_init(|| example().map_err(|error| Refusal::no_verdict(format!("{error:#}"))))
+        .get_or_init(|| {
+            example().map_err(|error| ScenarioRequestError::no_verdict(format!("{error:#}")))
+        })
         .clone()?;
     Ok(example.map_or_else(|| PROGRAM.into(), PathBuf::into_os_string))
 }

@@ -5,12 +5,12 @@
 
 use super::steps::{Scenario, Steps};
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     cli::{
-        Problem,
+        CommandError,
         progress::{interrupt, on_thread},
-        session::Session,
-        what::{EVIDENCE, What},
+        session::RunSession,
+        what::{EVIDENCE, SelectionArgs},
     },
     config_file::Config,
     manifest::{Place, inventory::OnBuildError},
@@ -18,8 +18,8 @@ use crate::{
     report::{Event, Purpose},
     scenario::{
         case::{Case, DEPLOYS, DISRUPTIVE},
-        protocol::{Ask, Message, Refusal, Replied},
-        run::Keeping,
+        protocol::{ReplyResult, RunMessage, ScenarioRequest, ScenarioRequestError},
+        run::ScenarioKeeper,
         steps::own::{STEP_FORM, parse_steps},
     },
     verdicts::{Exit, Outcome, step_and_message},
@@ -36,10 +36,10 @@ const UNREADABLE: &str =
     "a call of the test cannot be read; use one build for the library and the program";
 
 /// Tells the test that its request is understood, and refuses what cannot be served.
-pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
-    Message::Accepted.send().context("standard output cannot be written to")?;
+pub(in crate::cli) fn accept(what: &SelectionArgs) -> Result<(), CommandError> {
+    RunMessage::Accepted.send().context("standard output cannot be written to")?;
     if what.selection().reads_standard_input() {
-        return Err(Problem::usage(
+        return Err(CommandError::usage(
             "a fixture cannot read manifests from standard input; write them to a file",
         ));
     }
@@ -47,11 +47,11 @@ pub(in crate::cli) fn accept(what: &What) -> Result<(), Problem> {
 }
 
 /// Serves the deployment until standard input ends.
-pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Problem> {
+pub(in crate::cli) fn run(mut what: SelectionArgs, config: &Config) -> Result<Exit, CommandError> {
     let mut lines = read_input()?;
-    let first = lines.blocking_recv().ok_or_else(Problem::interrupted)?;
-    let Ok(Ask::Steps(first_step)) = first.parse::<Ask>() else {
-        return Err(Problem::usage(UNREADABLE));
+    let first = lines.blocking_recv().ok_or_else(CommandError::interrupted)?;
+    let Ok(ScenarioRequest::Steps(first_step)) = first.parse::<ScenarioRequest>() else {
+        return Err(CommandError::usage(UNREADABLE));
     };
 
     let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
@@ -61,12 +61,12 @@ pub(in crate::cli) fn run(mut what: What, config: &Config) -> Result<Exit, Probl
     // A test could not say that it passed on a repaired copy.
     what.on_build_error = OnBuildError::Stop;
 
-    let mut session = Session::open(
+    let mut session = RunSession::open(
         &what,
         config,
         |runtime, events| on_thread(runtime, ignore(events)),
         false,
-        Keeping::default(),
+        ScenarioKeeper::default(),
     )?;
     let served = fixture_case(&session, &first_step, what.place.is_local())
         .and_then(|case| serve(&session, case, lines));
@@ -92,17 +92,17 @@ async fn ignore(mut events: UnboundedReceiver<Event>) {
 
 /// Builds the fixture's scenario. It may disrupt the cluster only with `has_own_cluster`.
 fn fixture_case(
-    session: &Session,
+    session: &RunSession,
     first_step: &str,
     has_own_cluster: bool,
-) -> Result<Case, Problem> {
+) -> Result<Case, CommandError> {
     let subject = match &session.subjects.all[..] {
         [only] => Arc::clone(only),
-        [] => return Err(Problem::usage(session.subjects.without_redis.join("; "))),
+        [] => return Err(CommandError::usage(session.subjects.without_redis.join("; "))),
         several => {
             let names: Vec<&str> =
                 several.iter().map(|subject| subject.system.name.as_str()).collect();
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "a fixture runs one deployment; name one of {}",
                 names.join(", ")
             )));
@@ -113,11 +113,12 @@ fn fixture_case(
     // The step may hold a password.
     session.redactor().learn_from_output(first_step.as_bytes());
     let mut written = parse_steps(first_step)
-        .map_err(|_| Problem::usage(format!("the first step is no step; {STEP_FORM}")))?;
-    written.extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(Problem::usage)?);
-    let own = definitions::of(&subject.system.documents, Root::CURRENT).map_err(Problem::usage)?;
+        .map_err(|_| CommandError::usage(format!("the first step is no step; {STEP_FORM}")))?;
+    written.extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(CommandError::usage)?);
+    let own = definitions::read_definitions(&subject.system.documents, BaseFolder::CURRENT)
+        .map_err(CommandError::usage)?;
     let steps = expand(&written, &place.file, &own)
-        .map_err(|error| Problem::usage(session.redactor().text(&error.to_string())))?;
+        .map_err(|error| CommandError::usage(session.redactor().text(&error.to_string())))?;
 
     // Any other scenario would run again without an exporter that crashes.
     let mut tags = vec![DEPLOYS];
@@ -139,25 +140,29 @@ fn fixture_case(
 }
 
 /// Runs the scenario. If it ends without an interruption, sends the reason to the test.
-fn serve(session: &Session, case: Case, lines: UnboundedReceiver<String>) -> Result<(), Problem> {
+fn serve(
+    session: &RunSession,
+    case: Case,
+    lines: UnboundedReceiver<String>,
+) -> Result<(), CommandError> {
     let lines = Mutex::new(lines);
     let remarks = session.remarks_so_far();
     let serving_step = async move |scenario: &mut Scenario| {
         answer_calls(scenario, &mut *lines.lock().await, &remarks).await
     };
     if !Steps::<()>::new().given(SERVING_STEP, serving_step).timeout(Duration::MAX).register() {
-        return Err(Problem::usage(
+        return Err(CommandError::usage(
             "a test program cannot serve a fixture; name the program redis-conformance",
         ));
     }
 
-    for result in &session.try_cases(Purpose::Verify, &[case]) {
+    for result in &session.run_cases(Purpose::Verify, &[case]) {
         if session.interrupted() {
             continue;
         }
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
         let (_, message) = step_and_message(&result.outcome);
-        let refusal = Refusal::explained(message, &result.findings, is_violation);
+        let refusal = ScenarioRequestError::explained(message, &result.findings, is_violation);
         send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect())
             .context("standard output cannot be written to")?;
     }
@@ -171,18 +176,18 @@ async fn answer_calls(
     lines: &mut UnboundedReceiver<String>,
     remarks: &impl Fn() -> BTreeSet<String>,
 ) -> anyhow::Result<()> {
-    send(scenario.deployment.pass_on(Ask::Earlier).await, remarks())?;
+    send(scenario.deployment.pass_on(ScenarioRequest::Earlier).await, remarks())?;
     while let Some(line) = lines.recv().await {
-        let replied = match line.parse::<Ask>() {
+        let replied = match line.parse::<ScenarioRequest>() {
             Ok(ask) => scenario.deployment.pass_on(ask).await,
-            Err(_) => Err(Refusal::no_verdict(UNREADABLE)),
+            Err(_) => Err(ScenarioRequestError::no_verdict(UNREADABLE)),
         };
         send(replied, remarks())?;
     }
     std::future::pending().await
 }
 
-fn send(replied: Replied, remarks: BTreeSet<String>) -> io::Result<()> {
-    Message::Remarks(remarks).send()?;
-    Message::Reply(replied).send()
+fn send(replied: ReplyResult, remarks: BTreeSet<String>) -> io::Result<()> {
+    RunMessage::Remarks(remarks).send()?;
+    RunMessage::Reply(replied).send()
 }

@@ -4,8 +4,8 @@ use super::deployment::Deployment;
 use crate::{
     cli::cargo_test::cargo_test,
     scenario::steps::{
-        Failure, Step,
-        own::{Function, Invocation, Keyword, RustStep, register},
+        Failure, StepResult,
+        own::{Keyword, RustStep, RustStepFunction, StepInvocation, register},
     },
 };
 use futures::future::LocalBoxFuture;
@@ -172,7 +172,9 @@ impl<S> fmt::Debug for Steps<S> {
 /// Adapts a [`StepFn`] to the untyped interface that the scenario runner calls.
 struct TypedFunction<F, S, P>(F, PhantomData<fn() -> (S, P)>);
 
-impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for TypedFunction<F, S, P> {
+impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
+    for TypedFunction<F, S, P>
+{
     fn parameters(&self) -> usize {
         F::PARAMETERS
     }
@@ -180,9 +182,9 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for TypedFuncti
     fn invoke<'a>(
         &'a self,
         stored: &'a mut Option<Box<dyn Any>>,
-        invocation: Invocation,
-    ) -> LocalBoxFuture<'a, Step> {
-        let Invocation { asks, arguments, doc_string, table } = invocation;
+        invocation: StepInvocation,
+    ) -> LocalBoxFuture<'a, StepResult> {
+        let StepInvocation { asks, arguments, doc_string, table } = invocation;
         let deployment = Deployment { asks, served: None };
         Box::pin(async move {
             let stored = stored.get_or_insert_with(|| {
@@ -204,7 +206,7 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> Function for TypedFuncti
 }
 
 mod sealed {
-    use super::{LocalBoxFuture, Scenario, Step};
+    use super::{LocalBoxFuture, Scenario, StepResult};
 
     pub trait Sealed<S, P>: Send + Sync + 'static {
         const PARAMETERS: usize;
@@ -213,27 +215,27 @@ mod sealed {
             &'a self,
             scenario: &'a mut Scenario<S>,
             arguments: Vec<String>,
-        ) -> LocalBoxFuture<'a, Step>;
+        ) -> LocalBoxFuture<'a, StepResult>;
     }
 
     pub trait Returned: 'static {
-        fn into_step_result(self) -> Step;
+        fn into_step_result(self) -> StepResult;
     }
 }
 
 impl Returned for () {
-    fn into_step_result(self) -> Step {
+    fn into_step_result(self) -> StepResult {
         Ok(())
     }
 }
 
 impl<E: Display + 'static> Returned for Result<(), E> {
-    fn into_step_result(self) -> Step {
+    fn into_step_result(self) -> StepResult {
         self.map_err(|error| Failure::violated(format!("{error:#}")))
     }
 }
 
-fn parse_argument<T: FromStr<Err: Display>>(text: &str) -> Step<T> {
+fn parse_argument<T: FromStr<Err: Display>>(text: &str) -> StepResult<T> {
     let remedy = "correct the step, or the type in its function";
     text.parse().map_err(|error| {
         Failure::broken(format!("{text:?} is no {}: {error}; {remedy}", type_name::<T>()))
@@ -254,7 +256,7 @@ macro_rules! step_fn {
                 &'a self,
                 scenario: &'a mut Scenario<S>,
                 arguments: Vec<String>,
-            ) -> LocalBoxFuture<'a, Step> {
+            ) -> LocalBoxFuture<'a, StepResult> {
                 Box::pin(async move {
                     let [$($value),*] = &arguments[..] else {
                         return Err(Failure::broken("the function takes other parameters"));

@@ -1,7 +1,7 @@
 //! Adds the built-in steps to a team's cucumber-rs suite.
 
 use super::deployment::{Deployment, show_notes};
-use crate::scenario::protocol::{Ask, ParsedStep};
+use crate::scenario::protocol::{ParsedStep, ScenarioRequest};
 use cucumber_rs::{
     World,
     codegen::{Regex, WorldInventory},
@@ -99,7 +99,7 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: 
 
     let later =
         world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
-    let request = Ask::StepBefore { step: to_parsed_step(step), later };
+    let request = ScenarioRequest::StepBefore { step: to_parsed_step(step), later };
     if let Err(error) = deployment.ask(request).await.and_then(show_notes) {
         panic!("{error}");
     }

@@ -1,13 +1,13 @@
 //! The page of commands. An option that several commands share is explained once.
 
 use super::assert_current;
-use crate::cli::{Arguments, headings::GLOBAL};
+use crate::cli::{CliArguments, headings::GLOBAL};
 use clap::{Arg, Command, CommandFactory as _};
 use std::{collections::BTreeMap, fmt::Write as _};
 
 #[test]
 fn the_page_of_commands_is_current() {
-    let mut program = Arguments::command();
+    let mut program = CliArguments::command();
     program.build();
     let shared = shared_options(&program);
 
@@ -147,14 +147,14 @@ fn text(help: Option<&impl ToString>) -> String {
 #[test]
 fn every_example_can_be_typed() {
     let mut seen = 0;
-    for command in Arguments::command().get_subcommands() {
+    for command in CliArguments::command().get_subcommands() {
         let help = notes_and_examples(command);
         let examples =
             help.lines().map(str::trim).filter_map(|line| line.strip_prefix("redis-conformance "));
         for example in examples {
             seen += 1;
             let words = example.split(" > ").next().unwrap_or_default().split_whitespace();
-            let parsed = Arguments::command()
+            let parsed = CliArguments::command()
                 .try_get_matches_from(std::iter::once("redis-conformance").chain(words));
             assert!(
                 parsed.is_ok(),

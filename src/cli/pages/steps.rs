@@ -1,7 +1,7 @@
 //! The pages of steps: the general ones, and all others by topic.
 
 use super::assert_current;
-use crate::cli::steps::{self, Listed};
+use crate::cli::steps::{self, ListedStep};
 use std::fmt::Write as _;
 
 const SOURCE: &str = "the steps and their comments";
@@ -41,7 +41,7 @@ const FREE_PARAMETERS: &str = "\
 #[test]
 fn the_pages_of_steps_are_current() {
     let built_in_steps = steps::built_in();
-    let (general, special): (Vec<Listed>, Vec<Listed>) =
+    let (general, special): (Vec<ListedStep>, Vec<ListedStep>) =
         built_in_steps.iter().cloned().partition(|step| step.is_general);
     assert_current(
         "steps",
@@ -55,11 +55,11 @@ fn the_pages_of_steps_are_current() {
     );
 }
 
-fn by_topic(steps: &[Listed]) -> impl Iterator<Item = &[Listed]> {
+fn by_topic(steps: &[ListedStep]) -> impl Iterator<Item = &[ListedStep]> {
     steps.chunk_by(|one, other| one.topic == other.topic)
 }
 
-fn contents(steps: &[Listed]) -> String {
+fn contents(steps: &[ListedStep]) -> String {
     let mut text = String::new();
     for topic in by_topic(steps).map(|steps| steps[0].topic) {
         let anchor = topic.to_lowercase().replace([',', ':', '`'], "").replace(' ', "-");
@@ -68,7 +68,7 @@ fn contents(steps: &[Listed]) -> String {
     text
 }
 
-fn sections(steps: &[Listed]) -> String {
+fn sections(steps: &[ListedStep]) -> String {
     let mut text = String::new();
     for of_topic in by_topic(steps) {
         let _ = write!(text, "\n## {}\n\n", of_topic[0].topic);
@@ -85,7 +85,7 @@ fn sections(steps: &[Listed]) -> String {
     text
 }
 
-fn parameters(steps: &[Listed]) -> String {
+fn parameters(steps: &[ListedStep]) -> String {
     let mut text = String::from("\n## Parameters\n\n| parameter | write |\n|---|---|\n");
     for kind in steps::parameters(steps) {
         let _ = writeln!(

@@ -1,17 +1,17 @@
 //! The provider for Kubernetes clusters. It connects to an existing cluster or creates one with
 //! kind or k3d, and cleans up after the run.
 
-use super::Place;
+use super::TargetArgs;
 use crate::{
     config_file::Config,
     manifest::Object,
     scenario::case::Provider,
     targets::{
         Target, TargetError,
-        image::{CLIENT_IMAGE, Programs, Replacement, supply::Supplier},
+        image::{CLIENT_IMAGE, Programs, Replacement, supply::ImageSupplier},
         kube::{
             Access, Cluster, Journal, source,
-            source::{Existing, Made, Maker, Source},
+            source::{ClusterTool, Existing, ManagedCluster, Source},
         },
     },
 };
@@ -29,12 +29,12 @@ use std::{
 use tokio::sync::OnceCell;
 
 /// A cluster, shared by all scenarios of the run.
-pub(in crate::cli) struct Shared {
-    place: Place,
+pub(in crate::cli) struct SharedCluster {
+    place: TargetArgs,
     keep: bool,
     needs_few_nodes: AtomicBool,
     programs: Programs,
-    supplier: Arc<Supplier>,
+    supplier: Arc<ImageSupplier>,
     state: OnceCell<ClusterResources>,
 }
 
@@ -45,12 +45,17 @@ struct ClusterResources {
     cluster: OnceCell<Arc<Cluster>>,
 }
 
-pub(super) fn maker(place: &Place) -> Maker {
-    if place.target == "k3d" { Maker::K3d } else { Maker::Kind }
+pub(super) fn maker(place: &TargetArgs) -> ClusterTool {
+    if place.target == "k3d" { ClusterTool::K3d } else { ClusterTool::Kind }
 }
 
-impl Shared {
-    pub(super) fn new(place: &Place, config: &Config, keep: bool, supplier: Supplier) -> Self {
+impl SharedCluster {
+    pub(super) fn new(
+        place: &TargetArgs,
+        config: &Config,
+        keep: bool,
+        supplier: ImageSupplier,
+    ) -> Self {
         let programs = Programs::new(config.built_ins, &config.images);
         Self {
             place: place.clone(),
@@ -82,8 +87,9 @@ impl Shared {
             Some(name) => name.clone(),
             None => format!("redis-conformance-{run_suffix}"),
         };
-        let mut cluster = Made::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
-            .with_supplier(Arc::clone(&self.supplier));
+        let mut cluster =
+            ManagedCluster::named(maker(&self.place), name, self.keep, folder.to_path_buf())?
+                .with_supplier(Arc::clone(&self.supplier));
         // A cluster that is kept may serve any later run.
         if self.needs_few_nodes.load(Ordering::Relaxed) && !self.keep {
             cluster = cluster.with_few_nodes();
@@ -105,7 +111,7 @@ impl Shared {
 }
 
 #[async_trait]
-impl Provider for Shared {
+impl Provider for SharedCluster {
     async fn prepare(&self, run: &str, folder: &Path) -> anyhow::Result<()> {
         let state = ClusterResources {
             source: self.source(run, folder)?,
@@ -134,7 +140,7 @@ impl Provider for Shared {
     }
 
     fn can_remove_nodes(&self) -> bool {
-        maker(&self.place) == Maker::Kind
+        maker(&self.place) == ClusterTool::Kind
             && self.state.get().is_some_and(|state| !state.source.stays())
     }
 

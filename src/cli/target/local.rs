@@ -1,6 +1,6 @@
 //! The provider for the target `local`, and the sources of images that the config file sets up.
 
-use super::super::{Problem, progress::send};
+use super::super::{CommandError, progress::send};
 use crate::{
     config_file::Config,
     report::Event,
@@ -37,7 +37,7 @@ const NODES: usize = 5;
 pub(in crate::cli) fn with_registries(
     config: &Config,
     events: UnboundedSender<Event>,
-) -> Result<Programs, Problem> {
+) -> Result<Programs, CommandError> {
     let registries = config.registries.registries();
     let limit = config.registries.cache_limit.as_u64();
     let programs = image::cache().and_then(|cache| {
@@ -58,8 +58,8 @@ pub(in crate::cli) fn with_registries(
 pub(in crate::cli) fn supplier(
     config: &Config,
     events: UnboundedSender<Event>,
-) -> image::supply::Supplier {
-    image::supply::Supplier::new(
+) -> image::supply::ImageSupplier {
+    image::supply::ImageSupplier::new(
         config.registries.registries(),
         config.registries.cache_limit.as_u64(),
         listener(events),
@@ -83,7 +83,10 @@ impl Local {
     ///
     /// # Errors
     /// When there is neither a registry nor a Redis on this machine.
-    pub(super) fn new(config: &Config, events: UnboundedSender<Event>) -> Result<Self, Problem> {
+    pub(super) fn new(
+        config: &Config,
+        events: UnboundedSender<Event>,
+    ) -> Result<Self, CommandError> {
         let programs = if is_without_registries() {
             let programs = Programs::new(config.built_ins, &config.images);
             programs.redis_servers().map_err(anyhow::Error::from)?;

@@ -4,7 +4,7 @@
 mod cluster;
 mod local;
 
-use super::{Problem, headings};
+use super::{CommandError, headings};
 use crate::{
     base::{
         build, host,
@@ -31,7 +31,7 @@ const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" }
 
 /// Where to run.
 #[derive(Clone, Debug, Args)]
-pub(super) struct Place {
+pub(super) struct TargetArgs {
     /// One of local, docker, kind, k3d and cluster.
     ///
     /// `local` is this machine, `docker` a container, `kind` and `k3d` a cluster in Docker, and
@@ -100,7 +100,7 @@ pub(super) fn has_feature(name: &str) -> bool {
 }
 
 /// The targets that have cargo tests: those of this build that need no further flag.
-pub(super) fn of_cargo_test() -> Vec<&'static str> {
+pub(super) fn cargo_test_targets() -> Vec<&'static str> {
     let has_tests = |name: &&str| match *name {
         "cluster" => false,
         "local" => cfg!(target_os = "linux"),
@@ -111,7 +111,7 @@ pub(super) fn of_cargo_test() -> Vec<&'static str> {
 
 /// Fails within seconds if this machine cannot run the target. A run makes the same checks before
 /// it starts anything.
-pub(super) fn check(place: &Place) -> anyhow::Result<()> {
+pub(super) fn check(place: &TargetArgs) -> anyhow::Result<()> {
     match place.target.as_str() {
         "local" => {
             Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?)
@@ -129,10 +129,10 @@ pub(super) fn check(place: &Place) -> anyhow::Result<()> {
     }
 }
 
-impl Place {
+impl TargetArgs {
     /// Returns the arguments that select this target again. `local` needs none, as it is the
     /// default. A cluster that was created for the run is gone, so the next run creates another.
-    pub(super) fn chosen_by(&self) -> Vec<String> {
+    pub(super) fn to_arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         if self.target != "local" {
             let kubeconfig = self.kubeconfig.as_ref().map(|path| path.display().to_string());
@@ -175,14 +175,14 @@ impl Place {
 /// # Errors
 /// If the target cannot be used on this machine.
 pub(super) fn provider(
-    place: &Place,
+    place: &TargetArgs,
     config: &Config,
     keep: bool,
     events: UnboundedSender<Event>,
-) -> Result<Arc<dyn Provider>, Problem> {
+) -> Result<Arc<dyn Provider>, CommandError> {
     #[cfg(feature = "kube")]
     if !place.is_local() {
-        return Ok(Arc::new(cluster::Shared::new(
+        return Ok(Arc::new(cluster::SharedCluster::new(
             place,
             config,
             keep,

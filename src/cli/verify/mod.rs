@@ -7,29 +7,29 @@ mod forecast;
 mod run;
 
 use super::{
-    Arguments, Problem,
+    CliArguments, CommandError,
     applications::ApplicationFlags,
-    documents::{DocumentFlags, Documents},
+    documents::{DocumentFlags, DocumentsBySystem},
     events, headings,
     limits::{self, LimitFlags},
     output::{print, print_error},
     own_code::serve,
     released_flags::ReleasedFlags,
-    report_file::{ReportFile, among},
-    shard::{Shard, Split},
-    what::What,
+    report_file::{ReportFile, report_parser},
+    shard::{ShardNumber, ShardSplit},
+    what::SelectionArgs,
 };
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     config_file::{Config, Exemption},
     manifest::{compose, inventory::OnBuildError},
     plan::spec::{Coverage, Scenario, Tags},
-    report::{FORMATS, Run, inert, plural},
+    report::{FORMATS, RunReport, escape_ci_commands, plural},
     scenario::{
         case::{Case, OldManifests},
-        protocol::{Comparison, Request, TestFilter},
+        protocol::{CompareOptions, RunRequest, TestFilter},
         run::dry_run,
-        selection::{Choice, Subjects},
+        selection::{EventChoice, Subjects},
     },
     verdicts::{Exit, is_generic, survival::Event},
 };
@@ -59,9 +59,9 @@ Examples:
 
   # Test one guarantee and write a report for CI
   redis-conformance verify mcp --guarantee MCP-P5 --report junit=report.xml")]
-pub(super) struct Verify {
+pub(super) struct VerifyArgs {
     #[command(flatten)]
-    pub(super) what: What,
+    pub(super) what: SelectionArgs,
 
     /// Also test the upgrade from these older manifests.
     ///
@@ -75,7 +75,7 @@ pub(super) struct Verify {
     /// What `gate`, `fix`, a test program or a fixture asks for. Standard output then has the
     /// reply.
     #[arg(long, hide = true)]
-    pub(super) request: Option<Request>,
+    pub(super) request: Option<RunRequest>,
 
     #[command(flatten)]
     documents: DocumentFlags,
@@ -94,7 +94,7 @@ pub(super) struct Verify {
     /// The guarantees and events are split by their expected time, in the same way on every
     /// machine.
     #[arg(long, value_name = "K/N", help_heading = headings::SELECTION)]
-    pub(super) shard: Option<Shard>,
+    pub(super) shard: Option<ShardNumber>,
 
     /// Run each scenario this many times.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -125,7 +125,7 @@ pub(super) struct Verify {
     /// Try only this event, such as pod-deleted.
     #[arg(long = "event", value_name = "EVENT", value_delimiter = ',', value_parser = events::choice())]
     #[arg(help_heading = headings::SELECTION, hide_possible_values = true, long_help = events::long_help())]
-    events: Vec<Choice>,
+    events: Vec<EventChoice>,
 
     /// Exit with 1 if a Redis loses acknowledged writes at this event.
     ///
@@ -153,9 +153,9 @@ pub(super) struct Verify {
     /// Also write a report to a file, such as html=report.html.
     ///
     /// Formats: text, json, junit, html, messages, github, gitlab, sarif. Can be repeated.
-    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = among(FORMATS, "junit=report.xml"))]
+    #[arg(long = "report", value_name = "FORMAT=FILE", value_parser = report_parser(FORMATS, "junit=report.xml"))]
     #[arg(help_heading = headings::REPORTS)]
-    reports: Vec<ReportFile<Run>>,
+    reports: Vec<ReportFile<RunReport>>,
 
     /// Format of the report on standard output.
     ///
@@ -179,13 +179,13 @@ fn size(text: &str) -> Result<ByteSize, &'static str> {
     }
 }
 
-impl Verify {
+impl VerifyArgs {
     pub(super) fn is_cargo_test(&self) -> bool {
         self.tests().is_some()
     }
 
     fn tests(&self) -> Option<TestFilter> {
-        if let Some(Request::Tests(filter)) = &self.request {
+        if let Some(RunRequest::Tests(filter)) = &self.request {
             Some(filter.clone())
         } else {
             self.released.tests()
@@ -193,11 +193,11 @@ impl Verify {
     }
 
     fn is_comparison(&self) -> bool {
-        self.released.for_comparison || matches!(self.request, Some(Request::Compare(_)))
+        self.released.for_comparison || matches!(self.request, Some(RunRequest::Compare(_)))
     }
 
-    fn comparison(&self) -> Comparison {
-        if let Some(Request::Compare(comparison)) = &self.request {
+    fn comparison(&self) -> CompareOptions {
+        if let Some(RunRequest::Compare(comparison)) = &self.request {
             comparison.clone()
         } else {
             self.released.comparison()
@@ -218,16 +218,16 @@ impl Verify {
     }
 
     /// Returns the selection to test, including the old manifests of `--from`.
-    fn what(&self, config: &Config) -> What {
+    fn what(&self, config: &Config) -> SelectionArgs {
         let mut what = if self.is_cargo_test() {
             self.what.or_configured(config)
         } else {
-            self.what.or_here(config)
+            self.what.or_current_folder(config)
         };
-        let Comparison { is_old_supplied: is_supplied, releases, .. } = self.comparison();
+        let CompareOptions { is_old_supplied: is_supplied, releases, .. } = self.comparison();
         what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
         what.rendered = releases;
-        what.is_one_deployment = matches!(self.request, Some(Request::Compare(_)));
+        what.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
         what.on_build_error =
             if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
         what.applications.clone_from(&self.applications.workloads);
@@ -236,7 +236,7 @@ impl Verify {
 
     /// Returns the selection with the applications of the config file. `gate` and `fix` choose
     /// those themselves.
-    fn what_runs(&self, config: &Config) -> What {
+    fn what_runs(&self, config: &Config) -> SelectionArgs {
         let mut what = self.what(config);
         if what.applications.is_none() && !self.is_comparison() {
             what.applications.clone_from(&config.run_applications);
@@ -244,16 +244,16 @@ impl Verify {
         what
     }
 
-    pub(super) fn documents(&self, config: &Config) -> Result<Documents, Problem> {
+    pub(super) fn documents(&self, config: &Config) -> Result<DocumentsBySystem, CommandError> {
         if self.is_comparison() {
-            return Ok(Documents::new());
+            return Ok(DocumentsBySystem::new());
         }
         self.documents.read(config, &self.what(config).selection().names(config)?)
     }
 
     /// Validates the flags and the config file before anything starts, and returns the selection.
-    pub(super) fn check(&self, arguments: &Arguments) -> Result<What, Problem> {
-        if matches!(self.request, Some(Request::Serve)) {
+    pub(super) fn check(&self, arguments: &CliArguments) -> Result<SelectionArgs, CommandError> {
+        if matches!(self.request, Some(RunRequest::Serve)) {
             serve::accept(&self.what)?;
         }
         let config = arguments.config()?;
@@ -273,11 +273,11 @@ impl Verify {
     }
 
     /// Checks `--from`, or that no event needs it.
-    fn check_upgrade(&self, what: &What, config: &Config) -> Result<(), Problem> {
+    fn check_upgrade(&self, what: &SelectionArgs, config: &Config) -> Result<(), CommandError> {
         let names = what.selection().names(config)?;
         let Some(old) = &self.from else {
             if Event::ALL.iter().any(|event| event.changes_manifests() && self.asks_for(*event)) {
-                return Err(Problem::usage(
+                return Err(CommandError::usage(
                     "the event upgrade needs the manifests that run before it: add --from OLD",
                 ));
             }
@@ -285,28 +285,30 @@ impl Verify {
         };
 
         if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) {
-            return Err(Problem::usage(format!("--from: {} does not exist", old.display())));
+            return Err(CommandError::usage(format!("--from: {} does not exist", old.display())));
         }
         // Several Compose files are merged into one deployment.
         let is_one_deployment = names.len() <= 1
-            || names.iter().all(|name| compose::is_compose_file(name.as_ref(), Root::CURRENT));
+            || names
+                .iter()
+                .all(|name| compose::is_compose_file(name.as_ref(), BaseFolder::CURRENT));
         if !is_one_deployment {
-            return Err(Problem::usage("--from needs exactly one path to upgrade to"));
+            return Err(CommandError::usage("--from needs exactly one path to upgrade to"));
         }
         Ok(())
     }
 
     /// Checks that the events which `--require` and `--data-size` need will run.
-    fn check_events(&self, config: &Config) -> Result<(), Problem> {
+    fn check_events(&self, config: &Config) -> Result<(), CommandError> {
         if let Some(event) = self.required.iter().find(|event| !self.allows(**event)) {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "--require {event} needs that event: add --event {event}"
             )));
         }
         if self.data_size.is_some()
             && !Event::ALL.iter().any(|event| event.uses_data_size() && self.takes(*event, config))
         {
-            return Err(Problem::usage(
+            return Err(CommandError::usage(
                 "--data-size needs an event that uses it: add --event restart-at-capacity or \
                  --event disk-full",
             ));
@@ -316,7 +318,7 @@ impl Verify {
 
     /// Whether `--event` or `--require` names this event.
     fn asks_for(&self, event: Event) -> bool {
-        self.events.contains(&Choice::One(event)) || self.required.contains(&event)
+        self.events.contains(&EventChoice::One(event)) || self.required.contains(&event)
     }
 
     /// The files that reports go to.
@@ -326,16 +328,19 @@ impl Verify {
     }
 
     /// The cases that a run would try. It starts nothing.
-    pub(super) fn planned_cases(&self, arguments: &Arguments) -> Result<Vec<Case>, Problem> {
+    pub(super) fn planned_cases(
+        &self,
+        arguments: &CliArguments,
+    ) -> Result<Vec<Case>, CommandError> {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
     }
 
     /// Calls `then` with the cases of this shard. Fails if no shard has any.
     fn with_planned_cases<T>(
         &self,
-        arguments: &Arguments,
-        then: impl AsyncFnOnce(Vec<Case>) -> Result<T, Problem>,
-    ) -> Result<T, Problem> {
+        arguments: &CliArguments,
+        then: impl AsyncFnOnce(Vec<Case>) -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
         let config = arguments.config()?;
         self.with_all_cases(&config, async |subjects, mut cases| {
             for exemption in self.exemptions(&subjects, &config) {
@@ -346,10 +351,10 @@ impl Verify {
                 if reason.is_empty() {
                     reason.push_str("the arguments select no scenario");
                 }
-                return Err(Problem { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
+                return Err(CommandError { exit: Exit::Undecided, error: anyhow::anyhow!(reason) });
             }
             if let Some(shard) = self.shard
-                && let Some(split) = Split::of(shard, &cases).await
+                && let Some(split) = ShardSplit::new(shard, &cases).await
             {
                 split.take_others(&mut cases);
             }
@@ -361,8 +366,8 @@ impl Verify {
     fn with_all_cases<T>(
         &self,
         config: &Config,
-        then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, Problem>,
-    ) -> Result<T, Problem> {
+        then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
         let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -376,14 +381,18 @@ impl Verify {
     }
 
     /// Reads everything that a run would read, and reports the mistakes.
-    pub(super) fn dry_run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(super) fn dry_run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let report = async |cases: Vec<Case>| self.report_dry_run(arguments, &cases).await;
         let outcome =
             self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
-        outcome.map_err(|problem| Problem { exit: Exit::Usage, ..problem })
+        outcome.map_err(|problem| CommandError { exit: Exit::Usage, ..problem })
     }
 
-    async fn report_dry_run(&self, arguments: &Arguments, cases: &[Case]) -> Result<Exit, Problem> {
+    async fn report_dry_run(
+        &self,
+        arguments: &CliArguments,
+        cases: &[Case],
+    ) -> Result<Exit, CommandError> {
         let mistakes = self.find_mistakes(arguments, cases).await?;
         for report in &self.reports {
             print_error(&format!(
@@ -397,16 +406,16 @@ impl Verify {
             text.extend([mistake.as_str(), "\n"]);
         }
         text += &self.dry_run_summary(cases, mistakes.len());
-        print(&inert(&text))?;
+        print(&escape_ci_commands(&text))?;
         Ok(if mistakes.is_empty() { Exit::Conformant } else { Exit::Usage })
     }
 
     /// Returns the mistakes in the features, and prints the notes and predictions of each subject.
     async fn find_mistakes(
         &self,
-        arguments: &Arguments,
+        arguments: &CliArguments,
         cases: &[Case],
-    ) -> Result<Vec<String>, Problem> {
+    ) -> Result<Vec<String>, CommandError> {
         let mut documents = self.documents(&arguments.config()?)?;
         let mut subjects: Vec<_> = cases.iter().map(|case| &case.subject).collect();
         subjects.sort_by(|left, right| left.system.name.cmp(&right.system.name));
@@ -417,7 +426,7 @@ impl Verify {
             let own_cases: Vec<Case> =
                 cases.iter().filter(|case| Arc::ptr_eq(&case.subject, subject)).cloned().collect();
             let own_documents = documents.remove(&subject.system.name).unwrap_or_default();
-            let coverage = Coverage::of(&subject.system, own_documents);
+            let coverage = Coverage::new(&subject.system, own_documents);
             let own_mistakes = dry_run(subject, &own_cases, &coverage).await;
             mistakes.extend(own_mistakes.map_err(anyhow::Error::from)?);
 
@@ -456,8 +465,8 @@ impl Verify {
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
         let only = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
-            let is_selected =
-                self.takes_scenario(guarantee, scenario, config) && selection.takes(guarantee);
+            let is_selected = self.takes_scenario(guarantee, scenario, config)
+                && selection.includes_guarantee(guarantee);
             is_selected
                 && only.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
                 && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
@@ -478,11 +487,12 @@ impl Verify {
         }
 
         // An event that was asked for gets an answer, even if it cannot happen.
-        let is_named =
-            |event: Event| !event.changes_manifests() && self.events.contains(&Choice::One(event));
+        let is_named = |event: Event| {
+            !event.changes_manifests() && self.events.contains(&EventChoice::One(event))
+        };
         let (mut cases, others): (Vec<Case>, Vec<Case>) =
             possible.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
-        cases.extend(Case::applicable(others).await);
+        cases.extend(Case::retain_applicable(others).await);
         Case::without_redis(cases, &self.comparison().unchanged)
     }
 
@@ -510,12 +520,16 @@ impl Verify {
 
     fn takes_defaults(&self) -> bool {
         self.events.is_empty()
-            || self.events.iter().any(|choice| matches!(choice, Choice::Default | Choice::All))
+            || self
+                .events
+                .iter()
+                .any(|choice| matches!(choice, EventChoice::Default | EventChoice::All))
     }
 
     /// Whether the event runs. An opt-in event runs only if a flag or a limit selects it.
     fn takes(&self, event: Event, config: &Config) -> bool {
-        let is_narrowed = !self.events.is_empty() || !self.what.selection().limited_by().is_empty();
+        let is_narrowed =
+            !self.events.is_empty() || !self.what.selection().guarantee_arguments().is_empty();
         let is_named =
             is_narrowed || self.required.contains(&event) || self.limits.requires(config, event);
         self.allows(event) && (is_named || !event.is_on_request())
@@ -532,6 +546,7 @@ impl Verify {
 
         // The feature of a use runs only when it is asked for.
         let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
-        !self.what.selection().limited_by().is_empty() || self.tags.as_ref().is_some_and(is_tagged)
+        !self.what.selection().guarantee_arguments().is_empty()
+            || self.tags.as_ref().is_some_and(is_tagged)
     }
 }

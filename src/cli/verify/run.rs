@@ -1,29 +1,29 @@
 //! The stages of `verify`, from its checked arguments to its exit code.
 
-use super::{Verify, forecast::print_predictions};
+use super::{VerifyArgs, forecast::print_predictions};
 use crate::{
     cli::{
-        Arguments, Problem,
-        cargo_test::Plan,
+        CliArguments, CommandError,
+        cargo_test::TestPlan,
         documents, keep,
         output::{print, print_error},
         own_code::serve,
-        progress::{shown, waits_sent},
-        session::Session,
-        shard::Split,
-        what::What,
+        progress::{send_waits_to_caller, show_progress},
+        session::RunSession,
+        shard::ShardSplit,
+        what::SelectionArgs,
         whole_report,
     },
     config_file::Config,
     manifest::applications::likely_workers,
     plan::spec::Coverage,
-    report::{self, Extras, Format, Origin, Purpose, Run, Style, WholeReport, nearby},
+    report::{self, Extras, Format, Purpose, RunReport, Style, SystemOrigin, WholeReport, nearby},
     rules,
     scenario::{
         case::{Case, Subject},
-        protocol::{Message, Request},
-        run::{Keeping, add_other_findings},
-        unmeasured::{Applications, Asked},
+        protocol::{RunMessage, RunRequest},
+        run::{ScenarioKeeper, add_other_findings},
+        unmeasured::{RequestedApplications, RunRequirements},
     },
     verdicts::{Exit, ScenarioResult, ShardScope, Verdict, survival::Event},
 };
@@ -31,11 +31,11 @@ use anyhow::Context as _;
 use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 
-impl Verify {
+impl VerifyArgs {
     /// Runs the selected scenarios and reports the results. It is called inside the node.
-    pub(in crate::cli) fn run(&self, arguments: &Arguments) -> Result<Exit, Problem> {
+    pub(in crate::cli) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
-        if matches!(self.request, Some(Request::Serve)) {
+        if matches!(self.request, Some(RunRequest::Serve)) {
             return serve::run(self.what_runs(&config), &config);
         }
         let mut verification = Verification::open(self, arguments, config)?;
@@ -73,13 +73,13 @@ impl Verify {
     }
 
     /// Divides the cases among the shards; `None` if this run has all cases.
-    fn split(&self, config: &Config) -> Result<Option<Split>, Problem> {
+    fn split(&self, config: &Config) -> Result<Option<ShardSplit>, CommandError> {
         let Some(shard) = self.shard else { return Ok(None) };
         self.with_all_cases(config, async |subjects, cases| {
             let has_operator = subjects.all.iter().any(|subject| subject.needs_operator());
-            let split = Split::of(shard, &cases).await;
+            let split = ShardSplit::new(shard, &cases).await;
             if split.is_none() && has_operator {
-                return Ok(Some(Split::all_in_the_first(shard)));
+                return Ok(Some(ShardSplit::all_in_the_first(shard)));
             }
             Ok(split)
         })
@@ -88,11 +88,11 @@ impl Verify {
 
 /// The flags and the config file of a run, and the selection that follows from them.
 struct VerifySettings<'a> {
-    flags: &'a Verify,
-    arguments: &'a Arguments,
+    flags: &'a VerifyArgs,
+    arguments: &'a CliArguments,
     config: Config,
-    what: What,
-    split: Option<Split>,
+    what: SelectionArgs,
+    split: Option<ShardSplit>,
 }
 
 /// The cases of this run.
@@ -101,7 +101,7 @@ struct SelectedCases {
     of_other_shards: Vec<Case>,
     shard: Option<ShardScope>,
     /// The tests that they make up, if a test program started the run.
-    tests: Plan,
+    tests: TestPlan,
 }
 
 impl SelectedCases {
@@ -111,20 +111,20 @@ impl SelectedCases {
 }
 
 impl VerifySettings<'_> {
-    fn open_session(&self) -> Result<Session, Problem> {
-        Session::open_for(
+    fn open_session(&self) -> Result<RunSession, CommandError> {
+        RunSession::open_for(
             &self.what,
             &self.config,
             |runtime, events| self.show_progress(runtime, events),
             self.flags.keep,
-            Keeping::at_most(if self.flags.keep { keep::MOST } else { 0 }),
+            ScenarioKeeper::at_most(if self.flags.keep { keep::MAX_KEPT_SCENARIOS } else { 0 }),
             |session| self.before_start(session),
         )
     }
 
     /// Prints the predicted faults. Returns the cases if the target is a cluster, which gets
     /// only the nodes that they need.
-    fn before_start(&self, session: &Session) -> Option<Vec<Case>> {
+    fn before_start(&self, session: &RunSession) -> Option<Vec<Case>> {
         if self.flags.request.is_none() {
             for subject in &session.subjects.all {
                 session.wait_for(print_predictions(subject));
@@ -139,18 +139,18 @@ impl VerifySettings<'_> {
         events: UnboundedReceiver<report::Event>,
     ) -> anyhow::Result<JoinHandle<()>> {
         match self.flags.request {
-            Some(Request::Compare(_)) => waits_sent(runtime, events),
-            _ => shown(runtime, events, self.arguments.color),
+            Some(RunRequest::Compare(_)) => send_waits_to_caller(runtime, events),
+            _ => show_progress(runtime, events, self.arguments.color),
         }
     }
 
-    fn select_cases(&self, session: &Session) -> SelectedCases {
+    fn select_cases(&self, session: &RunSession) -> SelectedCases {
         let mut cases = session.wait_for(self.flags.cases(&session.subjects, &self.config));
         let of_other_shards =
             self.split.as_ref().map(|split| split.take_others(&mut cases)).unwrap_or_default();
         let shard =
             self.split.as_ref().map(|split| session.wait_for(split.scope(&of_other_shards)));
-        let tests = Plan::select(self.flags.tests(), &self.what.place, &mut cases);
+        let tests = TestPlan::select(self.flags.tests(), &self.what.place, &mut cases);
         SelectedCases { cases, of_other_shards, shard, tests }
     }
 }
@@ -158,13 +158,17 @@ impl VerifySettings<'_> {
 /// A run whose manifests and features are read, and whose target is ready.
 struct Verification<'a> {
     settings: VerifySettings<'a>,
-    session: Session,
+    session: RunSession,
     coverage: Vec<Coverage>,
-    origins: Vec<Origin>,
+    origins: Vec<SystemOrigin>,
 }
 
 impl<'a> Verification<'a> {
-    fn open(flags: &'a Verify, arguments: &'a Arguments, config: Config) -> Result<Self, Problem> {
+    fn open(
+        flags: &'a VerifyArgs,
+        arguments: &'a CliArguments,
+        config: Config,
+    ) -> Result<Self, CommandError> {
         let config = flags.configured(config);
         let documents = flags.documents(&config)?;
         let settings = VerifySettings {
@@ -190,12 +194,18 @@ impl<'a> Verification<'a> {
         let session = &self.session;
         let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
         let limits = |system: &str, redis: &str| {
-            self.settings.flags.limits.of(system, redis, session, &self.settings.config, &|_| true)
+            self.settings.flags.limits.for_redis(
+                system,
+                redis,
+                session,
+                &self.settings.config,
+                &|_| true,
+            )
         };
-        session.try_cases_reporting(Purpose::Verify, cases, &limits, &mut |index, result| {
+        session.run_cases_reporting(Purpose::Verify, cases, &limits, &mut |index, result| {
             if let Some(demand) = &mut demand {
                 demand.finish(index);
-                session.announce(demand);
+                session.announce_demand(demand);
             }
             self.send_to_test_program(tests, index, &cases[index], result, shard.as_ref());
             self.send_to_gate(&cases[index], result);
@@ -205,12 +215,12 @@ impl<'a> Verification<'a> {
     /// Lets `gate` see a regression before the other scenarios have ended. A scenario that runs
     /// once per Redis is not sent, because one case has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
-        let Some(Request::Compare(comparison)) = &self.settings.flags.request else { return };
+        let Some(RunRequest::Compare(comparison)) = &self.settings.flags.request else { return };
         let is_asked = comparison.scenarios.is_some();
         if !is_asked || case.redis.is_some() || self.session.cancel.is_cancelled() {
             return;
         }
-        if let Err(error) = Message::Scenario(Box::new(result.clone())).send() {
+        if let Err(error) = RunMessage::Scenario(Box::new(result.clone())).send() {
             print_error(&format!("error: the gate takes no more results: {error}"));
             self.session.cancel.cancel();
         }
@@ -218,7 +228,7 @@ impl<'a> Verification<'a> {
 
     fn send_to_test_program(
         &self,
-        tests: &mut Plan,
+        tests: &mut TestPlan,
         index: usize,
         case: &Case,
         result: &ScenarioResult,
@@ -240,7 +250,7 @@ impl<'a> Verification<'a> {
         results: Vec<ScenarioResult>,
         shard: Option<&ShardScope>,
         selected: impl Fn(Event) -> bool,
-    ) -> Run {
+    ) -> RunReport {
         let VerifySettings { flags, arguments, config, .. } = &self.settings;
         let verdict = self.verdict(results, shard);
         let mut run = self.session.run(
@@ -277,7 +287,7 @@ impl<'a> Verification<'a> {
             verdict.add_untested(&subject.system.name, subject.untested());
         }
         for coverage in &self.coverage {
-            verdict.cite(coverage);
+            verdict.locate_citations(coverage);
         }
 
         // A comparison shows no times.
@@ -289,7 +299,7 @@ impl<'a> Verification<'a> {
 
     /// Adds the findings that no guarantee of a system covers, and tries the advice of all
     /// findings in memory.
-    fn add_predictions_and_advice(&self, run: &mut Run, cases: &[Case]) {
+    fn add_predictions_and_advice(&self, run: &mut RunReport, cases: &[Case]) {
         // `cargo test` has a test for each guarantee, and none for the rest.
         if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
             return;
@@ -331,17 +341,17 @@ impl<'a> Verification<'a> {
     }
 
     /// Returns the reason if the user asked for a measurement that the run did not make.
-    fn why_unmeasured(&self, run: &Run, selected: &SelectedCases) -> Option<String> {
+    fn why_unmeasured(&self, run: &RunReport, selected: &SelectedCases) -> Option<String> {
         let VerifySettings { flags, what, split, .. } = &self.settings;
-        let asked = Asked {
+        let asked = RunRequirements {
             limit: flags.limits.given().next().map(|(flag, _)| flag),
             upgrade: flags.from.is_some() && flags.takes_defaults(),
             applications: match &what.applications {
                 Some(names) if flags.applications.workloads.is_some() => {
-                    Applications::OfFlag(names)
+                    RequestedApplications::FromFlag(names)
                 }
-                Some(names) => Applications::OfConfigFile(names),
-                None => Applications::None,
+                Some(names) => RequestedApplications::FromConfigFile(names),
+                None => RequestedApplications::None,
             },
             is_narrowed: !run.limited_by.is_empty(),
             has_skipped_events: !selected.tests.skipped_events.is_empty(),
@@ -352,7 +362,7 @@ impl<'a> Verification<'a> {
     }
 
     /// Writes the report to standard output or to the caller, and to the files of `--report`.
-    fn report(&mut self, run: &Run) -> Result<(), Problem> {
+    fn report(&mut self, run: &RunReport) -> Result<(), CommandError> {
         let flags = self.settings.flags;
         documents::redact(&self.session, &mut self.coverage);
         let extras =
@@ -364,9 +374,9 @@ impl<'a> Verification<'a> {
 
         match &flags.request {
             None => print(&text())?,
-            Some(Request::Tests(_) | Request::Serve) => send(&Message::Report(text()))?,
-            Some(Request::Compare(_)) => {
-                send(&Message::Finished {
+            Some(RunRequest::Tests(_) | RunRequest::Serve) => send(&RunMessage::Report(text()))?,
+            Some(RunRequest::Compare(_)) => {
+                send(&RunMessage::Finished {
                     results: self.session.results(&run.verdict),
                     reason: run.exit().reason,
                 })?;
@@ -375,7 +385,7 @@ impl<'a> Verification<'a> {
 
         // `gate` and `fix` have a report of their own.
         if !flags.is_comparison()
-            && let Some(whole) = WholeReport::of_verify(run, extras)
+            && let Some(whole) = WholeReport::for_verify(run, extras)
         {
             whole_report::save(&whole, self.session.folder());
         }
@@ -401,7 +411,7 @@ fn cases_of<'c>(subject: &Arc<Subject>, cases: &'c [Case]) -> impl Iterator<Item
     cases.iter().filter(move |case| Arc::ptr_eq(&case.subject, subject))
 }
 
-fn send(message: &Message) -> anyhow::Result<()> {
+fn send(message: &RunMessage) -> anyhow::Result<()> {
     message.send().context("standard output cannot be written to")
 }
 

@@ -3,18 +3,18 @@
 //! A fix to a kustomize base, for example, also changes the overlays that the user did not name.
 //! Such deployments never run: the change is judged on their rendered objects.
 
-use super::tree::Tree;
+use super::tree::FileTree;
 use crate::{
     config_file::Config,
     manifest::{
         ChartOptions, Edit, LoadOptions, ManifestSet,
-        applications::Applications,
-        inventory::{Candidate, Deployment, in_repository},
-        normal, relative,
+        applications::ApplicationAnalysis,
+        inventory::{DeploymentCandidate, DiscoveredDeployment, in_repository},
+        normalize_path, relative,
         roles::Redis,
     },
-    rules::{self, guard, guard::Passed},
-    scenario::problem::Problem,
+    rules::{self, guard, guard::AcceptedRepair},
+    scenario::problem::CommandError,
     verdicts::finding::Finding,
 };
 use std::{
@@ -23,7 +23,7 @@ use std::{
 };
 
 /// The deployments that the user did not name, and that share files with the named ones.
-pub(super) struct Outside {
+pub(super) struct OutsideDeployments {
     /// The user's current folder.
     here: PathBuf,
     /// The folder for the copies of these deployments.
@@ -37,29 +37,29 @@ pub(super) struct Outside {
 
 /// One of these deployments.
 struct OutsideReader {
-    candidate: Candidate,
+    candidate: DeploymentCandidate,
     /// The absolute paths of the files and folders that it is made from.
     sources: BTreeSet<PathBuf>,
 }
 
 /// A change that passed the guard on the deployment of its finding.
-pub(super) struct Change<'c> {
+pub(super) struct ProposedChange<'c> {
     /// The finding that the change fixes.
-    pub(super) fixed: &'c Finding,
+    pub(super) fixed_finding: &'c Finding,
     pub(super) edits: &'c [Edit],
-    pub(super) files_before: &'c Tree,
-    pub(super) files_after: &'c Tree,
+    pub(super) files_before: &'c FileTree,
+    pub(super) files_after: &'c FileTree,
     /// The rendered objects of that deployment.
     pub(super) objects_before: &'c ManifestSet,
     pub(super) objects_after: &'c ManifestSet,
     /// The guard's result for that deployment.
-    pub(super) passed: &'c Passed,
+    pub(super) passed: &'c AcceptedRepair,
 }
 
-impl Outside {
+impl OutsideDeployments {
     /// Finds the deployments that share files with the `named` ones.
-    pub(super) fn of(
-        named: &[Deployment],
+    pub(super) fn find(
+        named: &[DiscoveredDeployment],
         here: &Path,
         scratch: &Path,
         options: &LoadOptions,
@@ -120,9 +120,9 @@ impl Outside {
     /// reason why the change must be dropped.
     pub(super) async fn judge(
         &self,
-        change: &Change<'_>,
+        change: &ProposedChange<'_>,
         config: &Config,
-    ) -> Result<Result<Vec<String>, String>, Problem> {
+    ) -> Result<Result<Vec<String>, String>, CommandError> {
         let edited_files: Vec<PathBuf> = change
             .edits
             .iter()
@@ -153,9 +153,9 @@ impl Outside {
     async fn judge_reader(
         &self,
         reader: &OutsideReader,
-        change: &Change<'_>,
+        change: &ProposedChange<'_>,
         config: &Config,
-    ) -> Result<Result<Vec<String>, String>, Problem> {
+    ) -> Result<Result<Vec<String>, String>, CommandError> {
         let reader_files = match reader.read_files(&self.here) {
             Ok(tree) => tree,
             Err(error) => return Ok(Err(format!("{error:#}"))),
@@ -178,10 +178,10 @@ impl Outside {
     /// Loads a deployment from a copy of `reader_files`, overwritten with `named_files`.
     async fn load(
         &self,
-        candidate: &Candidate,
-        reader_files: &Tree,
-        named_files: &Tree,
-    ) -> Result<Deployment, Problem> {
+        candidate: &DeploymentCandidate,
+        reader_files: &FileTree,
+        named_files: &FileTree,
+    ) -> Result<DiscoveredDeployment, CommandError> {
         reader_files.copy_to(&self.scratch, &self.here)?;
         let folder = named_files.copy_to(&self.scratch, &self.here)?;
         Ok(candidate.load(&self.loading.rooted_at(&folder)).await)
@@ -191,20 +191,20 @@ impl Outside {
 impl OutsideReader {
     /// Reads the sources and each `.gitignore` above them. Without those, a file of secrets that
     /// git ignores would keep the copy from building.
-    fn read_files(&self, here: &Path) -> anyhow::Result<Tree> {
+    fn read_files(&self, here: &Path) -> anyhow::Result<FileTree> {
         let ignore_files = self
             .sources
             .iter()
             .flat_map(|path| path.ancestors())
             .map(|folder| folder.join(".gitignore"));
-        Tree::read(here, self.sources.iter().cloned().chain(ignore_files))
+        FileTree::read(here, self.sources.iter().cloned().chain(ignore_files))
     }
 }
 
 /// Returns the top of the Git repository of the `named` deployments. Without a repository, returns
 /// the nearest folder that holds all their `sources`, if that is in `here`.
 fn folder_to_search(
-    named: &[Deployment],
+    named: &[DiscoveredDeployment],
     sources: &BTreeSet<PathBuf>,
     here: &Path,
 ) -> Option<PathBuf> {
@@ -225,16 +225,20 @@ fn folder_to_search(
 fn judge_objects(
     before: &ManifestSet,
     after: &ManifestSet,
-    change: &Change<'_>,
+    change: &ProposedChange<'_>,
     config: &Config,
 ) -> Result<Vec<String>, String> {
-    let passed = guard::judge(before, after, &change.fixed.subject)?;
+    let passed = guard::judge(before, after, &change.fixed_finding.subject)?;
 
     // A new finding that the deployment of the fixed one gets too is judged by the run there.
-    let usage = |applications: &Applications, redis: &Redis| config.usage(applications, redis);
-    let judged_by_run =
-        rules::new_findings([change.objects_before, change.objects_after], change.fixed, usage);
-    for finding in rules::new_findings([before, after], change.fixed, usage) {
+    let usage =
+        |applications: &ApplicationAnalysis, redis: &Redis| config.usage(applications, redis);
+    let judged_by_run = rules::new_findings(
+        [change.objects_before, change.objects_after],
+        change.fixed_finding,
+        usage,
+    );
+    for finding in rules::new_findings([before, after], change.fixed_finding, usage) {
         if judged_by_run.iter().all(|known| known.id != finding.id) {
             return Err(format!("it would bring {}", finding.id));
         }
@@ -248,7 +252,7 @@ fn judge_objects(
 }
 
 fn absolute(here: &Path, path: &Path) -> PathBuf {
-    normal(&here.join(path))
+    normalize_path(&here.join(path))
 }
 
 /// Whether `path` is one of the `sources`, or is below one.

@@ -2,19 +2,19 @@
 
 use crate::{
     config_file::{Config, PathLimits},
-    scenario::selection::{Choice, Selection},
+    scenario::selection::{EventChoice, Selection},
     verdicts::survival::Event,
 };
 use std::{path::Path, time::Duration};
 
-pub(crate) struct Request<'a> {
+pub(crate) struct FixRequest<'a> {
     /// The paths or the system to fix.
-    pub(crate) what: Selection,
+    pub(crate) selection: Selection,
     pub(crate) config: Config,
     /// From `--config`.
     pub(crate) config_file: Option<&'a Path>,
     /// From `--event`.
-    pub(crate) events: &'a [Choice],
+    pub(crate) events: &'a [EventChoice],
     /// From `--require`.
     pub(crate) required: &'a [Event],
     /// Whether the fixes are written to the user's files.
@@ -27,14 +27,14 @@ pub(crate) struct Request<'a> {
 
 /// The limits that one deployment must keep.
 #[derive(Clone)]
-pub(super) struct Demands {
+pub(super) struct VerifyLimits {
     /// The events that the data must survive.
     pub(super) required: Vec<Event>,
     max_outage: Option<Duration>,
     max_loss: Option<Duration>,
 }
 
-impl Demands {
+impl VerifyLimits {
     /// Returns the arguments that make `verify` enforce these limits.
     pub(super) fn arguments(&self) -> Vec<String> {
         let mut arguments: Vec<String> =
@@ -48,16 +48,16 @@ impl Demands {
     }
 }
 
-impl Request<'_> {
+impl FixRequest<'_> {
     /// Whether a change with these migration steps becomes part of the diff.
-    pub(super) fn applies(&self, migration: &[String]) -> bool {
+    pub(super) fn may_apply(&self, migration: &[String]) -> bool {
         migration.is_empty() || !self.write || self.with_unsafe
     }
 
     /// Combines `--require` with the config file's limits for these manifests.
     ///
     /// `verify` cannot look the limits up itself, because their paths do not cover a copy.
-    pub(super) fn demands(&self, manifests: &[&Path]) -> Demands {
+    pub(super) fn limits_for(&self, manifests: &[&Path]) -> VerifyLimits {
         let mut configured: Vec<&PathLimits> = Vec::new();
         for (path, limits) in &self.config.limits {
             if manifests.iter().any(|manifest| is_at_or_below(manifest, path)) {
@@ -75,7 +75,7 @@ impl Request<'_> {
             }
         }
 
-        Demands {
+        VerifyLimits {
             required,
             max_outage: configured.iter().filter_map(|limits| limits.max_outage).min(),
             max_loss: configured.iter().filter_map(|limits| limits.max_loss).min(),

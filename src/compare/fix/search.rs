@@ -5,23 +5,23 @@
 //! and is kept if the finding is gone and nothing got worse.
 
 use super::{
-    outside::{Change, Outside},
-    request::{Demands, Request},
-    tree::Tree,
-    trial::Trial,
+    outside::{OutsideDeployments, ProposedChange},
+    request::{FixRequest, VerifyLimits},
+    tree::FileTree,
+    trial::FixTrial,
 };
 use crate::{
-    base::{redact::Redactor, root::Root},
+    base::{redact::Redactor, root::BaseFolder},
     manifest::{
         BuildRepair, Edit, LoadOptions, ManifestError, ManifestSet, Releases,
         compose::STAND_IN_PASSWORD,
-        inventory::{Candidate, Deployment},
-        normal,
+        inventory::{DeploymentCandidate, DiscoveredDeployment},
+        normalize_path,
     },
-    report::{Fixed, NotFixed, Tried},
+    report::{FixReport, NotFixed, VerifiedFix},
     rules,
-    rules::{guard, guard::Passed, push_new},
-    scenario::{problem::Problem, protocol::Comparison},
+    rules::{guard, guard::AcceptedRepair, push_new},
+    scenario::{problem::CommandError, protocol::CompareOptions},
     verdicts::{
         Ending, Exit, Reported,
         finding::{Basis, Finding, Fix as Advice},
@@ -42,35 +42,35 @@ const OLD_COPY: &str = "old";
 const NEW_COPY: &str = "new";
 
 /// The settings of a search. Paths are relative to `here`, and mean the same in each copy.
-pub(super) struct Search<'a> {
-    pub(super) request: &'a Request<'a>,
+pub(super) struct FixSearch<'a> {
+    pub(super) request: &'a FixRequest<'a>,
     /// The user's current folder.
     pub(super) here: PathBuf,
     /// The folder for the copies.
     pub(super) scratch: PathBuf,
     pub(super) loading: LoadOptions,
-    pub(super) outside: Outside,
+    pub(super) outside: OutsideDeployments,
     /// The arguments of `verify` that name files and where it runs.
     pub(super) options: Vec<String>,
     /// The arguments of `verify` that test the system's guarantees, if a system was named.
-    pub(super) system: Option<Vec<String>>,
+    pub(super) system_arguments: Option<Vec<String>>,
 }
 
 /// A deployment to fix, with its results.
 #[derive(Clone)]
-pub(super) struct Target {
-    candidate: Candidate,
+pub(super) struct FixTarget {
+    candidate: DeploymentCandidate,
     /// Other overlays that give the same Redis so far.
-    same: Vec<Candidate>,
+    same: Vec<DeploymentCandidate>,
     /// The files and folders that the deployment is made from.
     sources: BTreeSet<PathBuf>,
-    demands: Demands,
+    limits: VerifyLimits,
     /// The reason, if no part of the deployment can run.
     untested: Option<String>,
     /// The results before its findings were fixed.
-    initial: Trial,
+    initial: FixTrial,
     /// The results with the fixes so far.
-    latest: Trial,
+    latest: FixTrial,
 }
 
 /// The state of a search.
@@ -79,9 +79,9 @@ struct SearchProgress {
     /// The events with which the next change is tested; `None` for all.
     events: Option<BTreeSet<Event>>,
     /// The files with the fixes so far.
-    tree: Tree,
-    targets: Vec<Target>,
-    fixes: Vec<Tried>,
+    tree: FileTree,
+    targets: Vec<FixTarget>,
+    fixes: Vec<VerifiedFix>,
     dropped: Vec<NotFixed>,
     /// `None` unless a system was named.
     guarantees: Option<GuaranteeEndings>,
@@ -124,8 +124,8 @@ struct RepairState {
 
 /// The state after the last trial with all events, to which later changes can be rolled back.
 struct RepairCheckpoint {
-    tree: Tree,
-    targets: Vec<Target>,
+    tree: FileTree,
+    targets: Vec<FixTarget>,
     fix_count: usize,
     dropped_count: usize,
     given_up: BTreeSet<FindingKey>,
@@ -136,7 +136,7 @@ struct ChangeUnderTest<'c> {
     owner: usize,
     failure: &'c Reported,
     edits: &'c [Edit],
-    edited_tree: &'c Tree,
+    edited_tree: &'c FileTree,
     old_copy: PathBuf,
     new_copy: PathBuf,
 }
@@ -145,27 +145,27 @@ struct ChangeUnderTest<'c> {
 struct GuardedChange {
     before: ManifestSet,
     after: ManifestSet,
-    passed: Passed,
+    passed: AcceptedRepair,
 }
 
 /// A change that helped.
 #[derive(Default)]
 struct ProvenChange {
     /// The new results of the deployments that read the edited files, by their index.
-    trials: Vec<(usize, Trial)>,
+    trials: Vec<(usize, FixTrial)>,
     migration: Vec<String>,
     preparations: Vec<String>,
 }
 
-impl Search<'_> {
+impl FixSearch<'_> {
     /// Returns the fixed tree and the report. After an interruption they hold the fixes that were
     /// proven until then.
     pub(super) async fn run(
         &self,
-        original: &Tree,
-        targets: Vec<Target>,
+        original: &FileTree,
+        targets: Vec<FixTarget>,
         cancel: &CancellationToken,
-    ) -> Result<(Tree, Fixed), Problem> {
+    ) -> Result<(FileTree, FixReport), CommandError> {
         let mut progress = SearchProgress { tree: original.clone(), ..SearchProgress::default() };
         let ended = cancel
             .run_until_cancelled(Box::pin(self.search(original, targets, &mut progress)))
@@ -181,10 +181,10 @@ impl Search<'_> {
             targets.iter().flat_map(|target| target.latest.failures(target.required())).collect();
         let dropped = dropped_changes_to_report(dropped, &unfixed);
 
-        let (initial, latest): (Vec<Trial>, Vec<Trial>) =
+        let (initial, latest): (Vec<FixTrial>, Vec<FixTrial>) =
             targets.into_iter().map(|target| (target.initial, target.latest)).unzip();
-        let mut before = Trial::together(initial);
-        let mut after = Trial::together(latest);
+        let mut before = FixTrial::merge(initial);
+        let mut after = FixTrial::merge(latest);
         if let Some(endings) = guarantees {
             before.ending = endings.before;
             after.ending = endings.after;
@@ -198,15 +198,15 @@ impl Search<'_> {
 
         let results = [(before.verdict, before.ending), (after.verdict, after.ending)];
         let diff = original.diff(&tree, &self.here, &redactor);
-        Ok((tree, Fixed { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
+        Ok((tree, FixReport { fixes, unfixed, dropped, diff, results, written: Vec::new() }))
     }
 
     async fn search(
         &self,
-        original: &Tree,
-        targets: Vec<Target>,
+        original: &FileTree,
+        targets: Vec<FixTarget>,
         progress: &mut SearchProgress,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         let mut pending = targets;
         while !pending.is_empty() {
             let first_new = progress.targets.len();
@@ -219,7 +219,7 @@ impl Search<'_> {
             pending = self.split_off_diverged_overlays(progress).await?;
         }
 
-        if let Some(system) = &self.system {
+        if let Some(system) = &self.system_arguments {
             progress.guarantees = Some(self.test_guarantees(system, original, progress).await?);
         }
         Ok(())
@@ -228,24 +228,24 @@ impl Search<'_> {
     /// Tests a deployment as it is, after repairing YAML that `verify` could not even read.
     async fn add_target(
         &self,
-        mut target: Target,
+        mut target: FixTarget,
         progress: &mut SearchProgress,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         self.show(&format!("testing {}", target.candidate.name().trim_start_matches("./")));
 
         match self.repair_build_errors(&mut target, progress).await? {
             BuildOutcome::Blocked { reason } => {
-                target.latest = Trial::without_run(Exit::Violated, reason.clone());
+                target.latest = FixTrial::without_run(Exit::Violated, reason.clone());
                 target.initial = target.latest.clone();
                 target.untested = Some(reason);
             }
             BuildOutcome::Finished { repaired_error } => {
                 target.latest = match target.untested.clone() {
-                    Some(reason) => Trial::without_run(Exit::Undecided, reason),
+                    Some(reason) => FixTrial::without_run(Exit::Undecided, reason),
                     None => self.verify_with_all_events(&target, &progress.tree).await?,
                 };
                 target.initial = match repaired_error {
-                    Some(error) => Trial::without_run(Exit::Unusable, error),
+                    Some(error) => FixTrial::without_run(Exit::Unusable, error),
                     None => target.latest.clone(),
                 };
             }
@@ -257,14 +257,16 @@ impl Search<'_> {
     /// Repairs one build error after the other, until the deployment loads or no repair fits.
     async fn repair_build_errors(
         &self,
-        target: &mut Target,
+        target: &mut FixTarget,
         progress: &mut SearchProgress,
-    ) -> Result<BuildOutcome, Problem> {
+    ) -> Result<BuildOutcome, CommandError> {
         let mut repaired_error = None;
         loop {
             let copy = self.copy(&progress.tree, OLD_COPY)?;
             let Err(error) = target.load(&copy, &self.loading).await else { break };
-            let Some(repair) = BuildRepair::of(&error, &Root::at(&copy)) else { break };
+            let Some(repair) = BuildRepair::for_error(&error, &BaseFolder::at(&copy)) else {
+                break;
+            };
             if repair.is_for_copy_only {
                 let change = repair.change;
                 let reason = format!("{error}. {change} {}", repair.risk.unwrap_or_default());
@@ -274,8 +276,13 @@ impl Search<'_> {
 
             let finding = target.finding_for_build_error(&error);
             let migration = Vec::from_iter(repair.risk.map(str::to_owned));
-            let applied = self.request.applies(&migration);
-            progress.fixes.push(Tried { finding, migration, preparations: Vec::new(), applied });
+            let applied = self.request.may_apply(&migration);
+            progress.fixes.push(VerifiedFix {
+                finding,
+                migration,
+                preparations: Vec::new(),
+                applied,
+            });
             if !applied {
                 return Ok(BuildOutcome::Blocked { reason: error.to_string() });
             }
@@ -292,7 +299,11 @@ impl Search<'_> {
     /// To save time, each change is tested only with the events of the open findings, and the last
     /// one with all events. If that shows harm, or a finding is back, the changes since the last
     /// complete trial are rolled back, and each is tested with all events.
-    async fn fix_target(&self, index: usize, progress: &mut SearchProgress) -> Result<(), Problem> {
+    async fn fix_target(
+        &self,
+        index: usize,
+        progress: &mut SearchProgress,
+    ) -> Result<(), CommandError> {
         let mut state = RepairState::new(&progress.targets[index], progress.fixes.len());
         let mut checkpoint = RepairCheckpoint::new(progress, &state);
         loop {
@@ -336,7 +347,7 @@ impl Search<'_> {
         index: usize,
         mut failure: Reported,
         progress: &mut SearchProgress,
-    ) -> Result<bool, Problem> {
+    ) -> Result<bool, CommandError> {
         let copy = self.copy(&progress.tree, OLD_COPY)?;
         let Ok((set, releases)) = progress.targets[index].load(&copy, &self.loading).await else {
             return Ok(false);
@@ -344,7 +355,7 @@ impl Search<'_> {
         progress.redactor.objects(set.objects.iter().map(|object| &object.json));
         set.teach_names(&progress.redactor);
 
-        let edits = rules::repair(&set, &releases, &failure.finding, &Root::at(&copy))
+        let edits = rules::repair(&set, &releases, &failure.finding, &BaseFolder::at(&copy))
             .await
             .unwrap_or_default();
         let FindingKey { id, subject } = FindingKey::for_finding(&failure.finding);
@@ -373,21 +384,21 @@ impl Search<'_> {
         failure.finding.fix =
             Some(Advice { verified, ..Advice::advice(text, migration.is_empty()) });
 
-        let applied = self.request.applies(&migration);
+        let applied = self.request.may_apply(&migration);
         if applied {
             progress.tree = edited;
             for (reader, trial) in trials {
                 progress.targets[reader].latest = trial;
             }
         }
-        progress.fixes.push(Tried { finding: failure, migration, preparations, applied });
+        progress.fixes.push(VerifiedFix { finding: failure, migration, preparations, applied });
         Ok(applied)
     }
 
     /// Returns the edited tree, or the reason why the edits cannot be used.
-    fn apply_edits(&self, tree: &Tree, edits: &[Edit]) -> Result<Tree, String> {
+    fn apply_edits(&self, tree: &FileTree, edits: &[Edit]) -> Result<FileTree, String> {
         let edited = tree.edited(&self.here, edits)?;
-        if edited.has(STAND_IN_PASSWORD) {
+        if edited.contains_text(STAND_IN_PASSWORD) {
             return Err("it takes a password that the files do not hold".into());
         }
         Ok(edited)
@@ -399,10 +410,10 @@ impl Search<'_> {
         &self,
         owner: usize,
         failure: &Reported,
-        edited_tree: &Tree,
+        edited_tree: &FileTree,
         edits: &[Edit],
         progress: &SearchProgress,
-    ) -> Result<Result<ProvenChange, String>, Problem> {
+    ) -> Result<Result<ProvenChange, String>, CommandError> {
         self.show(&format!("trying a change for {}", failure.finding.id));
         let old_copy = self.copy(&progress.tree, OLD_COPY)?;
         let new_copy = self.copy(edited_tree, NEW_COPY)?;
@@ -430,7 +441,7 @@ impl Search<'_> {
         change: &ChangeUnderTest<'_>,
         progress: &SearchProgress,
         proven: &mut ProvenChange,
-    ) -> Result<Result<(), String>, Problem> {
+    ) -> Result<Result<(), String>, CommandError> {
         let target = &progress.targets[index];
         let is_owner = index == change.owner;
         let GuardedChange { before, after, passed } = match self.apply_guard(target, change).await {
@@ -439,8 +450,8 @@ impl Search<'_> {
         };
 
         if is_owner {
-            let for_outside = Change {
-                fixed: &change.failure.finding,
+            let for_outside = ProposedChange {
+                fixed_finding: &change.failure.finding,
                 edits: change.edits,
                 files_before: &progress.tree,
                 files_after: change.edited_tree,
@@ -456,7 +467,7 @@ impl Search<'_> {
 
         let events = if is_owner { progress.events.as_ref() } else { None };
         let copy = &change.new_copy;
-        let (trial, rollout) = if self.request.what.is_local {
+        let (trial, rollout) = if self.request.selection.is_local {
             futures::join!(self.verify(target, copy, events), self.roll_out(target, &before, copy))
         } else {
             (self.verify(target, copy, events).await, self.roll_out(target, &before, copy).await)
@@ -475,7 +486,9 @@ impl Search<'_> {
             return Ok(Err(objection));
         }
 
-        let observed = rollout?.of_workloads(&passed.workloads).migration(&change.failure.finding);
+        let observed = rollout?
+            .limited_to_workloads(&passed.workloads)
+            .migration_steps(&change.failure.finding);
         proven.add_steps(passed, observed);
         proven.trials.push((index, trial));
         Ok(Ok(()))
@@ -484,7 +497,7 @@ impl Search<'_> {
     /// Renders a deployment before and after a change, and lets the guard compare the objects.
     async fn apply_guard(
         &self,
-        target: &Target,
+        target: &FixTarget,
         change: &ChangeUnderTest<'_>,
     ) -> Result<GuardedChange, String> {
         let old = target.load(&change.old_copy, &self.loading).await;
@@ -504,7 +517,7 @@ impl Search<'_> {
     async fn split_off_diverged_overlays(
         &self,
         progress: &mut SearchProgress,
-    ) -> Result<Vec<Target>, Problem> {
+    ) -> Result<Vec<FixTarget>, CommandError> {
         let loading = self.loading.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
         let mut diverged = Vec::new();
         for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
@@ -513,7 +526,7 @@ impl Search<'_> {
                 if candidate.load(&loading).await.has_same_redis(&deployment) {
                     target.same.push(candidate);
                 } else {
-                    diverged.push(Target { candidate, same: Vec::new(), ..target.clone() });
+                    diverged.push(FixTarget { candidate, same: Vec::new(), ..target.clone() });
                 }
             }
         }
@@ -524,29 +537,34 @@ impl Search<'_> {
     async fn test_guarantees(
         &self,
         arguments: &[String],
-        original: &Tree,
+        original: &FileTree,
         progress: &SearchProgress,
-    ) -> Result<GuaranteeEndings, Problem> {
+    ) -> Result<GuaranteeEndings, CommandError> {
         self.show("testing the guarantees");
         let trust = &self.loading.trust;
 
         let initial = progress.targets.iter().map(|target| target.initial.clone()).collect();
-        let mut before = Trial::together(initial).ending;
+        let mut before = FixTrial::merge(initial).ending;
         if before.exit != Exit::Unusable {
             let copy = self.copy(original, OLD_COPY)?;
-            before = Trial::run(trust, &copy, Comparison::default(), arguments).await?.ending;
+            before =
+                FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending;
         }
 
         let after = if progress.fixes.iter().any(|fix| fix.applied) {
             let copy = self.copy(&progress.tree, NEW_COPY)?;
-            Trial::run(trust, &copy, Comparison::default(), arguments).await?.ending
+            FixTrial::run(trust, &copy, CompareOptions::default(), arguments).await?.ending
         } else {
             before.clone()
         };
         Ok(GuaranteeEndings { before, after })
     }
 
-    async fn verify_with_all_events(&self, target: &Target, tree: &Tree) -> Result<Trial, Problem> {
+    async fn verify_with_all_events(
+        &self,
+        target: &FixTarget,
+        tree: &FileTree,
+    ) -> Result<FixTrial, CommandError> {
         let copy = self.copy(tree, OLD_COPY)?;
         self.verify(target, &copy, None).await
     }
@@ -554,46 +572,48 @@ impl Search<'_> {
     /// Runs `verify` in `folder` with these `events`, or for `None` with all selected events.
     async fn verify(
         &self,
-        target: &Target,
+        target: &FixTarget,
         folder: &Path,
         events: Option<&BTreeSet<Event>>,
-    ) -> Result<Trial, Problem> {
+    ) -> Result<FixTrial, CommandError> {
         let event_flags: Vec<String> = match events {
             Some(events) => events.iter().map(|event| format!("--event={event}")).collect(),
             None => self.request.events.iter().map(|event| format!("--event={event}")).collect(),
         };
         let arguments =
-            [self.options.clone(), target.demands.arguments(), event_flags, target.arguments()]
+            [self.options.clone(), target.limits.arguments(), event_flags, target.arguments()]
                 .concat();
 
         let trial =
-            Trial::run(&self.loading.trust, folder, Comparison::default(), &arguments).await?;
-        Ok(Trial { is_partial: events.is_some(), ..trial })
+            FixTrial::run(&self.loading.trust, folder, CompareOptions::default(), &arguments)
+                .await?;
+        Ok(FixTrial { is_partial: events.is_some(), ..trial })
     }
 
     /// Tests the upgrade from `old_objects` to the manifests in `new_copy`, with data in Redis. The
     /// old manifests are rendered already, with their own values.
     async fn roll_out(
         &self,
-        target: &Target,
+        target: &FixTarget,
         old_objects: &ManifestSet,
         new_copy: &Path,
-    ) -> Result<Trial, Problem> {
+    ) -> Result<FixTrial, CommandError> {
         let old_file = self.scratch.join("old.yaml");
-        std::fs::write(&old_file, old_objects.with_annotated_lives().to_yaml()?)
+        std::fs::write(&old_file, old_objects.with_lifecycle_annotations().to_yaml()?)
             .context("the old manifests cannot be written")?;
 
-        let upgrade = ["--event=upgrade".into(), format!("--from={}", normal(&old_file).display())];
+        let upgrade =
+            ["--event=upgrade".into(), format!("--from={}", normalize_path(&old_file).display())];
         let arguments = [&self.options[..], &upgrade, &target.arguments()].concat();
-        let comparison = Comparison {
+        let comparison = CompareOptions {
             is_old_supplied: !target.candidate.with.is_empty(),
-            ..Comparison::default()
+            ..CompareOptions::default()
         };
-        Trial::run(&self.loading.trust, new_copy, comparison, &arguments).await
+        FixTrial::run(&self.loading.trust, new_copy, comparison, &arguments).await
     }
 
     /// Writes a tree into the scratch folder `name`, and returns the copy of the current folder.
-    fn copy(&self, tree: &Tree, name: &str) -> Result<PathBuf, Problem> {
+    fn copy(&self, tree: &FileTree, name: &str) -> Result<PathBuf, CommandError> {
         Ok(tree.copy_to(&self.scratch.join(name), &self.here)?)
     }
 
@@ -602,14 +622,18 @@ impl Search<'_> {
     }
 }
 
-impl Target {
-    pub(super) fn of(
-        deployment: &Deployment,
-        request: &Request<'_>,
+impl FixTarget {
+    pub(super) fn new(
+        deployment: &DiscoveredDeployment,
+        request: &FixRequest<'_>,
         options: &LoadOptions,
     ) -> Self {
-        let paths: Vec<&Path> =
-            deployment.same.iter().chain([&deployment.candidate]).map(Candidate::path).collect();
+        let paths: Vec<&Path> = deployment
+            .same
+            .iter()
+            .chain([&deployment.candidate])
+            .map(DeploymentCandidate::path)
+            .collect();
         let first_untested = match &deployment.loaded {
             Ok((_, releases)) if deployment.redis.is_empty() => releases.untested.first(),
             _ => None,
@@ -619,31 +643,30 @@ impl Target {
             candidate: deployment.candidate.clone(),
             same: deployment.same.clone(),
             sources: deployment.sources(options),
-            demands: request.demands(&paths),
+            limits: request.limits_for(&paths),
             untested: first_untested.map(|untested| {
                 format!("{} was not tested: {}", untested.subject, untested.reason)
             }),
-            initial: Trial::without_run(Exit::Undecided, String::new()),
-            latest: Trial::without_run(Exit::Undecided, String::new()),
+            initial: FixTrial::without_run(Exit::Undecided, String::new()),
+            latest: FixTrial::without_run(Exit::Undecided, String::new()),
         }
     }
 
     fn required(&self) -> &[Event] {
-        &self.demands.required
+        &self.limits.required
     }
 
     /// Returns the arguments that name this deployment to `verify`.
     fn arguments(&self) -> Vec<String> {
-        let Candidate { with, paths, .. } = &self.candidate;
+        let DeploymentCandidate { with, paths, .. } = &self.candidate;
         let with_flags = with.iter().map(|file| format!("--with={}", path_argument(file)));
         with_flags.chain(paths.iter().map(|path| path_argument(path))).collect()
     }
 
     fn reads_edited_file(&self, edits: &[Edit]) -> bool {
-        edits
-            .iter()
-            .filter_map(Edit::file)
-            .any(|file| normal(file).ancestors().any(|ancestor| self.sources.contains(ancestor)))
+        edits.iter().filter_map(Edit::file).any(|file| {
+            normalize_path(file).ancestors().any(|ancestor| self.sources.contains(ancestor))
+        })
     }
 
     /// Renders the deployment from the copy in `folder`.
@@ -674,7 +697,7 @@ impl FindingKey {
 }
 
 impl RepairState {
-    fn new(target: &Target, fix_count: usize) -> Self {
+    fn new(target: &FixTarget, fix_count: usize) -> Self {
         Self {
             required: target.required().to_vec(),
             max_fixes: fix_count + MAX_FIXES,
@@ -685,7 +708,7 @@ impl RepairState {
     }
 
     /// Returns the failures for which a change is still to be tried.
-    fn open_failures(&self, trial: &Trial, fix_count: usize) -> Vec<Reported> {
+    fn open_failures(&self, trial: &FixTrial, fix_count: usize) -> Vec<Reported> {
         if fix_count >= self.max_fixes {
             return Vec::new();
         }
@@ -695,7 +718,7 @@ impl RepairState {
     }
 
     /// Returns the events with which to test the next change; `None` for all.
-    fn events_to_test(&self, trial: &Trial, open: &[Reported]) -> Option<BTreeSet<Event>> {
+    fn events_to_test(&self, trial: &FixTrial, open: &[Reported]) -> Option<BTreeSet<Event>> {
         if self.is_thorough || open.len() <= 1 {
             return None;
         }
@@ -754,7 +777,7 @@ impl RepairCheckpoint {
 impl ProvenChange {
     /// Adds the steps that the guard has found for one deployment, and those that its rollout has
     /// shown to be needed.
-    fn add_steps(&mut self, passed: Passed, observed: Vec<String>) {
+    fn add_steps(&mut self, passed: AcceptedRepair, observed: Vec<String>) {
         // A rollout that lost data has the more exact steps.
         let data_steps = if observed.is_empty() { passed.other_data } else { observed };
         for step in passed.risks.into_iter().chain(data_steps) {

@@ -3,7 +3,7 @@
 
 use crate::{
     base::redact::Redactor,
-    manifest::{Edit, normal, relative},
+    manifest::{Edit, normalize_path, relative},
 };
 use anyhow::{Context as _, bail};
 use similar::TextDiff;
@@ -23,7 +23,7 @@ const EXECUTABLE_MODE: u32 = 0o755;
 
 /// A snapshot of files, by their absolute paths.
 #[derive(Clone, Default)]
-pub(super) struct Tree {
+pub(super) struct FileTree {
     contents: BTreeMap<PathBuf, Vec<u8>>,
     executables: BTreeSet<PathBuf>,
 }
@@ -44,7 +44,7 @@ struct StagedFile {
     replacement: NamedTempFile,
 }
 
-impl Tree {
+impl FileTree {
     /// Reads these files and folders. Paths are relative to `here`.
     pub(super) fn read(
         here: &Path,
@@ -55,7 +55,7 @@ impl Tree {
         let mut visited_folders = BTreeSet::new();
 
         while let Some(path) = pending.pop() {
-            let path = normal(&here.join(path));
+            let path = normalize_path(&here.join(path));
             let unreadable = || format!("cannot read {}", path.display());
             let is_skipped = path.ends_with(".git") || path.ends_with(".redis-conformance");
 
@@ -102,7 +102,7 @@ impl Tree {
         let mut edited = self.clone();
         for file in files {
             let name = file.file_name().unwrap_or_default().display();
-            let Some(content) = edited.contents.get_mut(&normal(&here.join(file))) else {
+            let Some(content) = edited.contents.get_mut(&normalize_path(&here.join(file))) else {
                 return Err(format!("{name} is not one of the project's files"));
             };
             let old_text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
@@ -121,7 +121,7 @@ impl Tree {
     }
 
     /// Whether any file contains this text.
-    pub(super) fn has(&self, text: &str) -> bool {
+    pub(super) fn contains_text(&self, text: &str) -> bool {
         self.contents.values().any(|content| String::from_utf8_lossy(content).contains(text))
     }
 
@@ -223,7 +223,7 @@ mod tests {
             for form in commands.chain(variables).chain(made_up::LINES.iter().map(|form| (*form).to_owned())) {
                 let [old, new] = ["old", "new"].map(|word| {
                     let content = format!("{}\nchanged: {word}\n", password.written(&form));
-                    Tree { contents: BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), executables: BTreeSet::new() }
+                    FileTree { contents: BTreeMap::from([(PathBuf::from("/file"), content.into_bytes())]), executables: BTreeSet::new() }
                 });
                 let diff = old.diff(&new, Path::new("/"), &Redactor::default());
                 assert!(made_up::leaks(&diff).is_empty() && diff.contains("+changed: new"), "{diff}");
@@ -242,7 +242,7 @@ mod tests {
         #[case] new: &str,
         #[case] expected: &str,
     ) {
-        let tree = Tree {
+        let tree = FileTree {
             contents: BTreeMap::from([(PathBuf::from("/a"), content.to_vec())]),
             executables: BTreeSet::new(),
         };
@@ -256,7 +256,7 @@ mod tests {
         let folder = tempfile::tempdir()?;
         let (here, names) = (folder.path(), ["a", "b"]);
         names.iter().try_for_each(|name| fs::write(here.join(name), "old"))?;
-        let tree = Tree::read(here, [".".into()])?;
+        let tree = FileTree::read(here, [".".into()])?;
         let edits = names.map(|name| {
             Edit::replace(&Place { line: 1, ..Place::of_file(name) }, "", "old", "new")
         });

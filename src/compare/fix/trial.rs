@@ -2,11 +2,11 @@
 
 use crate::{
     base::trust::Trust,
-    manifest::applications::Origin,
+    manifest::applications::UseOrigin,
     rules::{self, Category, push_new},
     scenario::{
-        problem::Problem,
-        protocol::{Call, Comparison, Request},
+        problem::CommandError,
+        protocol::{CompareOptions, RunRequest, VerifyCommand},
     },
     verdicts::{
         Ending, Exit, Reported, ScenarioResult, Standing, Verdict,
@@ -23,21 +23,21 @@ const EXITS_WORST_FIRST: [Exit; 4] =
 
 /// The result of one `verify`.
 #[derive(Clone)]
-pub(super) struct Trial {
+pub(super) struct FixTrial {
     pub(super) verdict: Verdict,
     pub(super) ending: Ending,
     /// Only some of the selected events ran.
     pub(super) is_partial: bool,
 }
 
-impl Trial {
+impl FixTrial {
     /// A result without scenarios, for a deployment that did not run.
     pub(super) fn without_run(exit: Exit, reason: String) -> Self {
         Self { is_partial: false, verdict: Verdict::default(), ending: Ending { exit, reason } }
     }
 
     /// Merges the results of several deployments, and keeps the worst ending.
-    pub(super) fn together(trials: Vec<Self>) -> Self {
+    pub(super) fn merge(trials: Vec<Self>) -> Self {
         let rank = |exit: Exit| EXITS_WORST_FIRST.iter().position(|known| *known == exit);
         let worst = trials.iter().map(|trial| &trial.ending).min_by_key(|ending| rank(ending.exit));
         let ending =
@@ -51,11 +51,11 @@ impl Trial {
     pub(super) async fn run(
         trust: &Trust,
         folder: &Path,
-        comparison: Comparison,
+        comparison: CompareOptions,
         arguments: &[String],
-    ) -> Result<Self, Problem> {
-        let call = Call {
-            request: Request::Compare(comparison),
+    ) -> Result<Self, CommandError> {
+        let call = VerifyCommand {
+            request: RunRequest::Compare(comparison),
             arguments,
             folder,
             trust,
@@ -65,10 +65,10 @@ impl Trial {
 
         let exit = ended.exit.unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {
-            return Err(Problem::interrupted());
+            return Err(CommandError::interrupted());
         }
         let Some((results, reason)) = ended.results else {
-            return Err(Problem { exit, error: anyhow::anyhow!(ended.failure()) });
+            return Err(CommandError { exit, error: anyhow::anyhow!(ended.failure()) });
         };
 
         let mut scenarios = results.scenarios;
@@ -230,7 +230,7 @@ impl Trial {
 
     /// Keeps only the results of these workloads. Another Redis loses at a restart only the data
     /// that it lost before the change too.
-    pub(super) fn of_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
+    pub(super) fn limited_to_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
         self.verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| workloads.contains(&survival.redis))
         });
@@ -239,7 +239,7 @@ impl Trial {
 
     /// For a trial of the upgrade, returns why the rollout endangers existing data and what to do.
     /// The list is empty if the rollout is safe.
-    pub(super) fn migration(&self, fixed: &Finding) -> Vec<String> {
+    pub(super) fn migration_steps(&self, fixed: &Finding) -> Vec<String> {
         let findings = self.verdict.findings();
         let is_refused =
             findings.iter().any(|reported| rules::is_refused_update(&reported.finding));
@@ -323,7 +323,8 @@ fn is_observed_at_rollout(finding: &Finding) -> bool {
 fn is_safe_upgrade(result: &Survival) -> bool {
     // An inferred use may be wrong, so only a stated one excuses a loss.
     let details = &result.details;
-    let is_use_stated = details.purpose.as_ref().is_some_and(|used| used.origin == Origin::Stated);
+    let is_use_stated =
+        details.purpose.as_ref().is_some_and(|used| used.origin == UseOrigin::Stated);
     let may_lose_data = details.may_lose_data && is_use_stated;
 
     let keeps_needed_data = !result.loses() || may_lose_data;
@@ -337,7 +338,8 @@ mod tests {
     #[test]
     fn a_rollout_that_was_not_tried_is_not_safe() {
         let fixed = crate::rules::failed_start("redis".into(), "it does not start".into(), None);
-        let steps = Trial::without_run(Exit::Unusable, "no scenario ran".into()).migration(&fixed);
+        let steps =
+            FixTrial::without_run(Exit::Unusable, "no scenario ran".into()).migration_steps(&fixed);
         assert_eq!(steps[0], "The rollout did not show that the data is kept: no scenario ran.");
     }
 }

@@ -3,18 +3,19 @@
 //! Both versions get the same answer. A change cannot turn the applications off, and can turn them
 //! on only if it is trusted.
 
-use super::request::Request;
+use super::request::GateRequest;
 use crate::{
-    base::trust::REMEDY, config_file::Config, scenario::problem::Problem, verdicts::change::Changes,
+    base::trust::REMEDY, config_file::Config, scenario::problem::CommandError,
+    verdicts::change::Changes,
 };
 
 /// Takes `run-applications` from the config files, unless the command line has decided.
 pub(super) fn choose(
-    request: &mut Request<'_>,
+    request: &mut GateRequest<'_>,
     [old_config, new_config]: &[Config; 2],
     changes: &mut Changes,
-) -> Result<(), Problem> {
-    if request.what.applications.is_none() {
+) -> Result<(), CommandError> {
+    if request.selection.applications.is_none() {
         let old = &old_config.run_applications;
         let new = &new_config.run_applications;
         let is_changed = new.is_some() && new != old;
@@ -25,7 +26,7 @@ pub(super) fn choose(
             ));
         }
         let chosen = if is_changed && request.trust_change { new } else { old };
-        request.what.applications.clone_from(chosen);
+        request.selection.applications.clone_from(chosen);
     }
-    request.what.check_applications()
+    request.selection.check_applications()
 }

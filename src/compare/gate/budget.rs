@@ -14,7 +14,7 @@ pub(super) struct PodBudget {
 }
 
 /// The pods of one run. Dropping it gives them back.
-pub(super) struct Share<'b> {
+pub(super) struct PodShare<'b> {
     pub(super) pods: usize,
     _permit: SemaphorePermit<'b>,
     _demand: PodDemand<'b>,
@@ -50,7 +50,7 @@ impl PodBudget {
 
     /// Waits for up to `wanted` pods. A run may take the pods that the other runs do not want, and
     /// always half of the total, so that both versions run side by side.
-    pub(super) async fn take(&self, wanted: usize) -> anyhow::Result<Share<'_>> {
+    pub(super) async fn take(&self, wanted: usize) -> anyhow::Result<PodShare<'_>> {
         let demand = PodDemand::add(&self.demand, wanted.min(self.total));
         // Lets the runs that start together with this one add their demand first.
         tokio::task::yield_now().await;
@@ -61,7 +61,7 @@ impl PodBudget {
 
         let permits = u32::try_from(pods).context("--jobs is too large")?;
         let permit = self.free.acquire_many(permits).await.context("no run can start")?;
-        Ok(Share { pods, _permit: permit, _demand: demand })
+        Ok(PodShare { pods, _permit: permit, _demand: demand })
     }
 }
 

@@ -31,7 +31,7 @@ const INTERPRETERS: [&str; 9] =
 
 /// The files and folders that some commands may use.
 #[derive(Default)]
-pub(super) struct Used {
+pub(super) struct UsedFiles {
     /// The scripts, each with the part of its text that may run.
     pub(super) scripts: BTreeMap<PathBuf, String>,
     /// The other files that the commands name.
@@ -50,7 +50,11 @@ struct PendingRecipe {
 }
 
 /// Returns which of the `files` the `commands` may use, if they start in one of the `folders`.
-pub(super) fn used_by(commands: &[&str], folders: &[PathBuf], mut files: Vec<PathBuf>) -> Used {
+pub(super) fn used_by(
+    commands: &[&str],
+    folders: &[PathBuf],
+    mut files: Vec<PathBuf>,
+) -> UsedFiles {
     let mut mentions =
         Mentions { folders: folders.iter().cloned().collect(), ..Mentions::default() };
     for command in commands {
@@ -60,7 +64,7 @@ pub(super) fn used_by(commands: &[&str], folders: &[PathBuf], mut files: Vec<Pat
         files.iter().filter_map(|file| file.parent().map(Path::to_owned)).collect();
 
     // A recipe that runs may name further files and targets, so repeat until no new recipe runs.
-    let mut used = Used::default();
+    let mut used = UsedFiles::default();
     let mut pending: Vec<PendingRecipe> = Vec::new();
     loop {
         for file in files.extract_if(.., |file| mentions.may_use(file)) {
@@ -94,7 +98,7 @@ pub(super) fn used_by(commands: &[&str], folders: &[PathBuf], mut files: Vec<Pat
 
 fn read_recipes(file: &Path) -> Vec<PendingRecipe> {
     let bytes = fs::read(file).unwrap_or_default();
-    recipes::of_file(file, &String::from_utf8_lossy(&bytes))
+    recipes::split_file(file, &String::from_utf8_lossy(&bytes))
         .into_iter()
         .map(|recipe| PendingRecipe { file: file.to_owned(), recipe })
         .collect()
@@ -336,7 +340,7 @@ mod tests {
     fn used(
         command: &str,
         files: &[(&str, &str)],
-        select: fn(Used) -> BTreeSet<PathBuf>,
+        select: fn(UsedFiles) -> BTreeSet<PathBuf>,
     ) -> Vec<String> {
         let top = tempfile::tempdir().unwrap();
         let mut paths = Vec::new();

@@ -4,9 +4,9 @@
 //! variants: the chart with its optional Redis turned on, and the chart with an edited values file
 //! that no release names.
 
-use super::{diff::Diff, set::Set, side::Side, state::State};
+use super::{diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         embedded, has_redis_below,
         inventory::Survey,
@@ -14,7 +14,7 @@ use crate::{
         json::{list, text},
         mentions_redis, relative,
     },
-    scenario::{problem::Problem, selection::Selection},
+    scenario::{problem::CommandError, selection::Selection},
 };
 use serde_json::Value;
 use std::{
@@ -51,12 +51,12 @@ struct ValuesFile {
 /// `read` holds the files that count as tested. It gains the values files that were used, and loses
 /// the files of a Redis that stays off.
 pub(super) async fn add_variants(
-    sides: &mut [Side<'_>; 2],
+    sides: &mut [ComparedSide<'_>; 2],
     diff: &Diff,
-    sets: &mut Vec<Set>,
-    system_sets: &[Set],
+    sets: &mut Vec<ComparedSet>,
+    system_sets: &[ComparedSet],
     read: &mut BTreeSet<PathBuf>,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     let charts = bare_charts(sides);
     for chart in &charts {
         let files = &sides[1].inputs[&chart.name].files;
@@ -73,7 +73,7 @@ pub(super) async fn add_variants(
         }
     }
 
-    if charts.is_empty() || !sides[1].asked.what.values.is_empty() {
+    if charts.is_empty() || !sides[1].request.selection.values.is_empty() {
         return Ok(());
     }
     for ValuesFile { file, chart: folder } in unnamed_values_files(&sides[1], diff, read)? {
@@ -91,7 +91,7 @@ pub(super) async fn add_variants(
     Ok(())
 }
 
-fn bare_charts([before, after]: &[Side<'_>; 2]) -> Vec<BareChart> {
+fn bare_charts([before, after]: &[ComparedSide<'_>; 2]) -> Vec<BareChart> {
     let mut charts = Vec::new();
     for (name, candidate) in &after.survey.candidates {
         if let Some(folder) = candidate.bare_chart(&after.listing)
@@ -104,23 +104,24 @@ fn bare_charts([before, after]: &[Side<'_>; 2]) -> Vec<BareChart> {
 }
 
 /// Whether the events will run on a set that is made from all these files.
-fn tests_files(set: &Set, files: &BTreeSet<PathBuf>) -> bool {
+fn tests_files(set: &ComparedSet, files: &BTreeSet<PathBuf>) -> bool {
     set.rules.is_none() && set.differs() && files.is_subset(&set.sources)
 }
 
-fn is_rendered(side: &Side<'_>, chart: &BareChart) -> bool {
+fn is_rendered(side: &ComparedSide<'_>, chart: &BareChart) -> bool {
     matches!(side.rendered.get(&chart.name), Some(Ok(_)))
 }
 
 /// Renders a chart in both versions with further `--set` values or a further values file. Returns
 /// `None` if Helm refuses them.
 async fn render_variant(
-    sides: &mut [Side<'_>; 2],
+    sides: &mut [ComparedSide<'_>; 2],
     name: &str,
     switches: &[String],
     values_file: Option<&Path>,
-) -> Result<Option<Set>, Problem> {
-    let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
+) -> Result<Option<ComparedSet>, CommandError> {
+    let mut set =
+        ComparedSet { name: name.trim_start_matches("./").to_owned(), ..ComparedSet::default() };
     for index in 0..2 {
         if index == 1 {
             // The change may reach what the base has just reached.
@@ -132,7 +133,7 @@ async fn render_variant(
             continue;
         }
 
-        let mut selection = side.version.what(side.asked);
+        let mut selection = side.version.selection(side.request);
         selection.charts.set.extend_from_slice(switches);
         selection.values.extend(values_file.map(Path::to_owned));
         let Ok(mut state) = render_state(side, name, &selection).await else { return Ok(None) };
@@ -142,30 +143,30 @@ async fn render_variant(
             state.needs_arguments = true;
         }
 
-        set.put(index, state);
+        set.set_state(index, state);
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }
     Ok(Some(set))
 }
 
 async fn render_state(
-    side: &Side<'_>,
+    side: &ComparedSide<'_>,
     name: &str,
     selection: &Selection,
-) -> Result<Option<State>, Problem> {
+) -> Result<Option<DeploymentState>, CommandError> {
     let candidate = &side.survey.candidates[name];
     let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
     let rendered = side.load(selection, name, Some(loaded)).await?;
-    Ok(State::of(side, &rendered, Some(candidate)).await)
+    Ok(DeploymentState::from_rendered(side, &rendered, Some(candidate)).await)
 }
 
 /// Replaces the set by one in which `--set` values have turned on another Redis.
 async fn turn_redis_on(
-    sides: &mut [Side<'_>; 2],
+    sides: &mut [ComparedSide<'_>; 2],
     chart: &BareChart,
-    set: &mut Set,
+    set: &mut ComparedSet,
     read: &mut BTreeSet<PathBuf>,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     let mut attempts = Vec::new();
     let mut has_disabled_redis = false;
     for side in sides.iter() {
@@ -187,7 +188,7 @@ async fn turn_redis_on(
         if let Some(variant) = render_variant(sides, &chart.name, switches, None).await?
             && !redis_workloads(&variant).is_subset(&known)
         {
-            *set = Set { gaps: set.gaps.clone(), ..variant };
+            *set = ComparedSet { gaps: set.gaps.clone(), ..variant };
         }
         if set.differs() {
             break;
@@ -201,13 +202,13 @@ async fn turn_redis_on(
 }
 
 /// Returns the workloads that run Redis in either version.
-fn redis_workloads(set: &Set) -> BTreeSet<String> {
+fn redis_workloads(set: &ComparedSet) -> BTreeSet<String> {
     set.states.iter().flatten().flat_map(|state| state.redis.clone()).collect()
 }
 
 /// For each template with a Redis that rendered nothing, returns the keys of the values in its
 /// condition.
-fn template_conditions(side: &Side<'_>, chart: &BareChart) -> Vec<Vec<String>> {
+fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<String>> {
     let mut rendered_files: BTreeSet<&Path> = BTreeSet::new();
     if let Some(Ok(rendered)) = side.rendered.get(&chart.name) {
         let objects = &rendered.set.objects;
@@ -248,7 +249,7 @@ fn first_condition(template: &str) -> Vec<String> {
 
 /// Returns the keys that are `false` by default and may turn a Redis on: the conditions and tags of
 /// subcharts, and keys such as `redis.enabled`.
-fn disabled_keys(defaults: &ChartDefaults, root: &Root) -> Vec<String> {
+fn disabled_keys(defaults: &ChartDefaults, root: &BaseFolder) -> Vec<String> {
     let mut keys = subchart_keys(&defaults.folder, root);
 
     // A helper may hide the condition, or it may stand within a template that has other objects.
@@ -265,7 +266,7 @@ fn disabled_keys(defaults: &ChartDefaults, root: &Root) -> Vec<String> {
 }
 
 /// Returns the keys of the conditions and tags of each subchart with a Redis.
-fn subchart_keys(chart: &Path, root: &Root) -> Vec<String> {
+fn subchart_keys(chart: &Path, root: &BaseFolder) -> Vec<String> {
     let metadata = read_yaml(&chart.join("Chart.yaml").under(root));
     let mut keys = Vec::new();
     for dependency in list(&metadata, "/dependencies") {
@@ -282,10 +283,10 @@ fn subchart_keys(chart: &Path, root: &Root) -> Vec<String> {
 
 /// Returns the edited files that no release or template uses, and that have the keys of a chart.
 fn unnamed_values_files(
-    side: &Side<'_>,
+    side: &ComparedSide<'_>,
     diff: &Diff,
     read: &BTreeSet<PathBuf>,
-) -> Result<Vec<ValuesFile>, Problem> {
+) -> Result<Vec<ValuesFile>, CommandError> {
     let used = files_in_use(side);
     let mut candidates = Vec::new();
     for file in diff.edited.iter().filter(|file| is_manifest_name(file) && !used.contains(*file)) {
@@ -322,7 +323,7 @@ fn unnamed_values_files(
 
 /// Returns the charts and values files of the releases, and the paths of the deployments, relative
 /// to the top of the repository.
-fn files_in_use(side: &Side<'_>) -> BTreeSet<PathBuf> {
+fn files_in_use(side: &ComparedSide<'_>) -> BTreeSet<PathBuf> {
     let of_releases = side.releases().flat_map(|(_, releases)| releases.used.iter().cloned());
     let of_candidates =
         side.survey.candidates.values().map(|candidate| candidate.path().to_owned());
@@ -358,7 +359,7 @@ fn count_shared_keys(left: &Value, right: &Value) -> usize {
 }
 
 impl ChartDefaults {
-    fn read(folder: PathBuf, root: &Root) -> Self {
+    fn read(folder: PathBuf, root: &BaseFolder) -> Self {
         let values = read_yaml(&folder.join("values.yaml").under(root));
         Self { folder, values }
     }
@@ -397,7 +398,7 @@ impl ChartDefaults {
 }
 
 /// Turns a path from the top of the repository into one from the version's current folder.
-fn path_from_folder(side: &Side<'_>, file: &Path) -> PathBuf {
+fn path_from_folder(side: &ComparedSide<'_>, file: &Path) -> PathBuf {
     relative(&side.version.folder, &side.version.top.join(file))
 }
 

@@ -6,14 +6,14 @@
 
 use super::{
     diff::{objects_in, reads},
-    request::Request,
-    set::Set,
-    version::Version,
+    request::GateRequest,
+    set::ComparedSet,
+    version::VersionCheckout,
 };
 use crate::{
     config_file::{Acceptance, Config, FILE},
-    manifest::{Concern, embedded, inventory::is_example, is_manifest_name, relative},
-    scenario::problem::Problem,
+    manifest::{RedisContent, embedded, inventory::is_example, is_manifest_name, relative},
+    scenario::problem::CommandError,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
@@ -39,7 +39,7 @@ const BUILT_IN_SYSTEM_KEYS: [&str; 8] = [
 const SEPARATORS: [char; 7] = [' ', ',', '[', ']', '}', '"', '\''];
 
 /// The config files of the repository that the comparison does not use.
-pub(super) struct Unused {
+pub(super) struct UnusedConfigs {
     /// Relative to the top of the repository.
     files: BTreeSet<PathBuf>,
     /// The user has named nothing, and so expects that the whole repository is tested.
@@ -49,16 +49,17 @@ pub(super) struct Unused {
 /// Chooses a config file if the user has named nothing and the top of the repository has none.
 /// Returns the config files that remain unused.
 pub(super) fn choose(
-    request: &mut Request<'_>,
-    versions: &[Version; 2],
+    request: &mut GateRequest<'_>,
+    versions: &[VersionCheckout; 2],
     tracked: &[PathBuf],
     changed: &[PathBuf],
     changes: &mut Changes,
-) -> Unused {
+) -> UnusedConfigs {
     let mut files: BTreeSet<PathBuf> =
         tracked.iter().chain(changed).filter(|file| file.ends_with(FILE)).cloned().collect();
 
-    let is_whole_repository = request.config.is_none() && request.what.names_given().is_empty();
+    let is_whole_repository =
+        request.config.is_none() && request.selection.names_given().is_empty();
     if is_whole_repository && !files.contains(Path::new(FILE)) {
         request.config = best_config_file(&files, versions, changed);
         if let Some(file) = &request.config {
@@ -69,14 +70,14 @@ pub(super) fn choose(
     if let Some(used) = versions[1].in_repository(request.config_file()) {
         files.remove(&used);
     }
-    Unused { files, is_whole_repository }
+    UnusedConfigs { files, is_whole_repository }
 }
 
 /// Returns a config file that covers the whole change. Prefers one that the base has too, and then
 /// the deepest.
 fn best_config_file(
     files: &BTreeSet<PathBuf>,
-    versions: &[Version; 2],
+    versions: &[VersionCheckout; 2],
     changed: &[PathBuf],
 ) -> Option<PathBuf> {
     let [base, change] = versions;
@@ -89,7 +90,7 @@ fn best_config_file(
 
 /// Whether the change touches the folder or the systems of a config file, and no manifests outside
 /// them. The file's `uses` and `accept` are not meant for other manifests.
-fn covers_change(versions: &[Version; 2], config_file: &Path, changed: &[PathBuf]) -> bool {
+fn covers_change(versions: &[VersionCheckout; 2], config_file: &Path, changed: &[PathBuf]) -> bool {
     let mut covered = files_of_systems(&versions[1], config_file);
     if !is_example_path(config_file) {
         covered.push(config_file.with_file_name(""));
@@ -101,12 +102,13 @@ fn covers_change(versions: &[Version; 2], config_file: &Path, changed: &[PathBuf
 }
 
 /// Whether the file is a manifest in either version.
-fn is_manifest(versions: &[Version; 2], file: &Path) -> bool {
+fn is_manifest(versions: &[VersionCheckout; 2], file: &Path) -> bool {
     if !is_manifest_name(file) {
         return false;
     }
     versions.iter().any(|version| {
-        !objects_in(version, file).is_empty() || !Concern::of(&version.top, file).parts.is_empty()
+        !objects_in(version, file).is_empty()
+            || !RedisContent::read(&version.top, file).parts.is_empty()
     })
 }
 
@@ -115,13 +117,13 @@ fn is_example_path(path: &Path) -> bool {
     is_example(Path::new(""), path)
 }
 
-impl Unused {
+impl UnusedConfigs {
     /// Reports each unused config file that has a system which the change touches.
     pub(super) fn report(
         &self,
-        versions: &[Version; 2],
+        versions: &[VersionCheckout; 2],
         changed: &[PathBuf],
-        sets: &[Set],
+        sets: &[ComparedSet],
         changes: &mut Changes,
     ) {
         let touched: BTreeSet<PathBuf> =
@@ -149,7 +151,7 @@ impl Unused {
 
 /// Returns the paths of a config file's systems, and the file itself. Returns nothing if it has
 /// only examples, or cannot be read in this version.
-fn files_of_systems(version: &Version, config_file: &Path) -> Vec<PathBuf> {
+fn files_of_systems(version: &VersionCheckout, config_file: &Path) -> Vec<PathBuf> {
     let Ok(Config { systems, .. }) = Config::read(&version.top.join(config_file)) else {
         return Vec::new();
     };
@@ -179,11 +181,11 @@ fn files_of_systems(version: &Version, config_file: &Path) -> Vec<PathBuf> {
 /// # Errors
 /// The config file of the change cannot be used.
 pub(super) fn read(
-    request: &Request<'_>,
-    versions: &[Version; 2],
-    unused: &Unused,
+    request: &GateRequest<'_>,
+    versions: &[VersionCheckout; 2],
+    unused: &UnusedConfigs,
     changes: &mut Changes,
-) -> Result<[Config; 2], Problem> {
+) -> Result<[Config; 2], CommandError> {
     let [base, change] = versions;
     let new = request.config(change.root())?;
     let problem = match request.config(base.root()) {
@@ -209,8 +211,8 @@ pub(super) fn read(
 /// Keeps a new or moved config file from getting around the guarantees and the key `start` of the
 /// base's other config files.
 fn respect_other_configs(
-    [base, change]: &[Version; 2],
-    unused: &Unused,
+    [base, change]: &[VersionCheckout; 2],
+    unused: &UnusedConfigs,
     old: &mut Config,
     new: &Config,
     changes: &mut Changes,
@@ -232,12 +234,12 @@ fn respect_other_configs(
 
 /// Rewrites the base's broken config `file` with only its valid keys, and reads it again.
 fn repair_base_config(
-    request: &Request<'_>,
-    base: &Version,
+    request: &GateRequest<'_>,
+    base: &VersionCheckout,
     file: &Path,
     new: &Config,
     changes: &mut Changes,
-) -> Result<Config, Problem> {
+) -> Result<Config, CommandError> {
     let broken_text =
         fs::read_to_string(file).context("the config file of the base cannot be read")?;
 
@@ -331,11 +333,11 @@ fn words_of(yaml: &str) -> impl Iterator<Item = &str> {
 ///
 /// The guarantees of such a system are the same in both versions, so only those that the change
 /// breaks must block it.
-pub(super) fn backdate_built_ins(
-    request: &Request<'_>,
-    [base, change]: &[Version; 2],
+pub(super) fn declare_built_ins_in_base(
+    request: &GateRequest<'_>,
+    [base, change]: &[VersionCheckout; 2],
     [old, new]: &mut [Config; 2],
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     let added: Vec<&String> = new
         .systems
         .built_in_names()
@@ -367,7 +369,7 @@ pub(super) fn backdate_built_ins(
 
 /// Whether the entry of a system names only files that the base has. The base is trusted, so the
 /// change must not give it values or another chart.
-fn uses_only_files_of(base: &Version, system: &str, config: &Config) -> bool {
+fn uses_only_files_of(base: &VersionCheckout, system: &str, config: &Config) -> bool {
     let systems = &config.systems;
     let mut sources = systems.variants[system].values().chain([&systems.sources[system]]);
     if sources.any(|source| !source.set.is_empty() || source.version.is_some()) {

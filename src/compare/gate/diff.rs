@@ -1,8 +1,9 @@
 //! The files and objects that a change alters. Paths are relative to the top of the repository.
 
-use super::version::Version;
+use super::version::VersionCheckout;
 use crate::manifest::{
-    LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, meaning, relative,
+    LoadOptions, ManifestSet, Object, inputs::InputGraph, is_manifest_name, relative,
+    significant_content,
 };
 use std::{
     collections::BTreeSet,
@@ -21,7 +22,11 @@ pub(super) struct Diff {
 }
 
 impl Diff {
-    pub(super) fn of(changed: &[PathBuf], versions: &[Version; 2], options: &LoadOptions) -> Self {
+    pub(super) fn between(
+        changed: &[PathBuf],
+        versions: &[VersionCheckout; 2],
+        options: &LoadOptions,
+    ) -> Self {
         let edited: BTreeSet<PathBuf> =
             changed.iter().filter(|path| is_edited(versions, path)).cloned().collect();
 
@@ -53,9 +58,9 @@ impl Diff {
 }
 
 /// A changed path that is a file in neither version, such as a submodule, counts as edited.
-fn is_edited([base, change]: &[Version; 2], path: &Path) -> bool {
-    let before = meaning(&base.top.join(path));
-    let after = meaning(&change.top.join(path));
+fn is_edited([base, change]: &[VersionCheckout; 2], path: &Path) -> bool {
+    let before = significant_content(&base.top.join(path));
+    let after = significant_content(&change.top.join(path));
     before != after || before.is_none()
 }
 
@@ -64,7 +69,7 @@ fn is_claim_or_namespace(object: &Object) -> bool {
 }
 
 /// Returns the objects as they are written in a file, or none if the file is not a manifest.
-pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
+pub(super) fn objects_in(version: &VersionCheckout, file: &Path) -> Vec<Object> {
     if !is_manifest_name(file) {
         return Vec::new();
     }
@@ -74,7 +79,7 @@ pub(super) fn objects_in(version: &Version, file: &Path) -> Vec<Object> {
 
 /// Returns the files that the kustomizations and releases in these `files` include.
 fn included_files(
-    version: &Version,
+    version: &VersionCheckout,
     files: &BTreeSet<PathBuf>,
     options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {

@@ -3,7 +3,7 @@
 //! The runs of both versions send each result as soon as they have it. A scenario can be judged
 //! when all its results have arrived from both.
 
-use super::{rules::is_result_of, set::Set, state::State, tried::Tried};
+use super::{rules::is_result_of, set::ComparedSet, state::DeploymentState, tried::SetResults};
 use crate::{
     scenario::case::Case,
     verdicts::{Outcome, ScenarioResult},
@@ -34,12 +34,12 @@ struct AwaitedCase {
 
 impl EarlyResults {
     /// Awaits the scenarios of a set, except those of the Rules that the change edits.
-    pub(super) fn of(set: &Set) -> Self {
+    pub(super) fn new(set: &ComparedSet) -> Self {
         let mut scenarios = BTreeMap::<String, AwaitedScenario>::new();
         let Some(rules) = &set.rules else { return Self { scenarios } };
 
         for (side, state) in set.states.iter().enumerate() {
-            for case in state.iter().flat_map(State::cases) {
+            for case in state.iter().flat_map(DeploymentState::cases) {
                 let scenario = scenarios.entry(case.scenario.fingerprint()).or_default();
                 scenario.by_side[side].push(AwaitedCase { case, result: None });
             }
@@ -64,8 +64,8 @@ impl EarlyResults {
 
     /// Returns both results of each scenario that held before the change and is violated after it.
     /// Only a repeated run can still clear such a scenario.
-    pub(super) fn regressions(&self) -> Tried {
-        let mut tried = Tried::default();
+    pub(super) fn regressions(&self) -> SetResults {
+        let mut tried = SetResults::default();
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {
             for side in [BEFORE, AFTER] {
                 tried.results[side].scenarios.extend(scenario.results(side).cloned());

@@ -4,22 +4,22 @@
 //! config file declares for it.
 
 use super::{
-    gaps::Gap,
-    set::Set,
-    side::{Rendered, Side},
-    state::State,
-    systems::{Names, label},
+    gaps::CoverageGap,
+    set::ComparedSet,
+    side::{ComparedSide, RenderedDeployment},
+    state::DeploymentState,
+    systems::{SystemNames, label},
 };
 use crate::{
-    manifest::inventory::Candidate,
-    scenario::{problem::Problem, selection::Selection},
+    manifest::inventory::DeploymentCandidate,
+    scenario::{problem::CommandError, selection::Selection},
 };
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 /// A system, or one of its variants.
 struct SystemForm<'f> {
     /// The name of the system in each version.
-    names: &'f Names,
+    names: &'f SystemNames,
     /// `None` for the system with its own values.
     variant: Option<VariantNames<'f>>,
 }
@@ -35,11 +35,11 @@ struct VariantNames<'n> {
 ///
 /// # Errors
 /// The change makes a form unreadable.
-pub(super) async fn of_system(
-    sides: &[Side<'_>; 2],
-    names: &Names,
+pub(super) async fn sets_for_system(
+    sides: &[ComparedSide<'_>; 2],
+    names: &SystemNames,
     sources: &BTreeSet<PathBuf>,
-) -> Result<Vec<Set>, Problem> {
+) -> Result<Vec<ComparedSet>, CommandError> {
     let mut forms = vec![SystemForm { names, variant: None }];
     for variant in paired_variants(sides, names) {
         forms.push(SystemForm { names, variant: Some(variant) });
@@ -48,7 +48,7 @@ pub(super) async fn of_system(
     let mut sets = Vec::new();
     for form in forms {
         if let Some(set) = form.render_both_versions(sides).await? {
-            sets.push(Set { sources: sources.clone(), ..set });
+            sets.push(ComparedSet { sources: sources.clone(), ..set });
         }
     }
     Ok(sets)
@@ -56,7 +56,10 @@ pub(super) async fn of_system(
 
 /// Pairs the variants of both versions by name. If one variant is removed with its files and one is
 /// added, that counts as a rename.
-fn paired_variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<VariantNames<'s>> {
+fn paired_variants<'s>(
+    sides: &'s [ComparedSide<'_>; 2],
+    names: &SystemNames,
+) -> Vec<VariantNames<'s>> {
     let old = declared_variants(&sides[0], names);
     let new = declared_variants(&sides[1], names);
     let removed: Vec<&str> = old.difference(&new).copied().collect();
@@ -74,7 +77,7 @@ fn paired_variants<'s>(sides: &'s [Side<'_>; 2], names: &Names) -> Vec<VariantNa
     old.union(&new).copied().map(VariantNames::unchanged).collect()
 }
 
-fn declared_variants<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s str> {
+fn declared_variants<'s>(side: &'s ComparedSide<'_>, names: &SystemNames) -> BTreeSet<&'s str> {
     let Some(system) = &names[side.version.side] else { return BTreeSet::new() };
     let Some(variants) = side.config.systems.variants.get(system) else { return BTreeSet::new() };
     variants.keys().map(String::as_str).collect()
@@ -82,8 +85,8 @@ fn declared_variants<'s>(side: &'s Side<'_>, names: &Names) -> BTreeSet<&'s str>
 
 /// Returns the values files that a form uses without any other values, relative to the top of the
 /// repository. The events of that form test such a file as it is.
-pub(super) fn sole_values(side: &Side<'_>, systems: &[Names]) -> Vec<PathBuf> {
-    let selection = side.version.what(side.asked);
+pub(super) fn sole_values_files(side: &ComparedSide<'_>, systems: &[SystemNames]) -> Vec<PathBuf> {
+    let selection = side.version.selection(side.request);
     let mut files = Vec::new();
     for names in systems {
         let Some(system) = &names[side.version.side] else { continue };
@@ -103,7 +106,7 @@ impl<'n> VariantNames<'n> {
         Self { before: name, after: name }
     }
 
-    fn in_version(self, side: &Side<'_>) -> &'n str {
+    fn in_version(self, side: &ComparedSide<'_>) -> &'n str {
         if side.version.side == 0 { self.before } else { self.after }
     }
 }
@@ -114,8 +117,11 @@ impl SystemForm<'_> {
     ///
     /// A version that does not declare the form renders it as the other version does, because a
     /// declaration neither adds nor removes a Redis.
-    async fn render_both_versions(&self, sides: &[Side<'_>; 2]) -> Result<Option<Set>, Problem> {
-        let mut set = Set { name: self.set_name(), ..Set::default() };
+    async fn render_both_versions(
+        &self,
+        sides: &[ComparedSide<'_>; 2],
+    ) -> Result<Option<ComparedSet>, CommandError> {
+        let mut set = ComparedSet { name: self.set_name(), ..ComparedSet::default() };
         for (index, side) in sides.iter().enumerate() {
             let is_base = index == 0;
             let other = &sides[1 - index];
@@ -128,11 +134,12 @@ impl SystemForm<'_> {
 
             match self.render_state(side, &selection).await {
                 Ok(state) => {
-                    let form = state.map(|state| state.into_form(&set.name, selection.of_a_path()));
-                    set.put(index, form);
+                    let form =
+                        state.map(|state| state.into_form(&set.name, selection.for_path_events()));
+                    set.set_state(index, form);
                 }
                 Err(problem) if is_base => {
-                    let gap = Gap::of_unreadable(side, &set.name, &problem, true);
+                    let gap = CoverageGap::for_unreadable(side, &set.name, &problem, true);
                     set.gaps[0].push(gap);
                 }
                 Err(problem) if is_declared && set.states[0].is_some() => {
@@ -157,7 +164,11 @@ impl SystemForm<'_> {
     }
 
     /// Returns the form as the `other` version declares it, if `side` has its files.
-    fn borrowed_selection(&self, side: &Side<'_>, other: &Side<'_>) -> Option<Selection> {
+    fn borrowed_selection(
+        &self,
+        side: &ComparedSide<'_>,
+        other: &ComparedSide<'_>,
+    ) -> Option<Selection> {
         let selection = self.selection(side, other)?;
         if !has_declared_files(side, &selection) {
             return None;
@@ -168,51 +179,55 @@ impl SystemForm<'_> {
 
     /// Returns the selection with which `side` renders the form that `declaring` has in its config
     /// file, or `None` if that file does not have the form.
-    fn selection(&self, side: &Side<'_>, declaring: &Side<'_>) -> Option<Selection> {
+    fn selection(
+        &self,
+        side: &ComparedSide<'_>,
+        declaring: &ComparedSide<'_>,
+    ) -> Option<Selection> {
         let system = self.names[declaring.version.side].as_ref()?;
         let config = &declaring.config;
-        let given = side.version.what(side.asked);
+        let given = side.version.selection(side.request);
 
         let Some(variant) = self.variant else {
-            return Some(given.of_system(system, config).applied_by(system, config));
+            return Some(given.for_system(system, config).narrowed_to_applied_part(system, config));
         };
         let wanted = variant.in_version(declaring);
         let (_, selection) =
             given.variants(system, config).find(|(name, _)| name.as_str() == wanted)?;
-        Some(selection.applied_by(system, config))
+        Some(selection.narrowed_to_applied_part(system, config))
     }
 
     async fn render_state(
         &self,
-        side: &Side<'_>,
+        side: &ComparedSide<'_>,
         selection: &Selection,
-    ) -> Result<Option<State>, Problem> {
-        let candidate = Candidate::of_paths(&selection.manifests, &side.listing);
+    ) -> Result<Option<DeploymentState>, CommandError> {
+        let candidate = DeploymentCandidate::from_paths(&selection.manifests, &side.listing);
         let rendered = match self.already_rendered(side).await {
             Some(rendered) => rendered,
             None => render(side, selection, &candidate).await?,
         };
-        Ok(State::of(side, &rendered, Some(&candidate)).await)
+        Ok(DeploymentState::from_rendered(side, &rendered, Some(&candidate)).await)
     }
 
     /// Returns the manifests of the form, if they were rendered together with the system.
-    async fn already_rendered(&self, side: &Side<'_>) -> Option<Rendered> {
+    async fn already_rendered(&self, side: &ComparedSide<'_>) -> Option<RenderedDeployment> {
         let name = self.names[side.version.side].as_ref()?;
         let system = side.rendered.get(name)?.as_ref().ok()?;
         let Some(variant) = self.variant else { return Some(system.clone()) };
 
         let subject = Arc::clone(system.subject.parts.variants.get(variant.in_version(side))?);
         let set = subject.manifests().await.ok()?;
-        Some(Rendered { set, subject })
+        Some(RenderedDeployment { set, subject })
     }
 }
 
 /// Renders a form, unless the config file names a path that this version may not read.
 async fn render(
-    side: &Side<'_>,
+    side: &ComparedSide<'_>,
     selection: &Selection,
-    candidate: &Candidate,
-) -> Result<Rendered, Problem> {
+    candidate: &DeploymentCandidate,
+) -> Result<RenderedDeployment, CommandError> {
     for path in declared_files(side, selection) {
         if !selection.trust.admits_path(path) {
             return Err(anyhow::anyhow!(selection.trust.refuse_path(path)).into());
@@ -220,19 +235,19 @@ async fn render(
     }
 
     let loaded = candidate.load(&selection.load_options(&side.config)).await.loaded;
-    let name = side.version.as_path(&candidate.path().to_string_lossy());
-    side.load(&selection.of_a_path(), &name, Some(loaded)).await
+    let name = side.version.path_argument(&candidate.path().to_string_lossy());
+    side.load(&selection.for_path_events(), &name, Some(loaded)).await
 }
 
 /// Returns the paths of a selection that come from the config file, and not from the command line.
-fn declared_files<'s>(side: &Side<'_>, selection: &'s Selection) -> Vec<&'s PathBuf> {
-    let given = side.version.what(side.asked);
+fn declared_files<'s>(side: &ComparedSide<'_>, selection: &'s Selection) -> Vec<&'s PathBuf> {
+    let given = side.version.selection(side.request);
     let given_files: Vec<&PathBuf> = given.manifests.iter().chain(given.shared_files()).collect();
     let files = selection.manifests.iter().chain(selection.shared_files());
     files.filter(|path| !given_files.contains(path)).collect()
 }
 
-fn has_declared_files(side: &Side<'_>, selection: &Selection) -> bool {
+fn has_declared_files(side: &ComparedSide<'_>, selection: &Selection) -> bool {
     declared_files(side, selection).into_iter().all(|path| {
         side.version.in_repository(path).is_some() && side.version.folder.join(path).exists()
     })

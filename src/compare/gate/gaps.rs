@@ -3,14 +3,14 @@
 //! A gap that is the same in both versions is only a remark. It affects the exit code only if the
 //! change alters it.
 
-use super::side::{Rendered, Side};
+use super::side::{ComparedSide, RenderedDeployment};
 use crate::{
     config_file::{Acceptance, Config},
     manifest::{
-        Listed, ManifestSet, Object, Place, Untested, is_kustomization_file, meaning, normal,
-        operator::named_by,
+        ManifestSet, Object, Place, ReleaseSummary, Untested, is_kustomization_file,
+        normalize_path, operator::referenced_objects, significant_content,
     },
-    scenario::problem::Problem,
+    scenario::problem::CommandError,
     verdicts::{
         Reported,
         change::Changes,
@@ -25,7 +25,7 @@ use std::{
 
 /// A part of one version that cannot be tested.
 #[derive(Clone, Debug)]
-pub(super) struct Gap {
+pub(super) struct CoverageGap {
     /// `HelmRelease jobs`; empty for a whole deployment or file.
     pub(super) subject: String,
     /// Changes whenever one of the subject's inputs does, except for comments.
@@ -37,21 +37,25 @@ pub(super) struct Gap {
     shows_redis: bool,
 }
 
-impl Gap {
+impl CoverageGap {
     /// Returns the releases and resources of a deployment that cannot run on the target.
-    pub(super) fn all_of(side: &mut Side<'_>, Rendered { subject, set }: &Rendered) -> Vec<Self> {
+    pub(super) fn find_all(
+        side: &mut ComparedSide<'_>,
+        RenderedDeployment { subject, set }: &RenderedDeployment,
+    ) -> Vec<Self> {
         let Some(releases) = subject.releases() else { return Vec::new() };
 
         // Loading does not list the charts of kustomizations.
         let listed = side.graph.releases.iter();
-        let of_kustomizations: Vec<Listed> =
+        let of_kustomizations: Vec<ReleaseSummary> =
             listed.filter(|release| is_kustomization_file(&release.file)).cloned().collect();
-        let declared: Vec<&Listed> = releases.declared.iter().chain(&of_kustomizations).collect();
+        let declared: Vec<&ReleaseSummary> =
+            releases.declared.iter().chain(&of_kustomizations).collect();
 
         let mut gaps = Vec::new();
         for untested in &releases.untested {
             // The resource of an operator can run on a cluster.
-            if side.asked.what.is_local || !untested.needs_operator {
+            if side.request.selection.is_local || !untested.needs_operator {
                 gaps.push(Self::from_untested(side, set, &declared, untested));
             }
         }
@@ -63,9 +67,9 @@ impl Gap {
     }
 
     fn from_untested(
-        side: &mut Side<'_>,
+        side: &mut ComparedSide<'_>,
         set: &ManifestSet,
-        declared: &[&Listed],
+        declared: &[&ReleaseSummary],
         untested: &Untested,
     ) -> Self {
         let mut files = BTreeSet::new();
@@ -77,7 +81,7 @@ impl Gap {
 
         let mut fingerprint = untested.fingerprint.clone() + &digest_of_files(side, &files);
         if let Some(resource) = untested.resource(set) {
-            fingerprint.extend(named_by(resource, &set.objects).map(Object::hash));
+            fingerprint.extend(referenced_objects(resource, &set.objects).map(Object::hash));
             fingerprint.push_str(&resource.key().to_string());
         }
 
@@ -91,10 +95,10 @@ impl Gap {
     }
 
     /// Returns the gap for a whole deployment or system that cannot be read.
-    pub(super) fn of_unreadable(
-        side: &Side<'_>,
+    pub(super) fn for_unreadable(
+        side: &ComparedSide<'_>,
         name: &str,
-        problem: &Problem,
+        problem: &CommandError,
         shows_redis: bool,
     ) -> Self {
         let label = name.trim_start_matches("./");
@@ -106,11 +110,11 @@ impl Gap {
             Some(inputs) => digest_of_files(side, &inputs.files),
             None => String::new(),
         };
-        Self { fingerprint, shows_redis, ..Self::of_file(label.into(), reason) }
+        Self { fingerprint, shows_redis, ..Self::for_file(label.into(), reason) }
     }
 
     /// Returns the gap for a whole file.
-    pub(super) fn of_file(file: PathBuf, reason: String) -> Self {
+    pub(super) fn for_file(file: PathBuf, reason: String) -> Self {
         Self {
             subject: String::new(),
             fingerprint: String::new(),
@@ -178,15 +182,16 @@ impl Gap {
 
     fn is_in_scope_of(&self, entry: &Acceptance, system: &str) -> bool {
         let Some(path) = &entry.path else { return true };
-        let path = normal(path);
+        let path = normalize_path(path);
         self.place.file.starts_with(&path) || Path::new(system).starts_with(path)
     }
 }
 
 /// Hashes the contents of these files, without their comments and layout.
-fn digest_of_files(side: &Side<'_>, files: &BTreeSet<PathBuf>) -> String {
+fn digest_of_files(side: &ComparedSide<'_>, files: &BTreeSet<PathBuf>) -> String {
     let mut hasher = Sha256::new();
-    for content in files.iter().filter_map(|file| meaning(&side.version.top.join(file))) {
+    for content in files.iter().filter_map(|file| significant_content(&side.version.top.join(file)))
+    {
         hasher.update(content);
         hasher.update([0_u8]);
     }
@@ -196,14 +201,14 @@ fn digest_of_files(side: &Side<'_>, files: &BTreeSet<PathBuf>) -> String {
 /// Reports the gaps of a set that differ between the versions. The others become remarks.
 pub(super) fn compare(
     name: &str,
-    [gaps_before, gaps_after]: &[Vec<Gap>; 2],
-    sides: &[Side<'_>; 2],
+    [gaps_before, gaps_after]: &[Vec<CoverageGap>; 2],
+    sides: &[ComparedSide<'_>; 2],
     changes: &mut Changes,
 ) {
     let base = &sides[0];
     let configs = sides.each_ref().map(|side| &side.config);
 
-    let mut only_before: Vec<&Gap> = gaps_before.iter().collect();
+    let mut only_before: Vec<&CoverageGap> = gaps_before.iter().collect();
     let mut to_report = Vec::new();
     for gap in gaps_after {
         let Some(index) = only_before.iter().position(|old| old.is_same_as(gap)) else {
@@ -212,7 +217,7 @@ pub(super) fn compare(
         };
         only_before.swap_remove(index);
 
-        let is_named_by_user = gap.subject.is_empty() && base.asked.names(name);
+        let is_named_by_user = gap.subject.is_empty() && base.request.names_set(name);
         if is_named_by_user {
             to_report.push(gap);
         } else {
@@ -232,13 +237,13 @@ pub(super) fn compare(
             continue;
         }
         let when = if gap.subject.is_empty() { "" } else { "before the change, " };
-        let former = Gap { reason: format!("{when}{}", gap.reason), ..gap.clone() };
+        let former = CoverageGap { reason: format!("{when}{}", gap.reason), ..gap.clone() };
         former.report(name, true, configs, changes);
     }
 }
 
 /// Whether this version declares a release with this subject.
-fn declares(side: &Side<'_>, subject: &str) -> bool {
+fn declares(side: &ComparedSide<'_>, subject: &str) -> bool {
     side.releases()
         .flat_map(|(_, releases)| &releases.declared)
         .chain(&side.graph.releases)

@@ -1,13 +1,13 @@
 //! Lists the files that the scenarios of a system can read. If a change edits one of these files,
 //! the scenarios must run.
 
-use super::{digest::digest, runbook::ShellFiles, version::Version};
+use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use crate::{
     manifest::{
-        LoadOptions, compose, home_under,
+        LoadOptions, compose, folders_near, home_under,
         inputs::{InputGraph, files_below},
-        inventory::Candidate,
-        is_manifest_name, meaning, neighbourhood, normal,
+        inventory::DeploymentCandidate,
+        is_manifest_name, normalize_path, significant_content,
     },
     plan::spec::Property,
     scenario::{
@@ -26,21 +26,28 @@ use std::{
 const OWNER_EXECUTE: u32 = 0o100;
 
 /// The digest of each file, by its path from the top of the repository.
-pub(super) type Files = BTreeMap<PathBuf, String>;
+pub(super) type FileDigests = BTreeMap<PathBuf, String>;
 
 /// Returns the digest of each file that the scenarios of a system can read.
-pub(super) fn files(subject: &Subject, version: &Version, shell_files: &ShellFiles) -> Files {
+pub(super) fn file_digests(
+    subject: &Subject,
+    version: &VersionCheckout,
+    shell_files: &ShellFiles,
+) -> FileDigests {
     let is_readable = |file: &Path| file.is_file() && subject.options.trust.admits_path(file);
-    let key = |file: &Path| version.portable(&normal(file)).to_owned();
-    let mut digests = Files::new();
+    let key = |file: &Path| version.portable(&normalize_path(file)).to_owned();
+    let mut digests = FileDigests::new();
 
     let mut implied = files_beside_manifests(subject, version);
     implied.extend(shell_files.required.union(&shell_files.possible).cloned());
     for file in implied {
         if version.trust.is_inside(&file) && is_readable(&file) {
             // Comments are ignored only in manifests. In a runbook, a comment marks the block.
-            let content =
-                if is_manifest_name(&file) { meaning(&file) } else { fs::read(&file).ok() };
+            let content = if is_manifest_name(&file) {
+                significant_content(&file)
+            } else {
+                fs::read(&file).ok()
+            };
             digests.insert(key(&file), digest((content, is_executable(&file))));
         }
     }
@@ -63,10 +70,10 @@ fn is_executable(file: &Path) -> bool {
 }
 
 /// Returns the files that these variants of a system are made from.
-pub(super) async fn of_variants(
+pub(super) async fn variant_sources(
     subject: &Subject,
     names: &[&String],
-    version: &Version,
+    version: &VersionCheckout,
     listing: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
     let mut roots = Vec::new();
@@ -78,13 +85,13 @@ pub(super) async fn of_variants(
             Vec::new()
         };
         let paths = if compose_files.is_empty() { vec![folder] } else { compose_files };
-        roots.extend(Candidate::of_paths(&paths, listing).roots(listing));
+        roots.extend(DeploymentCandidate::from_paths(&paths, listing).roots(listing));
     }
     InputGraph::within(&version.top, listing.clone()).inputs(&roots).files
 }
 
 /// Returns the files that a team's own steps name, directly or by their folder.
-fn files_named_by_steps(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+fn files_named_by_steps(subject: &Subject, version: &VersionCheckout) -> Vec<PathBuf> {
     let system = &subject.system.name;
     let mut files = subject.config.named_files(system);
     for folder in subject.config.named_folders(system) {
@@ -96,9 +103,9 @@ fn files_named_by_steps(subject: &Subject, version: &Version) -> Vec<PathBuf> {
 }
 
 /// Returns the files that steps find by their position beside the manifests.
-fn files_beside_manifests(subject: &Subject, version: &Version) -> Vec<PathBuf> {
+fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<PathBuf> {
     let tree = version.folder.join(&subject.system.tree);
-    let nearby_folders = neighbourhood(&tree, version.root());
+    let nearby_folders = folders_near(&tree, version.root());
 
     let mut files = Vec::new();
     if has_step_with(subject, Property::ReadsMonitoring) {
@@ -131,7 +138,7 @@ fn has_step_with(subject: &Subject, property: Property) -> bool {
         .iter()
         .flat_map(|document| &document.guarantees)
         .flat_map(|guarantee| &guarantee.scenarios)
-        .any(|scenario| scenario.steps.have(property))
+        .any(|scenario| scenario.steps.any_has(property))
 }
 
 fn is_markdown(file: &Path) -> bool {

@@ -1,9 +1,9 @@
 //! Splits the events or scenarios of a set into jobs, so that the cheap ones give their answer
 //! first.
 
-use super::{request::Request, rules::Rules, set::Set};
+use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
 use crate::{
-    scenario::{case::Case, selection::Choice},
+    scenario::{case::Case, selection::EventChoice},
     survival::Event,
     targets::Manner,
 };
@@ -26,18 +26,18 @@ pub(super) enum JobKind {
 
 /// The events or scenarios that run together, in both versions of a set.
 #[derive(Clone, Debug)]
-pub(super) struct Job {
+pub(super) struct GateJob {
     pub(super) kind: JobKind,
     /// The values of `--event`. An empty list selects the default events.
-    pub(super) events: Vec<Choice>,
+    pub(super) events: Vec<EventChoice>,
     /// The fingerprints of a system's scenarios; `None` for a job of events.
     pub(super) scenarios: Option<BTreeSet<String>>,
 }
 
-impl Job {
+impl GateJob {
     /// Returns the jobs of a set. Unless the target is local, each run may start a cluster, so a
     /// set then has only one job.
-    pub(super) fn all_of(set: &Set, request: &Request<'_>) -> Vec<Self> {
+    pub(super) fn plan(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<Self> {
         match &set.rules {
             Some(rules) => scenario_jobs(set, rules, request),
             None => event_jobs(set, request),
@@ -46,7 +46,8 @@ impl Job {
 
     /// Counts the events that the job runs on one version of one Redis, without the upgrade.
     pub(super) fn event_count(&self, is_single_pod: bool) -> usize {
-        let choices = if self.events.is_empty() { &[Choice::Default] } else { &self.events[..] };
+        let choices =
+            if self.events.is_empty() { &[EventChoice::Default] } else { &self.events[..] };
         Event::ALL
             .iter()
             .copied()
@@ -56,45 +57,51 @@ impl Job {
     }
 
     /// Whether the job runs the scenario of this case.
-    pub(super) fn has(&self, case: &Case) -> bool {
+    pub(super) fn runs_case(&self, case: &Case) -> bool {
         let Some(fingerprints) = &self.scenarios else { return false };
         fingerprints.contains(&case.scenario.fingerprint())
     }
 }
 
-fn is_chosen(event: Event, choices: &[Choice]) -> bool {
+fn is_chosen(event: Event, choices: &[EventChoice]) -> bool {
     choices.iter().any(|choice| choice.includes(event))
 }
 
 /// Returns the jobs for the selected events. A run of the default events also gets the optional
 /// events whose settings the change alters.
-fn event_jobs(set: &Set, request: &Request<'_>) -> Vec<Job> {
-    let mut job = Job { kind: JobKind::Events, events: request.events.to_vec(), scenarios: None };
+fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
+    let mut job =
+        GateJob { kind: JobKind::Events, events: request.events.to_vec(), scenarios: None };
 
-    let extra_events: Vec<Choice> = set
+    let extra_events: Vec<EventChoice> = set
         .touched_events()
         .into_iter()
         .filter(|event| !is_chosen(*event, request.events))
-        .map(Choice::One)
+        .map(EventChoice::One)
         .collect();
-    let runs_defaults = request.events.is_empty() || request.events.contains(&Choice::Default);
-    let names_guarantees = !request.what.guarantees.is_empty();
+    let runs_defaults = request.events.is_empty() || request.events.contains(&EventChoice::Default);
+    let names_guarantees = !request.selection.guarantees.is_empty();
     if extra_events.is_empty() || !runs_defaults || names_guarantees {
         return vec![job];
     }
 
-    if request.what.is_local {
-        let extra = Job { kind: JobKind::CapacityEvents, events: extra_events, scenarios: None };
+    if request.selection.is_local {
+        let extra =
+            GateJob { kind: JobKind::CapacityEvents, events: extra_events, scenarios: None };
         return vec![job, extra];
     }
     job.events.extend(extra_events);
-    job.events.push(Choice::Default);
+    job.events.push(EventChoice::Default);
     vec![job]
 }
 
 /// Returns one job for each kind of scenario that must run. If the set's content is unchanged, only
 /// the scenarios of edited Rules must.
-fn scenario_jobs(set: &Set, rules: &Rules, request: &Request<'_>) -> Vec<Job> {
+fn scenario_jobs(
+    set: &ComparedSet,
+    rules: &RuleVersions,
+    request: &GateRequest<'_>,
+) -> Vec<GateJob> {
     let kinds = selected_scenarios(set, rules, request);
 
     // An edited Rule can be judged only with both versions of all its scenarios. So the edited
@@ -118,29 +125,31 @@ fn scenario_jobs(set: &Set, rules: &Rules, request: &Request<'_>) -> Vec<Job> {
 
     let mut jobs = Vec::new();
     for (kind, scenarios) in by_kind {
-        jobs.push(Job { kind, events: request.events.to_vec(), scenarios: Some(scenarios) });
+        jobs.push(GateJob { kind, events: request.events.to_vec(), scenarios: Some(scenarios) });
     }
     jobs
 }
 
 /// Returns the fingerprint of each scenario that the user has selected, with the kind of its job.
 fn selected_scenarios(
-    set: &Set,
-    rules: &Rules,
-    request: &Request<'_>,
+    set: &ComparedSet,
+    rules: &RuleVersions,
+    request: &GateRequest<'_>,
 ) -> BTreeMap<String, JobKind> {
     let cases = set.cases();
 
     // The base may have a selected Rule under another id.
     let mut selected_ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).collect();
-    selected_ids.retain(|id| request.what.takes(id));
+    selected_ids.retain(|id| request.selection.includes_guarantee(id));
     let of_selected_rules = rules.scenarios_of(&selected_ids);
 
-    let is_split_by_kind = request.what.is_local && request.events.is_empty();
+    let is_split_by_kind = request.selection.is_local && request.events.is_empty();
     let mut kinds = BTreeMap::new();
     for case in &cases {
         let fingerprint = case.scenario.fingerprint();
-        if request.what.takes(&case.guarantee) || of_selected_rules.contains(&fingerprint) {
+        if request.selection.includes_guarantee(&case.guarantee)
+            || of_selected_rules.contains(&fingerprint)
+        {
             let kind = if is_split_by_kind { kind_of(case) } else { JobKind::Scenarios };
             kinds.insert(fingerprint, kind);
         }

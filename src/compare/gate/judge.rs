@@ -4,30 +4,30 @@
 //! adds it, so that it cannot hide a later regression.
 
 use super::{
-    loss::Loss,
-    request::Request,
-    rules::{Rules, is_result_of},
-    set::Set,
-    state::State,
-    tried::Tried,
+    loss::PredictedLoss,
+    request::GateRequest,
+    rules::{RuleVersions, is_result_of},
+    set::ComparedSet,
+    state::DeploymentState,
+    tried::SetResults,
     unguarded,
-    uses::Uses,
+    uses::JudgedUses,
 };
 use crate::{
     config_file::Config,
-    manifest::{Object, Roles, normal, roles::Redis},
+    manifest::{Object, Roles, normalize_path, roles::Redis},
     rules::{Category, category},
     scenario::{
         case::Case,
-        protocol::{Remark, RemarkKind, Results},
+        protocol::{Remark, RemarkKind, RunResults},
         run::mark_untried,
-        selection::Choice,
+        selection::EventChoice,
     },
     survival::{Event, Fate},
     verdicts::{
         Outcome, Reported, Standing, Verdict,
         change::{Change, Changes, Found, GuaranteeRuns, Turn},
-        finding::{Finding, Gap, Severity},
+        finding::{Finding, GuaranteeGap, Severity},
         rule_ids::{WAY_CLOSED, WORKLOAD_NOT_RESTARTED},
         survival::Survival,
     },
@@ -35,12 +35,12 @@ use crate::{
 use std::path::{Path, PathBuf};
 
 /// Turns results into [`Changes`]. It runs nothing.
-pub(super) struct Judge<'j> {
+pub(super) struct ChangeJudge<'j> {
     /// The config before the change, and after it.
     pub(super) configs: &'j [Config; 2],
-    pub(super) asked: &'j Request<'j>,
+    pub(super) request: &'j GateRequest<'j>,
     /// All sets that differ between the versions.
-    pub(super) all: &'j [Set],
+    pub(super) sets: &'j [ComparedSet],
 }
 
 /// The same Redis in both versions.
@@ -49,16 +49,16 @@ struct RedisPair {
     after: Redis,
 }
 
-impl<'j> Judge<'j> {
-    pub(super) fn sets_to_run(&self) -> Vec<&'j Set> {
-        self.all
+impl<'j> ChangeJudge<'j> {
+    pub(super) fn sets_to_run(&self) -> Vec<&'j ComparedSet> {
+        self.sets
             .iter()
             .filter(|set| set.needs_run() && !self.cannot_start(set) && !self.is_deselected(set))
             .collect()
     }
 
     /// Whether the change takes away something that Redis needs to start, and does not accept that.
-    fn cannot_start(&self, set: &Set) -> bool {
+    fn cannot_start(&self, set: &ComparedSet) -> bool {
         set.losses
             .iter()
             .filter(|loss| loss.stops_redis)
@@ -66,13 +66,13 @@ impl<'j> Judge<'j> {
     }
 
     /// `--guarantee` selects Rules of a system, and so leaves out the sets for the system's events.
-    fn is_deselected(&self, set: &Set) -> bool {
+    fn is_deselected(&self, set: &ComparedSet) -> bool {
         let is_for_events_of_system = set.states.iter().flatten().any(|state| state.form.is_some());
-        is_for_events_of_system && !self.asked.what.guarantees.is_empty()
+        is_for_events_of_system && !self.request.selection.guarantees.is_empty()
     }
 
     /// Judges these results by themselves, apart from those of other jobs and sets.
-    pub(super) fn alone(&self, set: &Set, tried: &Tried) -> Changes {
+    pub(super) fn judge_alone(&self, set: &ComparedSet, tried: &SetResults) -> Changes {
         let mut changes = Changes::default();
         self.add(set, tried, &mut changes);
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
@@ -80,7 +80,7 @@ impl<'j> Judge<'j> {
     }
 
     /// Adds the results of some or all jobs of a set.
-    pub(super) fn add(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
+    pub(super) fn add(&self, set: &ComparedSet, tried: &SetResults, changes: &mut Changes) {
         add_remarks(set, &tried.results, changes);
         self.compare(set, tried.clone(), changes);
         if set.rules.is_none() {
@@ -89,7 +89,7 @@ impl<'j> Judge<'j> {
 
         let [old_config, _] = self.configs;
         let [_, after, _] = &tried.results;
-        for result in unguarded::results(set, &after.scenarios) {
+        for result in unguarded::find_results(set, &after.scenarios) {
             if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
                 changes.add_unguarded(&set.name, result);
             }
@@ -97,8 +97,8 @@ impl<'j> Judge<'j> {
     }
 
     /// Compares the events and the guarantees of both versions, and judges the upgrade.
-    fn compare(&self, set: &Set, tried: Tried, changes: &mut Changes) {
-        let [mut before, mut after, mut upgrade] = tried.results.map(Results::into_verdict);
+    fn compare(&self, set: &ComparedSet, tried: SetResults, changes: &mut Changes) {
+        let [mut before, mut after, mut upgrade] = tried.results.map(RunResults::into_verdict);
         let mut replaced = tried.replaced.into_verdict();
 
         let pairs = redis_pairs(set);
@@ -114,8 +114,8 @@ impl<'j> Judge<'j> {
 
         if let Some(rules) = &set.rules {
             let [old_state, new_state] = &set.states;
-            join_jobs(&mut before, old_state.iter().flat_map(State::cases));
-            join_jobs(&mut after, new_state.iter().flat_map(State::cases));
+            join_jobs(&mut before, old_state.iter().flat_map(DeploymentState::cases));
+            join_jobs(&mut after, new_state.iter().flat_map(DeploymentState::cases));
             rules.align(&mut before, &mut after, &mut replaced);
         }
         let new_must_hold = self.new_rules_must_hold(set);
@@ -130,19 +130,19 @@ impl<'j> Judge<'j> {
 
     /// The first Rules of a system may fail, unless the change may be the cause: it alters a Redis,
     /// or the files of a built-in system.
-    fn new_rules_must_hold(&self, set: &Set) -> bool {
+    fn new_rules_must_hold(&self, set: &ComparedSet) -> bool {
         let existed_before = set.states[0].is_some();
         let may_be_the_cause =
-            self.all.iter().any(Set::alters_redis) || set.edits_undeclared_built_in;
+            self.sets.iter().any(ComparedSet::alters_redis) || set.edits_undeclared_built_in;
         set.rules.is_some() && (existed_before || may_be_the_cause)
     }
 
     /// Reports the parts of a set that are still untested after all its jobs have run.
-    pub(super) fn add_gaps(&self, set: &Set, tried: &Tried, changes: &mut Changes) {
-        add_untested_rules(set, &tried.results, self.asked, changes);
+    pub(super) fn add_gaps(&self, set: &ComparedSet, tried: &SetResults, changes: &mut Changes) {
+        add_untested_rules(set, &tried.results, self.request, changes);
 
         let is_only_upgrade =
-            set.rules.is_none() && self.asked.events == [Choice::One(Event::Upgrade)];
+            set.rules.is_none() && self.request.events == [EventChoice::One(Event::Upgrade)];
         if is_only_upgrade && changes.changes.iter().all(|change| change.system != set.name) {
             changes.undecided.push(format!(
                 "{} changed, and no upgrade could be tested on it; run gate without --event",
@@ -162,7 +162,7 @@ impl<'j> Judge<'j> {
     /// Adds the losses that only the files show, and a remark on each `accept` entry that is too
     /// old to count.
     pub(super) fn finish(&self, changes: &mut Changes) {
-        for set in self.all {
+        for set in self.sets {
             add_losses(set, self.configs, changes);
         }
 
@@ -195,16 +195,16 @@ fn accepted_reason([old, new]: &[Config; 2], id: &str, set_name: Option<&str>) -
 fn covers_set(path: Option<&Path>, set_name: Option<&str>, config: &Config) -> bool {
     let Some(path) = path else { return true };
     let Some(set_name) = set_name else { return false };
-    aliases(set_name, config).iter().any(|alias| alias.starts_with(normal(path)))
+    aliases(set_name, config).iter().any(|alias| alias.starts_with(normalize_path(path)))
 }
 
 /// Returns the names by which an `accept` entry can refer to a set. A system and its manifests
 /// stand for each other.
 fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
-    let set_path = normal(set_name.as_ref());
+    let set_path = normalize_path(set_name.as_ref());
     let mut aliases = vec![set_path.clone()];
     for (system, source) in &config.systems.sources {
-        let mut manifests = source.manifests.iter().map(|path| normal(path));
+        let mut manifests = source.manifests.iter().map(|path| normalize_path(path));
         if system == set_name {
             aliases.extend(manifests);
         } else if manifests.any(|path| set_path.starts_with(path)) {
@@ -217,9 +217,9 @@ fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
 /// Reports which Rules of a system did not run. They block nothing if something else has tested the
 /// changed Redis.
 fn add_untested_rules(
-    set: &Set,
-    [_, after, _]: &[Results; 3],
-    request: &Request<'_>,
+    set: &ComparedSet,
+    [_, after, _]: &[RunResults; 3],
+    request: &GateRequest<'_>,
     changes: &mut Changes,
 ) {
     if !set.has_guarantees() || !has_selected_guarantee(set, request) {
@@ -228,7 +228,7 @@ fn add_untested_rules(
 
     let name = &set.name;
     let names_single_events = !request.events.is_empty()
-        && request.events.iter().all(|choice| matches!(choice, Choice::One(_)));
+        && request.events.iter().all(|choice| matches!(choice, EventChoice::One(_)));
     if names_single_events {
         changes.leave_out(format!(
             "--event leaves out the Rules of {name}, except scenarios with the tag of such an \
@@ -237,13 +237,13 @@ fn add_untested_rules(
         return;
     }
 
-    match set.rules.as_ref().map_or(0, Rules::draft_count) {
+    match set.rules.as_ref().map_or(0, RuleVersions::draft_count) {
         0 => {}
         1 => changes.remarks.push(format!("{name} has 1 draft, which is not tested")),
         count => changes.remarks.push(format!("{name} has {count} drafts, which are not tested")),
     }
 
-    let runs_events = set.rules.is_some() && request.what.guarantees.is_empty();
+    let runs_events = set.rules.is_some() && request.selection.guarantees.is_empty();
     let has_no_verdict = after
         .scenarios
         .iter()
@@ -255,13 +255,13 @@ fn add_untested_rules(
     }
 }
 
-fn has_selected_guarantee(set: &Set, request: &Request<'_>) -> bool {
+fn has_selected_guarantee(set: &ComparedSet, request: &GateRequest<'_>) -> bool {
     set.states
         .iter()
         .flatten()
         .flat_map(|state| &state.rendered.subject.system.documents)
         .flat_map(|document| &document.guarantees)
-        .any(|guarantee| request.what.takes(&guarantee.id))
+        .any(|guarantee| request.selection.includes_guarantee(&guarantee.id))
 }
 
 /// Sorts the results of several jobs into the order of the features. Then marks the guarantees of
@@ -274,7 +274,7 @@ fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
             .scenarios
             .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario));
         for mut result in of_case {
-            if result.gap == Some(Gap::OnlySideChecks) {
+            if result.gap == Some(GuaranteeGap::OnlySideChecks) {
                 result.gap = None;
             }
             results.push(result);
@@ -287,7 +287,7 @@ fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
 }
 
 /// Returns each Redis that both versions have, even if the change renames it.
-fn redis_pairs(set: &Set) -> Vec<RedisPair> {
+fn redis_pairs(set: &ComparedSet) -> Vec<RedisPair> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
     let old_roles = Roles::of(&old.needed);
     let new_roles = Roles::of(&new.needed);
@@ -328,7 +328,11 @@ fn is_about(survival: &Survival, redis: &Redis) -> bool {
 
 /// Returns the Compose services that are not expected to keep their data. In both versions they
 /// have no stated use and at most an anonymous volume, so `down` loses their data.
-fn ephemeral_services(set: &Set, configs: &[Config; 2], pairs: &[RedisPair]) -> Vec<String> {
+fn ephemeral_services(
+    set: &ComparedSet,
+    configs: &[Config; 2],
+    pairs: &[RedisPair],
+) -> Vec<String> {
     if !set.states.iter().flatten().all(is_of_compose) {
         return Vec::new();
     }
@@ -339,7 +343,7 @@ fn ephemeral_services(set: &Set, configs: &[Config; 2], pairs: &[RedisPair]) -> 
         .collect()
 }
 
-fn is_of_compose(state: &State) -> bool {
+fn is_of_compose(state: &DeploymentState) -> bool {
     state.needed.objects.iter().any(Object::is_of_compose)
 }
 
@@ -402,12 +406,12 @@ fn is_error_or_about_client(finding: &Finding) -> bool {
 }
 
 /// Adds a finding for each thing that the change takes away, unless a run has reported the same.
-fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
+fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let Some(state) = &set.states[1] else { return };
     let from_runs = new_findings(set, changes);
     let has_one_redis = redis_pairs(set).len() == 1;
 
-    for Loss { finding: loss, .. } in &set.losses {
+    for PredictedLoss { finding: loss, .. } in &set.losses {
         if from_runs.iter().any(|from_run| reports_loss(from_run, loss, has_one_redis)) {
             continue;
         }
@@ -427,11 +431,11 @@ fn add_losses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
 }
 
 /// Returns the findings of this set that the base does not have.
-fn new_findings(set: &Set, changes: &Changes) -> Vec<Finding> {
-    let set_path = normal(set.name.as_ref());
+fn new_findings(set: &ComparedSet, changes: &Changes) -> Vec<Finding> {
+    let set_path = normalize_path(set.name.as_ref());
     let mut findings = Vec::new();
     for (index, reported) in changes.findings.iter().enumerate() {
-        if !changes.is_old(index) && normal(reported.system.as_ref()) == set_path {
+        if !changes.is_old(index) && normalize_path(reported.system.as_ref()) == set_path {
             findings.push(reported.finding.clone());
         }
     }
@@ -457,7 +461,11 @@ fn reports_loss(from_run: &Finding, loss: &Finding, has_one_redis: bool) -> bool
 
 /// Passes on the remarks of the runs. A refusal, or a new image that cannot be pulled, leaves the
 /// change undecided.
-fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut Changes) {
+fn add_remarks(
+    set: &ComparedSet,
+    [before, after, upgrade]: &[RunResults; 3],
+    changes: &mut Changes,
+) {
     let remarks = if after.scenarios.is_empty() { &upgrade.remarks } else { &after.remarks };
 
     for refusal in remarks.iter().filter(|remark| remark.kind == RemarkKind::Refusal) {
@@ -470,7 +478,7 @@ fn add_remarks(set: &Set, [before, after, upgrade]: &[Results; 3], changes: &mut
     }
 
     for scenario in after.scenarios.iter().chain(&upgrade.scenarios) {
-        changes.remarks.extend(scenario.helps().map(str::to_owned));
+        changes.remarks.extend(scenario.assumption_reasons().map(str::to_owned));
     }
     for remark in remarks {
         let is_shown = match remark.kind {
@@ -490,8 +498,8 @@ fn is_failed_pull_of(remark: &Remark, image: &str) -> bool {
 
 /// Explains each loss of writes that passes, and lists each use of a Redis that the change states
 /// differently.
-fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
-    let uses = Uses::of(set, configs);
+fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
+    let uses = JudgedUses::for_set(set, configs);
     let ephemeral = ephemeral_services(set, configs, &redis_pairs(set));
 
     let mut remarks = Vec::new();
@@ -505,12 +513,12 @@ fn add_uses(set: &Set, configs: &[Config; 2], changes: &mut Changes) {
             "it is a stated cache, or all its clients use it as one"
         };
         let text = format!("{} loses writes, which passes because {why}", change.subject);
-        remarks.push(changes.worded(&set.name, &text));
+        remarks.push(changes.in_input_terms(&set.name, &text));
     }
     changes.remarks.extend(remarks);
 
     for text in &uses.restated {
-        let line = changes.worded(&set.name, text);
+        let line = changes.in_input_terms(&set.name, text);
         if !changes.changed.contains(&line) {
             changes.changed.push(line);
         }
@@ -536,8 +544,12 @@ mod tests {
             kind,
         };
         let (results, mut changes) =
-            (Results { remarks: vec![remark], ..Results::default() }, Changes::default());
-        add_remarks(&Set::default(), &[results.clone(), results.clone(), results], &mut changes);
+            (RunResults { remarks: vec![remark], ..RunResults::default() }, Changes::default());
+        add_remarks(
+            &ComparedSet::default(),
+            &[results.clone(), results.clone(), results],
+            &mut changes,
+        );
         assert_eq!((changes.remarks.len(), changes.undecided.len()), (shown, undecided));
     }
 }

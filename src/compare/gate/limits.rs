@@ -3,13 +3,13 @@
 //! Events such as `memory-full` normally run only when the user names them. `gate` also runs such
 //! an event if the change alters a setting that decides its outcome, for example the memory limit.
 
-use super::set::Set;
+use super::set::ComparedSet;
 use crate::{
     manifest::{ManifestSet, Roles, roles::Redis},
     verdicts::survival::Event,
 };
 
-impl Set {
+impl ComparedSet {
     /// Returns the optional events for which the change alters a deciding setting.
     pub(super) fn touched_events(&self) -> Vec<Event> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };

@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Loss {
+pub(super) struct PredictedLoss {
     /// With the severity `Error` it blocks the change. With `Untested` the change is undecided.
     pub(super) finding: Finding,
     /// Redis cannot start without the lost object. A run would hide that, because it replaces the
@@ -15,7 +15,7 @@ pub(super) struct Loss {
     pub(super) stops_redis: bool,
 }
 
-impl Loss {
+impl PredictedLoss {
     /// Creates a loss that does not keep Redis from starting. `fix` is the advice to the user.
     pub(super) fn new(
         id: &str,

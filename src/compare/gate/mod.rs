@@ -50,15 +50,15 @@ mod version;
 use crate::{
     compare::versions::{Repository, VersionError},
     config_file::{self, Config},
-    manifest::normal,
+    manifest::normalize_path,
     report::Compared,
-    scenario::problem::Problem,
+    scenario::problem::CommandError,
     targets::local::node::Scratch,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
-pub(crate) use request::Request;
-use set::Set;
+pub(crate) use request::GateRequest;
+use set::ComparedSet;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -66,7 +66,7 @@ use std::{
 };
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-use version::{BASE, CHANGE, Version};
+use version::{BASE, CHANGE, VersionCheckout};
 
 /// How many characters of a commit id the report shows.
 const SHORT_ID_LENGTH: usize = 9;
@@ -79,28 +79,28 @@ struct ComparedCommits {
 
 /// Compares the base with the change, and writes the result into `compared`.
 pub(crate) fn compare(
-    mut request: Request<'_>,
+    mut request: GateRequest<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
     compared: &mut Compared,
-) -> Result<(), Problem> {
-    if request.what.reads_standard_input() {
-        return Err(Problem::usage(
+) -> Result<(), CommandError> {
+    if request.selection.reads_standard_input() {
+        return Err(CommandError::usage(
             "gate takes both versions of the manifests from git; name their path instead of `-`",
         ));
     }
 
-    let here = request.here;
+    let here = request.current_folder;
     let repository = Repository::of(here).map_err(anyhow::Error::from)?;
     let commits = resolve_commits(&request, &repository, compared).map_err(anyhow::Error::from)?;
     let changed = repository.changed(&commits.base, &commits.head).map_err(anyhow::Error::from)?;
 
     // Without a name the whole repository is compared, whatever the current folder is.
-    if !request.what.names_given().is_empty() || request.config.is_some() {
+    if !request.selection.names_given().is_empty() || request.config.is_some() {
         compared.folder.clone_from(&repository.below);
     }
     let in_version = |path: &Path| path_in_version(path, here, &repository, &compared.folder);
-    request.what = request.what.with_paths(in_version);
+    request.selection = request.selection.with_paths(in_version);
     request.config = request.config.as_deref().map(in_version);
     if changed.is_empty() {
         return Ok(());
@@ -119,7 +119,7 @@ pub(crate) fn compare(
 
 /// Finds the commits to compare, and writes their readable names into the report.
 fn resolve_commits(
-    request: &Request<'_>,
+    request: &GateRequest<'_>,
     repository: &Repository,
     compared: &mut Compared,
 ) -> Result<ComparedCommits, VersionError> {
@@ -175,7 +175,7 @@ fn uncommitted_remark(count: usize) -> String {
 /// `here` is the user's current folder. `subfolder` is the folder of the repository from which the
 /// versions resolve their paths.
 fn path_in_version(path: &Path, here: &Path, repository: &Repository, subfolder: &Path) -> PathBuf {
-    let absolute = normal(&here.join(path));
+    let absolute = normalize_path(&here.join(path));
     let Ok(from_top) = absolute.strip_prefix(&repository.top) else {
         return if absolute.exists() { absolute } else { path.to_owned() };
     };
@@ -190,14 +190,15 @@ fn path_in_version(path: &Path, here: &Path, repository: &Repository, subfolder:
 
 /// Writes both versions into `scratch`, in parallel.
 fn write_versions(
-    request: &Request<'_>,
+    request: &GateRequest<'_>,
     repository: &Repository,
     commits: &ComparedCommits,
     scratch: &Path,
     subfolder: &Path,
-) -> Result<[Version; 2], VersionError> {
-    let trust = &request.what.trust;
-    let write = |side, id: &str| Version::write(repository, id, side, scratch, subfolder, trust);
+) -> Result<[VersionCheckout; 2], VersionError> {
+    let trust = &request.selection.trust;
+    let write =
+        |side, id: &str| VersionCheckout::write(repository, id, side, scratch, subfolder, trust);
     thread::scope(|scope| {
         let base_thread = scope.spawn(|| write(BASE, &commits.base));
         let change = write(CHANGE, &commits.head);
@@ -208,16 +209,16 @@ fn write_versions(
 
 /// Renders both versions, runs the sets that differ, and adds the results to `changes`.
 fn test_versions(
-    request: &mut Request<'_>,
+    request: &mut GateRequest<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
-    mut versions: [Version; 2],
+    mut versions: [VersionCheckout; 2],
     changed: &[PathBuf],
-    unused: &configs::Unused,
+    unused: &configs::UnusedConfigs,
     changes: &mut Changes,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     let mut configs = configs::read(request, &versions, unused, changes)?;
-    configs::backdate_built_ins(request, &versions, &mut configs)?;
+    configs::declare_built_ins_in_base(request, &versions, &mut configs)?;
     applications::choose(request, &configs, changes)?;
     select_systems_by_guarantee(request, &configs, &versions)?;
 
@@ -227,9 +228,9 @@ fn test_versions(
         untrusted::confine(&mut versions, request, &configs[BASE], request.variables, changes)?;
     }
 
-    let rendering = Box::pin(sets::sets(request, &mut versions, changed, changes));
+    let rendering = Box::pin(sets::build_sets(request, &mut versions, changed, changes));
     let rendered = runtime.block_on(cancel.run_until_cancelled(rendering));
-    let Some(rendered) = rendered else { return Err(Problem::interrupted()) };
+    let Some(rendered) = rendered else { return Err(CommandError::interrupted()) };
     let mut sets = rendered?;
 
     // So far, only a broken base makes the comparison partial.
@@ -237,11 +238,11 @@ fn test_versions(
         repaired::check_features(&versions, changed, &sets, changes);
     }
     untrusted::hold_back_programs(&mut versions, changed, &mut sets, changes)?;
-    sets.retain(Set::differs);
+    sets.retain(ComparedSet::differs);
     unused.report(&versions, changed, &sets, changes);
 
-    let runs = tried::Runs::new(&versions, &configs, request);
-    let outcome = runtime.block_on(Box::pin(schedule::test(&runs, &sets, cancel, changes)));
+    let runs = tried::GateRuns::new(&versions, &configs, request);
+    let outcome = runtime.block_on(Box::pin(schedule::run_sets(&runs, &sets, cancel, changes)));
     runs.cache.save();
 
     for set in &sets {
@@ -254,18 +255,18 @@ fn test_versions(
 
 /// If the user gave `--guarantee` and no name, selects the systems that have those guarantees.
 fn select_systems_by_guarantee(
-    request: &mut Request<'_>,
+    request: &mut GateRequest<'_>,
     configs: &[Config; 2],
-    versions: &[Version; 2],
-) -> Result<(), Problem> {
-    if !request.what.names.is_empty() || request.what.guarantees.is_empty() {
+    versions: &[VersionCheckout; 2],
+) -> Result<(), CommandError> {
+    if !request.selection.names.is_empty() || request.selection.guarantees.is_empty() {
         return Ok(());
     }
 
     let mut names = BTreeSet::new();
     for (config, version) in configs.iter().zip(versions) {
-        names.extend(systems::with_guarantees(&request.what, config, version)?);
+        names.extend(systems::names_with_selected_guarantees(&request.selection, config, version)?);
     }
-    request.what.names = Vec::from_iter(names);
+    request.selection.names = Vec::from_iter(names);
     Ok(())
 }

@@ -4,11 +4,11 @@
 //! not as a removal and a new installation.
 
 use super::{
-    set::Set,
-    side::Side,
+    set::ComparedSet,
+    side::ComparedSide,
     version::{BASE, CHANGE},
 };
-use crate::manifest::inventory::Kind;
+use crate::manifest::inventory::CandidateKind;
 use std::{cmp::Reverse, path::Path};
 
 /// How alike a removed and an added set are. An earlier field outweighs the later ones.
@@ -33,7 +33,7 @@ impl PossibleMove {
     }
 
     /// Whether the `other` move is just as likely, excludes this one, and compares other content.
-    fn is_rivalled_by(self, other: Self, sets: &[Set]) -> bool {
+    fn is_rivalled_by(self, other: Self, sets: &[ComparedSet]) -> bool {
         if self.likeness != other.likeness || !self.shares_a_set_with(other) {
             return false;
         }
@@ -45,11 +45,11 @@ impl PossibleMove {
 /// Merges each removed set into the added set that it became, the most alike first.
 ///
 /// If a guess between equally alike pairs could change the result, `undecided` gets a message.
-pub(super) fn paired(
-    mut sets: Vec<Set>,
+pub(super) fn merge_moved_sets(
+    mut sets: Vec<ComparedSet>,
     base_folder: &Path,
     undecided: &mut Vec<String>,
-) -> Vec<Set> {
+) -> Vec<ComparedSet> {
     let mut moves = possible_moves(&sets, base_folder);
     while let Some(&best) = moves.first() {
         if let Some(rival) = moves.iter().find(|other| best.is_rivalled_by(**other, &sets)) {
@@ -74,7 +74,7 @@ pub(super) fn paired(
 }
 
 /// Returns every pair of a removed and an added set that are alike, the most alike first.
-fn possible_moves(sets: &[Set], base_folder: &Path) -> Vec<PossibleMove> {
+fn possible_moves(sets: &[ComparedSet], base_folder: &Path) -> Vec<PossibleMove> {
     let mut moves = Vec::new();
     for (from, removed) in sets.iter().enumerate() {
         for (to, added) in sets.iter().enumerate() {
@@ -88,7 +88,11 @@ fn possible_moves(sets: &[Set], base_folder: &Path) -> Vec<PossibleMove> {
 }
 
 /// Returns `None` if `removed` cannot have become `added`, or if they have nothing in common.
-fn likeness_of(removed: &Set, added: &Set, base_folder: &Path) -> Option<MoveLikeness> {
+fn likeness_of(
+    removed: &ComparedSet,
+    added: &ComparedSet,
+    base_folder: &Path,
+) -> Option<MoveLikeness> {
     let is_removed = removed.exists(BASE) && !removed.exists(CHANGE);
     let is_added = !added.exists(BASE) && added.exists(CHANGE);
     if !is_removed || !is_added {
@@ -112,13 +116,13 @@ fn likeness_of(removed: &Set, added: &Set, base_folder: &Path) -> Option<MoveLik
 }
 
 /// Returns the digests of a set's content in one version, including the parts that cannot run.
-fn fingerprints(set: &Set, side: usize) -> Vec<&String> {
+fn fingerprints(set: &ComparedSet, side: usize) -> Vec<&String> {
     let of_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
     set.contents()[side].into_iter().chain(of_gaps).collect()
 }
 
 /// Returns the Redis workloads of a set in one version, and the names of the parts that cannot run.
-fn redis_names(set: &Set, side: usize) -> Vec<&String> {
+fn redis_names(set: &ComparedSet, side: usize) -> Vec<&String> {
     let of_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
     set.states[side].iter().flat_map(|state| &state.redis).chain(of_gaps).collect()
 }
@@ -131,7 +135,7 @@ pub(super) struct FirstOverlay {
 }
 
 /// Finds the kustomizations that get their first overlay in this change.
-pub(super) fn first_overlays([before, after]: &[Side<'_>; 2]) -> Vec<FirstOverlay> {
+pub(super) fn first_overlays([before, after]: &[ComparedSide<'_>; 2]) -> Vec<FirstOverlay> {
     let old = kustomizations(before);
     let mut overlays = Vec::new();
     for overlay in kustomizations(after) {
@@ -150,24 +154,26 @@ pub(super) fn first_overlays([before, after]: &[Side<'_>; 2]) -> Vec<FirstOverla
 }
 
 /// Returns the names of the kustomizations that are deployments by themselves.
-fn kustomizations<'s>(side: &'s Side<'_>) -> Vec<&'s str> {
+fn kustomizations<'s>(side: &'s ComparedSide<'_>) -> Vec<&'s str> {
     side.survey
         .candidates
         .iter()
-        .filter(|(_, candidate)| candidate.kind == Kind::Kustomization && candidate.stands_alone())
+        .filter(|(_, candidate)| {
+            candidate.kind == CandidateKind::Kustomization && candidate.stands_alone()
+        })
         .map(|(name, _)| name.as_str())
         .collect()
 }
 
 /// Whether the `overlay` reads all files of the `base`.
-fn builds_on(side: &Side<'_>, overlay: &str, base: &str) -> bool {
+fn builds_on(side: &ComparedSide<'_>, overlay: &str, base: &str) -> bool {
     let Some(base_inputs) = side.inputs.get(base) else { return false };
     overlay != base && base_inputs.files.is_subset(&side.inputs[overlay].files)
 }
 
 /// Treats each first overlay as an upgrade of its base, if both have a Redis of the same namespace
 /// and name. Such an overlay is applied over the data of the base.
-pub(super) fn pair_overlays(sets: &mut [Set], sides: &[Side<'_>; 2]) {
+pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
     for names in first_overlays(sides) {
         let Some(overlay) = position_of(sets, &names.overlay) else { continue };
         let Some(base) = position_of(sets, &names.base) else { continue };
@@ -176,11 +182,11 @@ pub(super) fn pair_overlays(sets: &mut [Set], sides: &[Side<'_>; 2]) {
 
         if !old.redis.is_disjoint(&new.redis) {
             let old = old.clone();
-            sets[overlay].put(BASE, Some(old));
+            sets[overlay].set_state(BASE, Some(old));
         }
     }
 }
 
-fn position_of(sets: &[Set], name: &str) -> Option<usize> {
+fn position_of(sets: &[ComparedSet], name: &str) -> Option<usize> {
     sets.iter().position(|set| set.name == name.trim_start_matches("./"))
 }

@@ -2,14 +2,14 @@
 //!
 //! The version after one change is the base of the next, so the next `gate` need not run it again.
 
-use super::{digest::digest, state::State, version::Version};
+use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
     base::root::Under as _,
     config_file::Config,
-    manifest::{ManifestSet, compose::BuiltImage, inputs::files_below, normal},
-    scenario::protocol::{RemarkKind, Results},
+    manifest::{ManifestSet, compose::BuiltImage, inputs::files_below, normalize_path},
+    scenario::protocol::{RemarkKind, RunResults},
     targets::{
-        image::{PROGRAMS, cache, is_without_registries},
+        image::{NODE_PROGRAMS, cache, is_without_registries},
         image_store::{Docker, Store},
     },
     verdicts::{Outcome, ScenarioResult, survival::Fate},
@@ -32,18 +32,18 @@ const MAX_VERDICTS: usize = 500;
 
 /// The verdicts that this comparison will add to the cache, each with its key.
 #[derive(Default)]
-pub(super) struct VerdictCache(RefCell<Vec<(String, Results)>>);
+pub(super) struct VerdictCache(RefCell<Vec<(String, RunResults)>>);
 
 impl VerdictCache {
     /// Returns the verdict of an earlier comparison, or `None` if the cache has no readable one.
-    pub(super) fn read(key: &str) -> Option<Results> {
+    pub(super) fn read(key: &str) -> Option<RunResults> {
         let file = cache_file(&machine_key(), key).ok()?;
         let json = fs::read(file).ok()?;
         serde_json::from_slice(&json).ok()
     }
 
     /// Queues a verdict for [`Self::save`], unless another run may give a more complete one.
-    pub(super) fn add(&self, key: String, verdict: &Results) {
+    pub(super) fn add(&self, key: String, verdict: &RunResults) {
         let has_failed_pull = verdict
             .remarks
             .iter()
@@ -91,7 +91,7 @@ impl DockerImages {
     }
 
     /// Returns the name and id of each Docker image that a run of this deployment may start.
-    pub(super) fn of(&self, state: &State) -> BTreeSet<(String, String)> {
+    pub(super) fn ids_for(&self, state: &DeploymentState) -> BTreeSet<(String, String)> {
         let mut ids = self.of_set(&state.needed);
         if state.has_guarantees || state.rendered.subject.runs_applications() {
             ids.extend(self.of_set(&state.rendered.set));
@@ -109,7 +109,8 @@ impl DockerImages {
         let mut known = self.ids.borrow_mut();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             let image = container.json["image"].as_str().unwrap_or_default();
-            let name = BuiltImage::of(image).map_or_else(|| image.to_owned(), |built| built.name());
+            let name = BuiltImage::from_reference(image)
+                .map_or_else(|| image.to_owned(), |built| built.name());
             if let Some(id) = known.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
                 ids.insert((name, id.clone()));
             }
@@ -122,7 +123,11 @@ impl DockerImages {
 ///
 /// A program in the repository counts with its whole folder, because it sees that folder in its
 /// pod.
-pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file: &Path) -> String {
+pub(super) fn digest_of_programs(
+    config: &Config,
+    version: &VersionCheckout,
+    config_file: &Path,
+) -> String {
     let mut installed = Vec::new();
     let mut contents = Vec::new();
     for program in config.images.values() {
@@ -130,7 +135,7 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
         let path = if is_in_path {
             which::which(program).unwrap_or_default()
         } else {
-            normal(&program.under(version.root()))
+            normalize_path(&program.under(version.root()))
         };
 
         let is_in_repository =
@@ -145,7 +150,7 @@ pub(super) fn digest_of_programs(config: &Config, version: &Version, config_file
 }
 
 /// Returns a digest of the relative path and the content of each regular file below a folder.
-fn digests_of_files(folder: &Path, version: &Version, config_file: &Path) -> Vec<String> {
+fn digests_of_files(folder: &Path, version: &VersionCheckout, config_file: &Path) -> Vec<String> {
     let mut files = files_below(folder, version.root());
     files.retain(|file| !file.is_symlink() && file.is_file());
     // The copy of the config file names the temporary folders of this run.
@@ -158,7 +163,7 @@ fn digests_of_files(folder: &Path, version: &Version, config_file: &Path) -> Vec
 ///
 /// A bad result that only one run shows may come from a race. In the cache, it would excuse a real
 /// regression in the next change.
-pub(super) fn is_confirmed_by(verdict: &Results, other: &Results) -> bool {
+pub(super) fn is_confirmed_by(verdict: &RunResults, other: &RunResults) -> bool {
     bad_results(verdict).is_subset(&bad_results(other))
 }
 
@@ -173,7 +178,7 @@ struct BadResult<'r> {
     errors: BTreeSet<&'r str>,
 }
 
-fn bad_results(verdict: &Results) -> BTreeSet<BadResult<'_>> {
+fn bad_results(verdict: &RunResults) -> BTreeSet<BadResult<'_>> {
     let mut bad = BTreeSet::new();
     for result in &verdict.scenarios {
         let fate = result.survival.as_ref().map(|survival| survival.fate);
@@ -208,7 +213,7 @@ fn is_final(scenario: &ScenarioResult) -> bool {
 fn machine_key() -> impl Hash {
     let paths = [env::current_exe().ok(), which::which("redis-server").ok()];
     let programs = paths.map(|path| size_and_mtime(&path?));
-    let tools = PROGRAMS.map(|name| which::which(name).is_ok());
+    let tools = NODE_PROGRAMS.map(|name| which::which(name).is_ok());
     (ENGINE, crate::base::build::VERSION, programs, tools, cached_images())
 }
 
@@ -244,7 +249,7 @@ fn cache_file(machine: &impl Hash, key: &str) -> io::Result<PathBuf> {
     Ok(cache_folder()?.join(format!("{}.json", digest((machine, key)))))
 }
 
-fn write_verdicts(verdicts: &[(String, Results)]) -> io::Result<()> {
+fn write_verdicts(verdicts: &[(String, RunResults)]) -> io::Result<()> {
     let folder = cache_folder()?;
     fs::create_dir_all(&folder)?;
 
@@ -278,7 +283,7 @@ mod tests {
     use super::*;
 
     /// JOB-1 and JOB-2 hold, unless they are named.
-    fn verdict(violated: &[&str]) -> Results {
+    fn verdict(violated: &[&str]) -> RunResults {
         let result = |id| {
             let failure =
                 Outcome::Failed { step: "Then it holds".into(), message: "it does not".into() };
@@ -287,7 +292,7 @@ mod tests {
                 if violated.contains(&id) { failure } else { Outcome::Passed },
             )
         };
-        Results { scenarios: vec![result("JOB-1"), result("JOB-2")], ..Results::default() }
+        RunResults { scenarios: vec![result("JOB-1"), result("JOB-2")], ..RunResults::default() }
     }
 
     #[test]

@@ -3,16 +3,16 @@
 //! This happens only if no other regression blocks the change. Each repeat runs both versions.
 
 use super::{
-    jobs::{Job, JobKind},
-    judge::Judge,
-    rules::{Rules, is_result_of},
-    set::Set,
-    state::State,
-    tried::{JobRun, Runs, Tried},
+    jobs::{GateJob, JobKind},
+    judge::ChangeJudge,
+    rules::{RuleVersions, is_result_of},
+    set::ComparedSet,
+    state::DeploymentState,
+    tried::{GateRuns, JobRun, SetResults},
     version::{BASE, CHANGE},
 };
 use crate::{
-    scenario::{case::Case, problem::Problem, selection::Choice},
+    scenario::{case::Case, problem::CommandError, selection::EventChoice},
     survival::Event,
     verdicts::{
         Outcome, ScenarioResult, Standing,
@@ -32,7 +32,7 @@ const REPEATS: usize = 2;
 
 /// A regression that timing may have decided.
 struct Suspect<'s> {
-    set: &'s Set,
+    set: &'s ComparedSet,
     /// Its index in [`Changes::changes`].
     index: usize,
     /// The jobs that can each reproduce the regression. The quickest of those that passed in the
@@ -41,7 +41,7 @@ struct Suspect<'s> {
 }
 
 struct TimedJob {
-    job: Job,
+    job: GateJob,
     /// How long the job took on the changed manifests.
     took: Duration,
 }
@@ -49,12 +49,12 @@ struct TimedJob {
 /// Withdraws the regressions that do not repeat, quickest first. The first one that repeats decides
 /// the exit code, so the search ends there.
 pub(super) async fn repeat(
-    runs: &Runs<'_>,
-    judge: &Judge<'_>,
-    results: &[(&Set, Tried)],
+    runs: &GateRuns<'_>,
+    judge: &ChangeJudge<'_>,
+    results: &[(&ComparedSet, SetResults)],
     cancel: &CancellationToken,
     changes: &mut Changes,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     let suspects = find_suspects(results, changes);
     if suspects.len() < changes.turned(&[Turn::Worse]).count() {
         return Ok(());
@@ -63,8 +63,8 @@ pub(super) async fn repeat(
     let mut suspects = suspects.into_iter();
     while let Some(Suspect { set, index, jobs }) = suspects.next() {
         let change = &changes.changes[index];
-        let name = changes.worded(&change.system, change.short_name());
-        (runs.asked.progress)(&format!(
+        let name = changes.in_input_terms(&change.system, change.short_name());
+        (runs.request.progress)(&format!(
             "repeating {name} in {}, because a race may have made it worse",
             set.name
         ));
@@ -86,12 +86,12 @@ pub(super) async fn repeat(
 
 /// Runs the repeats of a job concurrently, and judges each one separately.
 async fn run_again(
-    runs: &Runs<'_>,
-    judge: &Judge<'_>,
-    set: &Set,
-    job: &Job,
+    runs: &GateRuns<'_>,
+    judge: &ChangeJudge<'_>,
+    set: &ComparedSet,
+    job: &GateJob,
     cancel: &CancellationToken,
-) -> Result<Vec<Changes>, Problem> {
+) -> Result<Vec<Changes>, CommandError> {
     let stop = &cancel.child_token();
     let repeats = (0..REPEATS)
         .map(|_| JobRun { runs, set, job, stop, is_repeat: true, on_scenario: &|_, _| {} }.run());
@@ -99,12 +99,15 @@ async fn run_again(
     // Every run is awaited, so that it can clean up.
     let mut outcomes = join_all(repeats).await;
     // A run that fails interrupts the others, so its error comes first.
-    outcomes.sort_by_key(|outcome| outcome.as_ref().is_err_and(Problem::is_interrupt));
-    outcomes.into_iter().map(|set_results| Ok(judge.alone(set, &set_results?))).collect()
+    outcomes.sort_by_key(|outcome| outcome.as_ref().is_err_and(CommandError::is_interrupt));
+    outcomes.into_iter().map(|set_results| Ok(judge.judge_alone(set, &set_results?))).collect()
 }
 
 /// Returns the regressions that may be races, the quickest to repeat first.
-fn find_suspects<'s>(results: &[(&'s Set, Tried)], changes: &Changes) -> Vec<Suspect<'s>> {
+fn find_suspects<'s>(
+    results: &[(&'s ComparedSet, SetResults)],
+    changes: &Changes,
+) -> Vec<Suspect<'s>> {
     let mut suspects = Vec::new();
     for (set, set_results) in results {
         for index in possible_races(set, set_results, changes) {
@@ -122,7 +125,7 @@ fn find_suspects<'s>(results: &[(&'s Set, Tried)], changes: &Changes) -> Vec<Sus
 }
 
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
-fn possible_races(set: &Set, set_results: &Tried, changes: &Changes) -> Vec<usize> {
+fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes) -> Vec<usize> {
     let after = set.states[CHANGE].as_ref();
     let is_single = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
     let mut races = changes.possible_races(&set.name, is_single);
@@ -141,7 +144,7 @@ fn possible_races(set: &Set, set_results: &Tried, changes: &Changes) -> Vec<usiz
 
 /// Whether the change violates a scenario of the guarantee that only reads files and that passed
 /// in the base.
-fn fails_on_files(set: &Set, set_results: &Tried, guarantee: &str) -> bool {
+fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) -> bool {
     let passed = passed_in_base(set, set_results);
     let violated = scenarios_where(set, set_results, CHANGE, |case, result| {
         case.guarantee == guarantee
@@ -152,12 +155,12 @@ fn fails_on_files(set: &Set, set_results: &Tried, guarantee: &str) -> bool {
 }
 
 /// Returns the job that repeats an event, or `None` if the regression is not that of an event.
-fn job_of_event(set_results: &Tried, change: &Change) -> Option<TimedJob> {
+fn job_of_event(set_results: &SetResults, change: &Change) -> Option<TimedJob> {
     let event = Event::from_words(&change.what)?;
-    let mut events = vec![Choice::One(event)];
+    let mut events = vec![EventChoice::One(event)];
     // An upgrade is compared with a rollout of the base.
     if event == Event::Upgrade {
-        events.push(Choice::One(Event::Rollout));
+        events.push(EventChoice::One(Event::Rollout));
     }
 
     // These are the results of the change and of the upgrade.
@@ -165,14 +168,14 @@ fn job_of_event(set_results: &Tried, change: &Change) -> Option<TimedJob> {
     let of_event = results
         .filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
     let took = of_event.map(|result| result.took).max().unwrap_or_default();
-    Some(TimedJob { job: Job { kind: JobKind::Events, events, scenarios: None }, took })
+    Some(TimedJob { job: GateJob { kind: JobKind::Events, events, scenarios: None }, took })
 }
 
 /// Returns one job for each scenario that may have made the guarantee worse.
 fn jobs_of_guarantee(
-    set: &Set,
-    rules: &Rules,
-    set_results: &Tried,
+    set: &ComparedSet,
+    rules: &RuleVersions,
+    set_results: &SetResults,
     guarantee: &str,
 ) -> Vec<TimedJob> {
     let of_guarantee = rules.scenarios_of(&[guarantee.to_owned()]);
@@ -206,25 +209,25 @@ fn may_be_worse(result: &ScenarioResult) -> bool {
 
 fn job_of_scenarios(scenarios: BTreeSet<String>, took: Duration) -> TimedJob {
     TimedJob {
-        job: Job { kind: JobKind::Scenarios, events: Vec::new(), scenarios: Some(scenarios) },
+        job: GateJob { kind: JobKind::Scenarios, events: Vec::new(), scenarios: Some(scenarios) },
         took,
     }
 }
 
-fn passed_in_base(set: &Set, set_results: &Tried) -> BTreeMap<String, Duration> {
+fn passed_in_base(set: &ComparedSet, set_results: &SetResults) -> BTreeMap<String, Duration> {
     scenarios_where(set, set_results, BASE, |_, result| result.outcome == Outcome::Passed)
 }
 
 /// Returns the fingerprint and the duration of each scenario whose result in one version meets the
 /// condition.
 fn scenarios_where(
-    set: &Set,
-    set_results: &Tried,
+    set: &ComparedSet,
+    set_results: &SetResults,
     side: usize,
     condition: impl Fn(&Case, &ScenarioResult) -> bool,
 ) -> BTreeMap<String, Duration> {
     let mut scenarios = BTreeMap::new();
-    for case in set.states[side].iter().flat_map(State::cases) {
+    for case in set.states[side].iter().flat_map(DeploymentState::cases) {
         let mut results = set_results.results[side]
             .scenarios
             .iter()

@@ -124,7 +124,7 @@ pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
 /// Splits a file into recipes.
 ///
 /// The first recipe holds the text that applies to every target. A plain script has only that one.
-pub(super) fn of_file(file: &Path, text: &str) -> Vec<Recipe> {
+pub(super) fn split_file(file: &Path, text: &str) -> Vec<Recipe> {
     if !has_recipes(file) {
         return vec![Recipe { text: text.to_owned(), ..Recipe::default() }];
     }
@@ -260,7 +260,7 @@ mod tests {
          \"b.sh\"\n }\n}"
     )]
     fn only_the_named_target_runs(#[case] file: &str, #[case] text: &str) {
-        let recipes = of_file(Path::new(file), text);
+        let recipes = split_file(Path::new(file), text);
         let mut asked = BTreeSet::from(["restore".to_owned()]);
         asked.extend(
             recipes

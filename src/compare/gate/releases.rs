@@ -7,15 +7,15 @@
 use super::{
     diff::{Diff, differing},
     moved::first_overlays,
-    side::Side,
-    stock::Stock,
+    side::ComparedSide,
+    stock::AppliedObjects,
     version::BASE,
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
-        Listed, ManifestSet, Object, ObjectKey, Roles, has_redis_below, inputs::Inputs,
-        is_built_in, is_policy, mentions_redis,
+        ManifestSet, Object, ObjectKey, ReleaseSummary, Roles, has_redis_below,
+        inputs::RenderInputs, is_built_in, is_policy, mentions_redis,
     },
 };
 use std::{collections::BTreeSet, fs};
@@ -28,7 +28,7 @@ type NameSet = BTreeSet<String>;
 struct ListedRelease {
     /// `None` if the release was only read from a file, and not found by rendering.
     deployment: Option<String>,
-    release: Listed,
+    release: ReleaseSummary,
 }
 
 /// A release whose declaration is in a folder that another release, its parent, applies.
@@ -50,10 +50,10 @@ struct ChangedObject {
 
 /// Renders the deployments that the change may touch, in as many rounds as it takes to find the
 /// releases that matter.
-pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) {
+pub(super) async fn render(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
     let [before, after] = &*sides;
-    let mut candidates = before.touched(after, diff);
-    candidates.extend(after.touched(before, diff));
+    let mut candidates = before.touched_candidates(after, diff);
+    candidates.extend(after.touched_candidates(before, diff));
     candidates.extend(first_overlays(sides).into_iter().map(|overlay| overlay.base));
 
     let mut selected = touched_releases(sides, diff);
@@ -77,13 +77,13 @@ pub(super) async fn render(sides: &mut [Side<'_>; 2], diff: &Diff) {
     render_both(sides, &candidates, &with_neighbours).await;
 
     // Releases that clash are meant for different clusters, so the neighbours are dropped again.
-    if sides.iter().flat_map(Side::releases).any(|(_, releases)| releases.has_clash()) {
+    if sides.iter().flat_map(ComparedSide::releases).any(|(_, releases)| releases.has_clash()) {
         render_both(sides, &candidates, &selected).await;
     }
 }
 
 async fn render_both(
-    [before, after]: &mut [Side<'_>; 2],
+    [before, after]: &mut [ComparedSide<'_>; 2],
     candidates: &NameSet,
     releases: &NameSet,
 ) {
@@ -93,9 +93,9 @@ async fn render_both(
 }
 
 /// Returns the declared releases that are not selected.
-fn unrendered(sides: &[Side<'_>; 2], selected: &NameSet) -> NameSet {
+fn unrendered(sides: &[ComparedSide<'_>; 2], selected: &NameSet) -> NameSet {
     let declared =
-        sides.iter().flat_map(Side::releases).flat_map(|(_, releases)| &releases.declared);
+        sides.iter().flat_map(ComparedSide::releases).flat_map(|(_, releases)| &releases.declared);
     declared
         .map(|release| &release.name)
         .filter(|name| !selected.contains(*name))
@@ -105,7 +105,7 @@ fn unrendered(sides: &[Side<'_>; 2], selected: &NameSet) -> NameSet {
 
 /// Returns the releases of each rendered deployment, and those that are written in the files. The
 /// latter save one round of rendering for each level of nesting.
-fn list_releases(side: &Side<'_>) -> BTreeSet<ListedRelease> {
+fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
     let mut listed = BTreeSet::new();
     for (name, releases) in side.releases() {
         for release in &releases.declared {
@@ -120,11 +120,11 @@ fn list_releases(side: &Side<'_>) -> BTreeSet<ListedRelease> {
 }
 
 /// Returns each release that is written in the files, once for each release that applies it.
-fn nested_releases(side: &mut Side<'_>) -> BTreeSet<NestedRelease> {
-    let written: Vec<Listed> = side.graph.releases.iter().cloned().collect();
+fn nested_releases(side: &mut ComparedSide<'_>) -> BTreeSet<NestedRelease> {
+    let written: Vec<ReleaseSummary> = side.graph.releases.iter().cloned().collect();
     let mut nested = BTreeSet::new();
     for parent in written.iter().filter(|release| release.is_folder) {
-        let files = side.graph.of_release(parent).files;
+        let files = side.graph.release_inputs(parent).files;
         for release in written.iter().filter(|release| files.contains(&*release.file)) {
             nested.insert(NestedRelease {
                 name: release.name.clone(),
@@ -137,7 +137,7 @@ fn nested_releases(side: &mut Side<'_>) -> BTreeSet<NestedRelease> {
 }
 
 /// Returns the releases whose declarations or files differ, or that lose one of their parents.
-fn touched_releases(sides: &mut [Side<'_>; 2], diff: &Diff) -> NameSet {
+fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
     let [before, after] = sides;
     let old = list_releases(before);
     let new = list_releases(after);
@@ -161,7 +161,7 @@ fn touched_releases(sides: &mut [Side<'_>; 2], diff: &Diff) -> NameSet {
 
 /// Returns the unchanged releases that are needed to see the effect of the changed objects: the
 /// clients of a changed Redis, or the Redis of a changed client, claim or policy.
-fn find_neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &NameSet) -> NameSet {
+fn find_neighbours(sides: &mut [ComparedSide<'_>; 2], diff: &Diff, selected: &NameSet) -> NameSet {
     let mut names = NameSet::new();
     if unrendered(sides, selected).is_empty() {
         return names;
@@ -175,7 +175,7 @@ fn find_neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &NameSet) -
 
     for side in sides {
         for ListedRelease { release, .. } in list_releases(side) {
-            let inputs = side.graph.of_release(&release);
+            let inputs = side.graph.release_inputs(&release);
             let texts = ReleaseTexts::read(&release, &inputs, side.version.root());
             if changed.iter().any(|object| texts.is_neighbour_of(object)) {
                 names.insert(release.name.clone());
@@ -187,9 +187,9 @@ fn find_neighbours(sides: &mut [Side<'_>; 2], diff: &Diff, selected: &NameSet) -
 
 /// The files of a release, searched as plain text so that the release need not be rendered.
 struct ReleaseTexts<'r> {
-    release: &'r Listed,
-    inputs: &'r Inputs,
-    root: &'r Root,
+    release: &'r ReleaseSummary,
+    inputs: &'r RenderInputs,
+    root: &'r BaseFolder,
     /// The contents of the files that mention Redis.
     with_redis: Vec<String>,
     /// Whether the release seems to have a Redis server.
@@ -197,7 +197,7 @@ struct ReleaseTexts<'r> {
 }
 
 impl<'r> ReleaseTexts<'r> {
-    fn read(release: &'r Listed, inputs: &'r Inputs, root: &'r Root) -> Self {
+    fn read(release: &'r ReleaseSummary, inputs: &'r RenderInputs, root: &'r BaseFolder) -> Self {
         let files: Vec<_> = inputs.texts_with_redis(root).collect();
         let has_redis =
             release.suggests_redis || files.iter().any(|(file, _)| has_redis_below(file, root));
@@ -249,7 +249,7 @@ impl<'r> ReleaseTexts<'r> {
 
 /// Returns the claims and namespaces that their deployment tool deletes. They may be equal in both
 /// versions.
-fn deleted_data_holders(sides: &mut [Side<'_>; 2]) -> Vec<ChangedObject> {
+fn deleted_data_holders(sides: &mut [ComparedSide<'_>; 2]) -> Vec<ChangedObject> {
     let deployments: Vec<String> = sides[BASE]
         .releases()
         .filter(|(_, releases)| !releases.declared.is_empty())
@@ -260,7 +260,7 @@ fn deleted_data_holders(sides: &mut [Side<'_>; 2]) -> Vec<ChangedObject> {
     for name in &deployments {
         let [old, new] = sides.each_mut().map(|side| applied_by(side, name));
         let (Some(old), Some(new)) = (old, new) else { continue };
-        for object in old.holders() {
+        for object in old.data_holders() {
             if old.removal(&new, object, new.find(&object.key())).is_some() {
                 deleted.push(ChangedObject {
                     object: object.clone(),
@@ -274,13 +274,13 @@ fn deleted_data_holders(sides: &mut [Side<'_>; 2]) -> Vec<ChangedObject> {
 }
 
 /// Returns the objects that a deployment applies, or `None` if it was not rendered.
-fn applied_by(side: &mut Side<'_>, deployment: &str) -> Option<Stock> {
+fn applied_by(side: &mut ComparedSide<'_>, deployment: &str) -> Option<AppliedObjects> {
     let rendered = side.rendered.get(deployment)?.as_ref().ok()?.clone();
-    Some(Stock::of(side, &rendered))
+    Some(AppliedObjects::new(side, &rendered))
 }
 
 /// Returns the changed objects of the deployments that declare releases.
-fn changed_objects(sides: &[Side<'_>; 2], diff: &Diff) -> Vec<ChangedObject> {
+fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObject> {
     let [before, after] = sides;
     let mut changed = Vec::new();
     for (name, _) in after.releases().filter(|(_, releases)| !releases.declared.is_empty()) {
@@ -298,7 +298,7 @@ fn changed_objects(sides: &[Side<'_>; 2], diff: &Diff) -> Vec<ChangedObject> {
             let rendered_files: BTreeSet<_> = rendered.map(|object| &object.place.file).collect();
             for object in &diff.objects {
                 let file = &object.place.file;
-                let is_input = |side: &Side<'_>| side.inputs[name].files.contains(&**file);
+                let is_input = |side: &ComparedSide<'_>| side.inputs[name].files.contains(&**file);
                 if !rendered_files.contains(file) && sides.iter().any(is_input) {
                     objects.push(object);
                 }

@@ -5,13 +5,13 @@
 
 use super::{
     diff::Diff,
-    set::Set,
-    side::Side,
+    set::ComparedSet,
+    side::ComparedSide,
     systems::is_feature,
-    version::{BASE, CHANGE, Version},
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
-    manifest::{inventory::Candidate, is_kustomization_file},
+    manifest::{inventory::DeploymentCandidate, is_kustomization_file},
     verdicts::change::Changes,
 };
 use std::{
@@ -29,8 +29,8 @@ const REPAIR_ALONE: &str = "repair the base in a change of its own";
 
 /// Lets each repaired set count as a new one.
 pub(super) fn treat_as_new(
-    sets: &mut Vec<Set>,
-    sides: &[Side<'_>; 2],
+    sets: &mut Vec<ComparedSet>,
+    sides: &[ComparedSide<'_>; 2],
     diff: &Diff,
     changes: &mut Changes,
 ) {
@@ -49,20 +49,20 @@ pub(super) fn treat_as_new(
 
 /// Whether the set was a part of a repaired kustomization. The parts count as deployments of their
 /// own only while the kustomization is broken.
-fn is_part_of_repaired(set: &Set, repaired_sources: &BTreeSet<PathBuf>) -> bool {
+fn is_part_of_repaired(set: &ComparedSet, repaired_sources: &BTreeSet<PathBuf>) -> bool {
     let is_gone = !set.exists(CHANGE) && set.is_unpaired;
     is_gone && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
 }
 
 /// Compares the changed feature files as text, because the scenarios of a broken base are unknown.
 pub(super) fn check_features(
-    versions: &[Version; 2],
+    versions: &[VersionCheckout; 2],
     changed: &[PathBuf],
-    sets: &[Set],
+    sets: &[ComparedSet],
     changes: &mut Changes,
 ) {
     let files: Vec<&PathBuf> = changed.iter().filter(|file| is_feature(file)).collect();
-    if !files.is_empty() && sets.iter().any(Set::alters_redis) {
+    if !files.is_empty() && sets.iter().any(ComparedSet::alters_redis) {
         changes.undecided.push(format!(
             "the scenarios of the base cannot run on the changed Redis; {REPAIR_ALONE}"
         ));
@@ -139,14 +139,16 @@ impl Heading {
 
 /// Whether the set is unreadable in the base, and the change fixes that by adding one missing file
 /// or by editing one place of one file.
-fn is_repaired(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
+fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) -> bool {
     let [None, Some(state)] = &set.states else { return false };
     let [gap] = set.gaps[BASE].as_slice() else { return false };
 
     // A release or a remote part that cannot be pulled here may well be deployed.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
     let listing = &sides[BASE].listing;
-    if !gap.subject.is_empty() || Candidate::of_paths(&paths, listing).has_remote_part(listing) {
+    if !gap.subject.is_empty()
+        || DeploymentCandidate::from_paths(&paths, listing).has_remote_part(listing)
+    {
         return false;
     }
 

@@ -1,27 +1,27 @@
 //! The options of one `gate` command, and the config file that they lead to.
 
 use crate::{
-    base::root::Root,
-    config_file::{Config, FILE, Source},
+    base::root::BaseFolder,
+    config_file::{Config, FILE, ManifestArguments},
     plan::built_in::BuiltIns,
     scenario::{
-        problem::Problem,
-        selection::{Choice, Selection, home::is_checkout},
+        problem::CommandError,
+        selection::{EventChoice, Selection, home::is_checkout},
     },
     verdicts::Exit,
 };
 use std::path::{Path, PathBuf};
 
 /// The command line of `gate`, and the callbacks that the command provides.
-pub(crate) struct Request<'a> {
+pub(crate) struct GateRequest<'a> {
     /// The paths, systems and guarantees to test.
-    pub(crate) what: Selection,
+    pub(crate) selection: Selection,
     /// The config file, if it is not the default one.
     pub(crate) config: Option<PathBuf>,
     pub(crate) built_ins: BuiltIns,
-    pub(crate) events: &'a [Choice],
+    pub(crate) events: &'a [EventChoice],
     /// The user's current folder.
-    pub(crate) here: &'a Path,
+    pub(crate) current_folder: &'a Path,
     /// The git revision to compare with.
     pub(crate) base: &'a str,
     /// Tests the staged files instead of `HEAD`.
@@ -37,13 +37,13 @@ pub(crate) struct Request<'a> {
     /// Prints a progress message.
     pub(crate) progress: fn(&str),
     /// Fails if `verify` would refuse a config file although it can be read.
-    pub(crate) check_config: fn(&Config) -> Result<(), Problem>,
+    pub(crate) check_config: fn(&Config) -> Result<(), CommandError>,
 }
 
-impl Request<'_> {
+impl GateRequest<'_> {
     /// Whether the command line names this set.
-    pub(super) fn names(&self, set: &str) -> bool {
-        self.what.names_given().iter().any(|name| name.trim_start_matches("./") == set)
+    pub(super) fn names_set(&self, set: &str) -> bool {
+        self.selection.names_given().iter().any(|name| name.trim_start_matches("./") == set)
     }
 
     /// Returns the path of the config file, which may not exist.
@@ -52,29 +52,31 @@ impl Request<'_> {
     }
 
     /// Reads and checks the config file of the version at `root`.
-    pub(super) fn config(&self, root: &Root) -> Result<Config, Problem> {
+    pub(super) fn config(&self, root: &BaseFolder) -> Result<Config, CommandError> {
         let config = Config::find(self.config.as_deref(), root)
-            .map_err(|error| Problem { exit: Exit::Usage, error: error.into() })?;
+            .map_err(|error| CommandError { exit: Exit::Usage, error: error.into() })?;
         (self.check_config)(&config)?;
 
-        let mut config = config.with_built_ins(self.built_ins).map_err(Problem::usage)?;
+        let mut config = config.with_built_ins(self.built_ins).map_err(CommandError::usage)?;
         self.declare_built_ins(&mut config, root);
         Ok(config)
     }
 
     /// Adds each built-in system of the command line whose manifests are in the repository, as if
     /// the config file had it.
-    fn declare_built_ins(&self, config: &mut Config, root: &Root) {
-        for system in self.what.names_given().iter().filter_map(|name| self.built_ins.find(name)) {
-            let manifests = if !self.what.manifests.is_empty() {
-                self.what.manifests.clone()
+    fn declare_built_ins(&self, config: &mut Config, root: &BaseFolder) {
+        for system in
+            self.selection.names_given().iter().filter_map(|name| self.built_ins.find(name))
+        {
+            let manifests = if !self.selection.manifests.is_empty() {
+                self.selection.manifests.clone()
             } else if is_checkout(root) {
-                vec![system.manifests().into()]
+                vec![system.manifests_folder().into()]
             } else {
                 continue;
             };
 
-            let source = Source { manifests, ..Source::default() };
+            let source = ManifestArguments { manifests, ..ManifestArguments::default() };
             config.systems.sources.entry(system.name.into()).or_insert(source);
         }
     }

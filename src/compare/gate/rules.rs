@@ -86,7 +86,7 @@ impl RuleDifference {
 
 /// The Rules of a system in both versions.
 #[derive(Debug)]
-pub(super) struct Rules {
+pub(super) struct RuleVersions {
     old: Vec<RuleScenario>,
     new: Vec<RuleScenario>,
     /// The drafts of each version.
@@ -95,8 +95,8 @@ pub(super) struct Rules {
     elsewhere: Vec<RuleScenario>,
 }
 
-impl Rules {
-    pub(super) fn of(old: &[Document], new: &[Document], elsewhere: &[Document]) -> Self {
+impl RuleVersions {
+    pub(super) fn new(old: &[Document], new: &[Document], elsewhere: &[Document]) -> Self {
         let (old_drafts, old) =
             RuleScenario::all_in(old).into_iter().partition(RuleScenario::is_draft);
         let (new_drafts, new) =

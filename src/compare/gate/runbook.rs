@@ -4,17 +4,17 @@
 //! in a `README.md` near the manifests.
 
 use super::{
-    called::{Used, used_by},
+    called::{UsedFiles, used_by},
     recipes::has_recipes,
-    version::Version,
+    version::VersionCheckout,
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
-        LoadOptions,
+        LoadOptions, folders_near,
         inputs::{InputGraph, files_below},
-        inventory::Candidate,
-        neighbourhood, normal,
+        inventory::DeploymentCandidate,
+        normalize_path,
     },
     plan::spec::{Property, System},
     scenario::{
@@ -30,7 +30,7 @@ use std::{
 };
 
 /// A block of commands in a runbook that a step can run by its id.
-pub(super) struct Procedure {
+pub(super) struct RunbookProcedure {
     id: String,
     pub(super) script: String,
     /// The path of the `README.md` that contains the block.
@@ -38,18 +38,22 @@ pub(super) struct Procedure {
 }
 
 /// Returns all procedures of the system's runbooks. Empty if no step runs a runbook.
-pub(super) fn procedures(system: &System, root: &Root) -> Vec<Procedure> {
+pub(super) fn procedures(system: &System, root: &BaseFolder) -> Vec<RunbookProcedure> {
     if ids_in_steps(system).is_empty() {
         return Vec::new();
     }
 
     let mut procedures = Vec::new();
-    for folder in neighbourhood(&system.tree, root) {
+    for folder in folders_near(&system.tree, root) {
         let runbook = folder.join("README.md").under(root);
         let Ok(document) = Document::read(&runbook) else { continue };
         for block in document.blocks {
             if let Some(id) = block.id {
-                procedures.push(Procedure { id, script: block.text, runbook: runbook.clone() });
+                procedures.push(RunbookProcedure {
+                    id,
+                    script: block.text,
+                    runbook: runbook.clone(),
+                });
             }
         }
     }
@@ -57,7 +61,7 @@ pub(super) fn procedures(system: &System, root: &Root) -> Vec<Procedure> {
 }
 
 /// Returns the procedures that a step of the system names.
-fn procedures_in_steps(system: &System, root: &Root) -> Vec<Procedure> {
+fn procedures_in_steps(system: &System, root: &BaseFolder) -> Vec<RunbookProcedure> {
     let ids = ids_in_steps(system);
     let mut named = procedures(system, root);
     named.retain(|procedure| ids.contains(procedure.id.as_str()));
@@ -77,7 +81,7 @@ pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &Step> {
 /// Returns the ids of the procedures that the steps run.
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
     steps_of(system)
-        .filter(|step| Property::RunsRunbook.is_of(step))
+        .filter(|step| Property::RunsRunbook.applies_to(step))
         .map(|step| Property::RunsRunbook.first_argument(step).unwrap_or(CERTIFICATE_PROCEDURE))
         .collect()
 }
@@ -86,7 +90,7 @@ fn ids_in_steps(system: &System) -> BTreeSet<&str> {
 fn commands_in_steps(system: &System) -> Vec<&str> {
     let mut commands = Vec::new();
     for step in steps_of(system) {
-        if Property::RunsDocString.is_of(step) {
+        if Property::RunsDocString.applies_to(step) {
             commands.extend(step.docstring.as_deref());
         }
         commands.extend(Property::RunsLocalCommand.first_argument(step));
@@ -95,7 +99,7 @@ fn commands_in_steps(system: &System) -> Vec<&str> {
 }
 
 /// Returns all shell code that the steps run outside any pod: procedures first, then commands.
-pub(super) fn scripts_in_steps(system: &System, root: &Root) -> Vec<String> {
+pub(super) fn scripts_in_steps(system: &System, root: &BaseFolder) -> Vec<String> {
     let named = procedures_in_steps(system, root).into_iter().map(|procedure| procedure.script);
     let written = commands_in_steps(system).into_iter().map(str::to_owned);
     named.chain(written).collect()
@@ -115,7 +119,7 @@ pub(super) struct ShellFiles {
 /// Follows the shell steps of a system to the files that they use in one version.
 pub(super) fn shell_files(
     subject: &Subject,
-    version: &Version,
+    version: &VersionCheckout,
     listing: &LoadOptions,
 ) -> ShellFiles {
     let procedures = procedures_in_steps(&subject.system, version.root());
@@ -125,18 +129,18 @@ pub(super) fn shell_files(
         return ShellFiles::default();
     }
 
-    let mut working_folders = vec![normal(&version.folder.join(subject.config.root()))];
+    let mut working_folders = vec![normalize_path(&version.folder.join(subject.config.root()))];
     working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
     let mut files = files_below(&version.top, version.root());
     files.retain(|file| !file.is_symlink() || (file.is_file() && version.trust.is_inside(file)));
-    let Used { mut scripts, data: mut required, applied, unnamed_scripts } =
+    let UsedFiles { mut scripts, data: mut required, applied, unnamed_scripts } =
         used_by(&commands, &working_folders, files);
     required.extend(scripts.keys().cloned());
 
     // A folder that a step applies brings all the files that it is rendered from.
     let roots: Vec<PathBuf> = applied
         .iter()
-        .flat_map(|folder| Candidate::named(folder, listing).roots(listing))
+        .flat_map(|folder| DeploymentCandidate::from_path(folder, listing).roots(listing))
         .collect();
     if !roots.is_empty() {
         let inputs = InputGraph::within(&version.top, listing.clone()).inputs(&roots);

@@ -6,16 +6,16 @@
 
 use super::{
     early::EarlyResults,
-    jobs::{Job, JobKind},
-    judge::Judge,
+    jobs::{GateJob, JobKind},
+    judge::ChangeJudge,
     races,
     rules::is_result_of,
-    set::Set,
+    set::ComparedSet,
     sharing,
-    tried::{JobRun, Runs, Tried},
+    tried::{GateRuns, JobRun, SetResults},
 };
 use crate::{
-    scenario::{problem::Problem, selection::Choice},
+    scenario::{problem::CommandError, selection::EventChoice},
     verdicts::{
         ScenarioResult,
         change::{Changes, NotRun, Turn},
@@ -29,18 +29,18 @@ use tokio_util::sync::CancellationToken;
 
 /// Runs the jobs of these sets, and adds the results to `changes`. After an error or an interrupt,
 /// it adds the results of the jobs that have finished.
-pub(super) async fn test(
-    runs: &Runs<'_>,
-    sets: &[Set],
+pub(super) async fn run_sets(
+    runs: &GateRuns<'_>,
+    sets: &[ComparedSet],
     cancel: &CancellationToken,
     changes: &mut Changes,
-) -> Result<(), Problem> {
-    let judge = Judge { configs: runs.configs, asked: runs.asked, all: sets };
+) -> Result<(), CommandError> {
+    let judge = ChangeJudge { configs: runs.configs, request: runs.request, sets };
     let mut schedule = Schedule::new(runs, &judge);
     loop {
         let mut outcome = schedule.run_round(cancel).await;
         let is_last = outcome.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
-        if !is_last && !runs.asked.fail_fast {
+        if !is_last && !runs.request.fail_fast {
             continue;
         }
 
@@ -60,8 +60,8 @@ pub(super) async fn test(
 
 /// The progress of all sets that need a run.
 struct Schedule<'s> {
-    runs: &'s Runs<'s>,
-    judge: &'s Judge<'s>,
+    runs: &'s GateRuns<'s>,
+    judge: &'s ChangeJudge<'s>,
     sets: Vec<SetProgress<'s>>,
     /// Whether the first round has started.
     has_checked_files: bool,
@@ -70,10 +70,10 @@ struct Schedule<'s> {
 }
 
 struct SetProgress<'s> {
-    set: &'s Set,
+    set: &'s ComparedSet,
     /// The jobs that have not finished.
-    open: Vec<Job>,
-    done: BTreeMap<JobKind, Tried>,
+    open: Vec<GateJob>,
+    done: BTreeMap<JobKind, SetResults>,
     /// The results that the open jobs have sent so far.
     early: BTreeMap<JobKind, EarlyResults>,
     /// The index of the set whose results this one waits for, or has copied.
@@ -93,7 +93,7 @@ struct EndedJob {
     /// The index of its set.
     index: usize,
     kind: JobKind,
-    set_results: Result<Tried, Problem>,
+    set_results: Result<SetResults, CommandError>,
 }
 
 impl SetProgress<'_> {
@@ -102,8 +102,8 @@ impl SetProgress<'_> {
     }
 
     /// Merges the results that can be judged so far.
-    fn results(&self) -> Tried {
-        let mut set_results = Tried::default();
+    fn results(&self) -> SetResults {
+        let mut set_results = SetResults::default();
         // Wait for the events: an error at a limit is new only if the other events of the base do
         // not have it.
         if self.open.iter().all(|job| job.kind != JobKind::Events) {
@@ -117,7 +117,7 @@ impl SetProgress<'_> {
         set_results
     }
 
-    fn finish(&mut self, kind: JobKind, set_results: Tried) {
+    fn finish(&mut self, kind: JobKind, set_results: SetResults) {
         self.open.retain(|job| job.kind != kind);
         self.early.remove(&kind);
         self.done.insert(kind, set_results);
@@ -130,7 +130,7 @@ impl SetProgress<'_> {
         }
         self.early
             .entry(early.kind)
-            .or_insert_with(|| EarlyResults::of(self.set))
+            .or_insert_with(|| EarlyResults::new(self.set))
             .add(early.side, &early.result)
     }
 
@@ -145,7 +145,7 @@ impl SetProgress<'_> {
 
     fn open_guarantees(&self) -> Vec<String> {
         let mut cases = self.set.cases();
-        cases.retain(|case| self.open.iter().any(|job| job.has(case)));
+        cases.retain(|case| self.open.iter().any(|job| job.runs_case(case)));
         for early in self.early.values() {
             let ended =
                 early.regressions().results.into_iter().flat_map(|results| results.scenarios);
@@ -165,7 +165,7 @@ impl SetProgress<'_> {
         for job in self.open.iter().filter(|job| job.scenarios.is_none()) {
             events.extend(job.events.iter().map(ToString::to_string));
             if job.events.is_empty() {
-                events.push(Choice::Default.to_string());
+                events.push(EventChoice::Default.to_string());
             }
         }
         events
@@ -173,12 +173,12 @@ impl SetProgress<'_> {
 }
 
 impl<'s> Schedule<'s> {
-    fn new(runs: &'s Runs<'s>, judge: &'s Judge<'s>) -> Self {
+    fn new(runs: &'s GateRuns<'s>, judge: &'s ChangeJudge<'s>) -> Self {
         let sets = judge.sets_to_run();
         let mut names: Vec<&str> = sets.iter().map(|set| set.name.as_str()).collect();
         names.dedup();
         if !names.is_empty() {
-            (runs.asked.progress)(&format!(
+            (runs.request.progress)(&format!(
                 "testing {} before and after the change",
                 names.join(", ")
             ));
@@ -189,7 +189,7 @@ impl<'s> Schedule<'s> {
         for (set, leader) in sets.into_iter().zip(leaders) {
             progress.push(SetProgress {
                 set,
-                open: Job::all_of(set, runs.asked),
+                open: GateJob::plan(set, runs.request),
                 done: BTreeMap::new(),
                 early: BTreeMap::new(),
                 leader,
@@ -200,7 +200,7 @@ impl<'s> Schedule<'s> {
 
     /// Runs the jobs that wait for no other. With `--fail-fast`, a new regression ends the round,
     /// and the interrupted jobs stay open.
-    async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), Problem> {
+    async fn run_round(&mut self, cancel: &CancellationToken) -> Result<(), CommandError> {
         let stop = cancel.child_token();
         let jobs = self.next_jobs();
         let (sender, mut early_results) = unbounded_channel();
@@ -220,7 +220,7 @@ impl<'s> Schedule<'s> {
                 Some(ended) = running.next() => self.add_ended_job(ended),
             };
             match has_new_regression {
-                Ok(true) if self.runs.asked.fail_fast => stop.cancel(),
+                Ok(true) if self.runs.request.fail_fast => stop.cancel(),
                 Ok(_) => {}
                 Err(problem) if problem.is_interrupt() && stop.is_cancelled() => {}
                 Err(problem) => {
@@ -232,7 +232,7 @@ impl<'s> Schedule<'s> {
         self.share_results();
 
         if cancel.is_cancelled() {
-            return Err(Problem::interrupted());
+            return Err(CommandError::interrupted());
         }
         failure.map_or(Ok(()), Err)
     }
@@ -243,13 +243,13 @@ impl<'s> Schedule<'s> {
     }
 
     /// Returns whether the job shows a new regression.
-    fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, Problem> {
+    fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, CommandError> {
         self.sets[ended.index].finish(ended.kind, ended.set_results?);
         Ok(self.announce_regressions(ended.index))
     }
 
     /// Returns the jobs of the next round, each with the index of its set.
-    fn next_jobs(&mut self) -> Vec<(usize, Job)> {
+    fn next_jobs(&mut self) -> Vec<(usize, GateJob)> {
         let mut jobs = Vec::new();
         for (index, progress) in self.sets.iter().enumerate() {
             if progress.leader.is_some() {
@@ -270,17 +270,17 @@ impl<'s> Schedule<'s> {
     /// Prints the regressions of a set that were not printed yet. Returns whether there are any.
     fn announce_regressions(&mut self, index: usize) -> bool {
         let progress = &self.sets[index];
-        let changes = self.judge.alone(progress.set, &progress.results());
+        let changes = self.judge.judge_alone(progress.set, &progress.results());
         let mut news = Vec::new();
         for change in changes.turned(&[Turn::Worse]) {
             let name = change.short_name();
             if self.announced.insert(format!("{index} {name}")) {
-                news.push(changes.worded(&change.system, name));
+                news.push(changes.in_input_terms(&change.system, name));
             }
         }
 
         if !news.is_empty() {
-            (self.runs.asked.progress)(&format!(
+            (self.runs.request.progress)(&format!(
                 "worse so far in {}: {}",
                 progress.set.name,
                 news.join(", ")
@@ -303,7 +303,7 @@ impl<'s> Schedule<'s> {
 
             let set_results = leader.results();
             if sharing::have_same_lines(leader.set, follower.set)
-                || self.judge.alone(leader.set, &set_results).is_uneventful()
+                || self.judge.judge_alone(leader.set, &set_results).is_uneventful()
             {
                 let copy = sharing::copy_results(&set_results, leader.set, follower.set);
                 self.sets[index].done.insert(JobKind::Events, copy);
@@ -315,7 +315,7 @@ impl<'s> Schedule<'s> {
     }
 
     /// Judges the results so far into `changes`, and returns them set by set.
-    fn add_results(&self, changes: &mut Changes) -> Vec<(&'s Set, Tried)> {
+    fn add_results(&self, changes: &mut Changes) -> Vec<(&'s ComparedSet, SetResults)> {
         let mut results = Vec::new();
         for progress in &self.sets {
             let set_results = progress.results();
@@ -337,10 +337,10 @@ impl<'s> Schedule<'s> {
 
 /// Runs a job of the set with this `index`, and sends the result of each scenario as it ends.
 async fn run_job(
-    runs: &Runs<'_>,
+    runs: &GateRuns<'_>,
     index: usize,
-    set: &Set,
-    job: &Job,
+    set: &ComparedSet,
+    job: &GateJob,
     stop: &CancellationToken,
     early_results: &UnboundedSender<EarlyResult>,
 ) -> EndedJob {

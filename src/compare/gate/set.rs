@@ -2,10 +2,10 @@
 
 use super::{
     diff::reads,
-    gaps::Gap,
-    loss::Loss,
-    rules::Rules,
-    state::{State, claims},
+    gaps::CoverageGap,
+    loss::PredictedLoss,
+    rules::RuleVersions,
+    state::{DeploymentState, claims},
     version::{BASE, CHANGE},
 };
 use crate::{manifest::ObjectKey, scenario::case::Case};
@@ -16,17 +16,17 @@ use std::{
 
 /// The manifests under one name, before and after the change. Each array has one entry per version.
 #[derive(Debug, Default)]
-pub(super) struct Set {
+pub(super) struct ComparedSet {
     /// The name in the report. If the set moves, this is its name after the change.
     pub(super) name: String,
     /// The name to pass to `verify`, in each version that has the set.
     pub(super) names: [Option<String>; 2],
     /// The rendered deployment. `None` if that version has no Redis that can run.
-    pub(super) states: [Option<State>; 2],
+    pub(super) states: [Option<DeploymentState>; 2],
     /// The files that it is made from in either version, relative to the top of the repository.
     pub(super) sources: BTreeSet<PathBuf>,
     /// The parts that cannot be rendered or run.
-    pub(super) gaps: [Vec<Gap>; 2],
+    pub(super) gaps: [Vec<CoverageGap>; 2],
     /// Whether only one version has a deployment of this name.
     pub(super) is_unpaired: bool,
     /// Whether it is a kustomization or has releases, so that files can drop out of it and yet stay
@@ -36,14 +36,14 @@ pub(super) struct Set {
     /// manifests that it had there.
     pub(super) edits_undeclared_built_in: bool,
     /// The things that the change takes away, even if the objects are equal.
-    pub(super) losses: Vec<Loss>,
+    pub(super) losses: Vec<PredictedLoss>,
     /// `Some` only for the set of a system's guarantees. The system's events are other sets.
-    pub(super) rules: Option<Rules>,
+    pub(super) rules: Option<RuleVersions>,
 }
 
-impl Set {
+impl ComparedSet {
     /// Sets the rendered deployment of one version, and its name.
-    pub(super) fn put(&mut self, side: usize, state: Option<State>) {
+    pub(super) fn set_state(&mut self, side: usize, state: Option<DeploymentState>) {
         self.names[side] = state.as_ref().map(|state| state.name.clone());
         self.states[side] = state;
     }
@@ -59,10 +59,10 @@ impl Set {
     }
 
     /// Returns the Redis workloads that the change does not affect. Empty if it affects none.
-    pub(super) fn unchanged(&self) -> Vec<String> {
+    pub(super) fn unchanged_redis(&self) -> Vec<String> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
-        let old = old.by_redis();
-        let new = new.by_redis();
+        let old = old.digests_by_redis();
+        let new = new.digests_by_redis();
         if old == new {
             return Vec::new();
         }
@@ -75,7 +75,7 @@ impl Set {
 
     /// Returns the digest of the content of each version.
     pub(super) fn contents(&self) -> [Option<&String>; 2] {
-        self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content))
+        self.states.each_ref().map(|state| state.as_ref().map(|state| &state.content_digest))
     }
 
     /// Whether the versions differ in something that a run may show.
@@ -92,7 +92,7 @@ impl Set {
 
     /// Whether both versions have a Redis, and the objects that it needs differ.
     pub(super) fn alters_redis(&self) -> bool {
-        matches!(&self.states, [Some(old), Some(new)] if old.hashes != new.hashes)
+        matches!(&self.states, [Some(old), Some(new)] if old.objects_digest != new.objects_digest)
     }
 
     pub(super) fn has_guarantees(&self) -> bool {
@@ -119,7 +119,7 @@ impl Set {
 
     /// Returns the scenarios of its guarantees in both versions.
     pub(super) fn cases(&self) -> Vec<Case> {
-        self.states.iter().flatten().flat_map(State::cases).collect()
+        self.states.iter().flatten().flat_map(DeploymentState::cases).collect()
     }
 
     /// Whether there is anything to run or to report.

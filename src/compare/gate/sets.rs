@@ -7,27 +7,27 @@ use super::{
     charts,
     diff::Diff,
     forms,
-    gaps::{self, Gap},
-    moved::{pair_overlays, paired},
+    gaps::{self, CoverageGap},
+    moved::{merge_moved_sets, pair_overlays},
     provides, releases, repaired,
-    request::Request,
-    set::Set,
+    request::GateRequest,
+    set::ComparedSet,
     sharing,
-    side::Side,
-    state::State,
+    side::ComparedSide,
+    state::DeploymentState,
     summary,
-    systems::{self, Names},
+    systems::{self, SystemNames},
     unread,
-    version::{BASE, CHANGE, Version},
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
     base::root::Under as _,
     manifest::{
         ChartOptions, LoadOptions, Object, Releases, compose,
-        inventory::{Candidate, Kind, is_example},
-        normal,
+        inventory::{CandidateKind, DeploymentCandidate, is_example},
+        normalize_path,
     },
-    scenario::problem::Problem,
+    scenario::problem::CommandError,
     verdicts::change::Changes,
 };
 use std::{
@@ -40,34 +40,34 @@ use std::{
 ///
 /// # Errors
 /// The change made manifests unreadable.
-pub(super) async fn sets(
-    request: &Request<'_>,
-    versions: &mut [Version; 2],
+pub(super) async fn build_sets(
+    request: &GateRequest<'_>,
+    versions: &mut [VersionCheckout; 2],
     changed: &[PathBuf],
     changes: &mut Changes,
-) -> Result<Vec<Set>, Problem> {
-    let options = LoadOptions::new(ChartOptions::default(), request.what.trust.clone());
-    let diff = Diff::of(changed, versions, &options);
+) -> Result<Vec<ComparedSet>, CommandError> {
+    let options = LoadOptions::new(ChartOptions::default(), request.selection.trust.clone());
+    let diff = Diff::between(changed, versions, &options);
     report_left_out_files(versions, &diff, changes);
 
     let [before, after] = versions;
-    let mut sides = [Side::of(before, request)?, Side::of(after, request)?];
+    let mut sides = [ComparedSide::new(before, request)?, ComparedSide::new(after, request)?];
     check_given_names(request, &sides)?;
     systems::check_documents(&sides, changes)?;
 
-    let system_names = systems::follow(&mut sides);
+    let system_names = systems::select_systems(&mut sides);
     releases::render(&mut sides, &diff).await;
     systems::check_guarantees(&sides, &system_names)?;
     let of_systems = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
     let mut sets = sets_of_deployments(&mut sides, &system_names).await?;
 
-    let mut read = unread::read_files(&mut sides, &sets);
-    read.extend(forms::sole_values(&sides[CHANGE], &system_names));
+    let mut read = unread::files_in_use(&mut sides, &sets);
+    read.extend(forms::sole_values_files(&sides[CHANGE], &system_names));
     charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
     read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
     report_names_without_redis(sets.iter().chain(&of_systems), &sides[CHANGE], changes);
 
-    let mut sets = paired(sets, &sides[BASE].version.folder, &mut changes.undecided);
+    let mut sets = merge_moved_sets(sets, &sides[BASE].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, &diff));
     add_systems(&mut sets, of_systems);
@@ -80,14 +80,14 @@ pub(super) async fn sets(
     changes.undecided.sort();
     changes.undecided.dedup();
 
-    sets.retain(Set::has_runnable_redis);
+    sets.retain(ComparedSet::has_runnable_redis);
     let sets = sharing::without_copies(sets, changes);
-    changes.changed.extend(summary::of(&sides, &sets));
+    changes.changed.extend(summary::summarise(&sides, &sets));
     Ok(sets)
 }
 
 /// Reports the changed submodules and links that could not be copied out of git.
-fn report_left_out_files(versions: &[Version; 2], diff: &Diff, changes: &mut Changes) {
+fn report_left_out_files(versions: &[VersionCheckout; 2], diff: &Diff, changes: &mut Changes) {
     for left_out in versions.iter().flat_map(|version| &version.left_out) {
         if diff.changes(&left_out.path) {
             changes.undecided.push(left_out.to_string());
@@ -97,12 +97,15 @@ fn report_left_out_files(versions: &[Version; 2], diff: &Diff, changes: &mut Cha
 
 /// Fails with the error of `verify` if a name on the command line is neither a path nor a system in
 /// either version.
-fn check_given_names(request: &Request<'_>, [base, change]: &[Side<'_>; 2]) -> Result<(), Problem> {
-    for name in request.what.names_given() {
+fn check_given_names(
+    request: &GateRequest<'_>,
+    [base, change]: &[ComparedSide<'_>; 2],
+) -> Result<(), CommandError> {
+    for name in request.selection.names_given() {
         let is_in_base = base.version.folder.join(name).exists()
             || base.config.systems.sources.contains_key(name);
         if !is_in_base {
-            change.version.what(request).only(name).names(&change.config)?;
+            change.version.selection(request).only(name).names(&change.config)?;
         }
     }
     Ok(())
@@ -110,26 +113,26 @@ fn check_given_names(request: &Request<'_>, [base, change]: &[Side<'_>; 2]) -> R
 
 /// Returns for each system one set for its guarantees, followed by the sets for its events.
 async fn sets_of_systems(
-    sides: &mut [Side<'_>; 2],
-    system_names: &[Names],
+    sides: &mut [ComparedSide<'_>; 2],
+    system_names: &[SystemNames],
     diff: &Diff,
     changes: &mut Changes,
-) -> Result<Vec<Set>, Problem> {
+) -> Result<Vec<ComparedSet>, CommandError> {
     let mut sets = Vec::new();
     for names in system_names {
-        let guarantees = systems::guarantees(sides, names, diff, changes).await?;
-        let forms = Box::pin(forms::of_system(sides, names, &guarantees.sources)).await?;
+        let guarantees = systems::set_of_guarantees(sides, names, diff, changes).await?;
+        let forms = Box::pin(forms::sets_for_system(sides, names, &guarantees.sources)).await?;
         sets.push(guarantees);
-        sets.extend(forms.into_iter().filter(Set::has_runnable_redis));
+        sets.extend(forms.into_iter().filter(ComparedSet::has_runnable_redis));
     }
     Ok(sets)
 }
 
 /// Returns one set for each rendered deployment that is not a system.
 async fn sets_of_deployments(
-    sides: &mut [Side<'_>; 2],
-    system_names: &[Names],
-) -> Result<Vec<Set>, Problem> {
+    sides: &mut [ComparedSide<'_>; 2],
+    system_names: &[SystemNames],
+) -> Result<Vec<ComparedSet>, CommandError> {
     let mut names: BTreeSet<String> =
         sides.iter().flat_map(|side| side.rendered.keys().cloned()).collect();
     for system in system_names.iter().flatten().flatten() {
@@ -144,8 +147,12 @@ async fn sets_of_deployments(
 }
 
 /// Builds the set of a deployment from both versions.
-async fn set_of_deployment(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set, Problem> {
-    let mut set = Set { name: name.trim_start_matches("./").to_owned(), ..Set::default() };
+async fn set_of_deployment(
+    sides: &mut [ComparedSide<'_>; 2],
+    name: &str,
+) -> Result<ComparedSet, CommandError> {
+    let mut set =
+        ComparedSet { name: name.trim_start_matches("./").to_owned(), ..ComparedSet::default() };
     for side in sides.iter_mut() {
         add_rendered_version(&mut set, side, name).await;
     }
@@ -154,7 +161,7 @@ async fn set_of_deployment(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set,
     for side in sides {
         // Load the path directly, to find out whether it is broken.
         if set.has_runnable_redis() && is_missed_by_inventory(side, name) {
-            let loaded = side.load(&side.version.what(side.asked), name, None).await;
+            let loaded = side.load(&side.version.selection(side.request), name, None).await;
             if let Err(problem) = loaded {
                 side.rendered.insert(name.to_owned(), Err(problem));
             }
@@ -165,7 +172,7 @@ async fn set_of_deployment(sides: &mut [Side<'_>; 2], name: &str) -> Result<Set,
 }
 
 /// Adds the files of one version to the set and, if they could be rendered, the deployment.
-async fn add_rendered_version(set: &mut Set, side: &mut Side<'_>, name: &str) {
+async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>, name: &str) {
     if let Some(inputs) = side.inputs.get(name) {
         set.sources.extend(inputs.files.iter().cloned());
     }
@@ -173,10 +180,11 @@ async fn add_rendered_version(set: &mut Set, side: &mut Side<'_>, name: &str) {
     let rendered = rendered.clone();
 
     let candidate = side.survey.candidates.get(name);
-    let is_kustomization = candidate.is_some_and(|candidate| candidate.kind == Kind::Kustomization);
+    let is_kustomization =
+        candidate.is_some_and(|candidate| candidate.kind == CandidateKind::Kustomization);
     let index = side.version.side;
-    set.put(index, State::of(side, &rendered, candidate).await);
-    set.gaps[index] = Gap::all_of(side, &rendered);
+    set.set_state(index, DeploymentState::from_rendered(side, &rendered, candidate).await);
+    set.gaps[index] = CoverageGap::find_all(side, &rendered);
     side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
 
     let has_releases =
@@ -188,7 +196,11 @@ async fn add_rendered_version(set: &mut Set, side: &mut Side<'_>, name: &str) {
 ///
 /// # Errors
 /// The base has a Redis that can run, so it is the change that broke the manifests.
-fn add_unreadable_version(set: &mut Set, side: &Side<'_>, name: &str) -> Result<(), Problem> {
+fn add_unreadable_version(
+    set: &mut ComparedSet,
+    side: &ComparedSide<'_>,
+    name: &str,
+) -> Result<(), CommandError> {
     let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
     if set.states[BASE].is_some() {
         return Err(side.version.reworded(problem));
@@ -196,37 +208,42 @@ fn add_unreadable_version(set: &mut Set, side: &Side<'_>, name: &str) -> Result<
 
     let candidate = side.survey.candidates.get(name);
     let shows_redis = set.has_runnable_redis()
-        || side.asked.names(&set.name)
+        || side.request.names_set(&set.name)
         || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
     let may_have_redis = shows_redis
         || set.exists(BASE)
         || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing));
     if may_have_redis {
-        set.gaps[side.version.side].push(Gap::of_unreadable(side, name, problem, shows_redis));
+        set.gaps[side.version.side].push(CoverageGap::for_unreadable(
+            side,
+            name,
+            problem,
+            shows_redis,
+        ));
     }
     Ok(())
 }
 
 /// Whether the path exists and the inventory finds no deployment there. Its files may be too broken
 /// to show a Redis.
-fn is_missed_by_inventory(side: &Side<'_>, name: &str) -> bool {
-    let path = normal(Path::new(name));
+fn is_missed_by_inventory(side: &ComparedSide<'_>, name: &str) -> bool {
+    let path = normalize_path(Path::new(name));
     Path::new(name).under(side.version.root()).exists()
         && !side.rendered.contains_key(name)
         && !side.survey.candidates.values().any(|candidate| overlaps(candidate, &path))
 }
 
 /// Whether the candidate is within the path, or is a folder of plain manifests that contains it.
-fn overlaps(candidate: &Candidate, path: &Path) -> bool {
-    let candidate_path = normal(candidate.path());
+fn overlaps(candidate: &DeploymentCandidate, path: &Path) -> bool {
+    let candidate_path = normalize_path(candidate.path());
     candidate_path.starts_with(path)
-        || (path.starts_with(&candidate_path) && candidate.kind == Kind::Manifests)
+        || (path.starts_with(&candidate_path) && candidate.kind == CandidateKind::Manifests)
 }
 
 /// Reports the sets that the command line names and that have no Redis in either version.
 fn report_names_without_redis<'s>(
-    sets: impl Iterator<Item = &'s Set>,
-    change: &Side<'_>,
+    sets: impl Iterator<Item = &'s ComparedSet>,
+    change: &ComparedSide<'_>,
     changes: &mut Changes,
 ) {
     // The Redis may be in a release that was not rendered.
@@ -235,7 +252,7 @@ fn report_names_without_redis<'s>(
     }
 
     for set in sets {
-        if change.asked.names(&set.name) && !set.exists(BASE) && !set.exists(CHANGE) {
+        if change.request.names_set(&set.name) && !set.exists(BASE) && !set.exists(CHANGE) {
             changes.undecided.push(format!("{} has no Redis that could be tested", set.name));
         }
     }
@@ -243,14 +260,14 @@ fn report_names_without_redis<'s>(
 
 /// Whether the set appears or disappears although none of its files changes. Then the files are
 /// only grouped in another way, or another deployment has taken them over or left them behind.
-fn is_only_regrouped(set: &Set, diff: &Diff) -> bool {
+fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
     let is_in_one_version = set.exists(BASE) != set.exists(CHANGE) && set.is_unpaired;
     is_in_one_version && !set.sources.iter().any(|file| diff.changes(file))
 }
 
 /// Adds the sets of the systems. If a deployment has the same content as a system, the events run
 /// only once, under the name of the deployment.
-fn add_systems(sets: &mut Vec<Set>, of_systems: Vec<Set>) {
+fn add_systems(sets: &mut Vec<ComparedSet>, of_systems: Vec<ComparedSet>) {
     for set in of_systems {
         if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
             sets.push(set);
@@ -259,7 +276,12 @@ fn add_systems(sets: &mut Vec<Set>, of_systems: Vec<Set>) {
 }
 
 /// Reports the edits that matter to a set and that a run of the set would not use.
-fn report_untested_edits(sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
+fn report_untested_edits(
+    sets: &[ComparedSet],
+    sides: &[ComparedSide<'_>; 2],
+    diff: &Diff,
+    changes: &mut Changes,
+) {
     for set in sets {
         gaps::compare(&set.name, &set.gaps, sides, changes);
         unread::report_builds(set, sides, diff, changes);
@@ -281,7 +303,12 @@ fn report_untested_edits(sets: &[Set], sides: &[Side<'_>; 2], diff: &Diff, chang
 
 /// Returns a message if the Redis of the set needs this edited object, which is in none of the
 /// set's files.
-fn object_outside_set(object: &Object, set: &Set, state: &State, sets: &[Set]) -> Option<String> {
+fn object_outside_set(
+    object: &Object,
+    set: &ComparedSet,
+    state: &DeploymentState,
+    sets: &[ComparedSet],
+) -> Option<String> {
     let key = object.key();
     if !state.missing.contains(&key) {
         return None;
@@ -302,7 +329,11 @@ fn object_outside_set(object: &Object, set: &Set, state: &State, sets: &[Set]) -
 
 /// Returns a message for each edited definition of a needed object that another definition
 /// replaces.
-fn replaced_definitions(object: &Object, state: &State, version: &Version) -> Vec<String> {
+fn replaced_definitions(
+    object: &Object,
+    state: &DeploymentState,
+    version: &VersionCheckout,
+) -> Vec<String> {
     let key = object.key();
     let mut messages = Vec::new();
     for (place, remark) in state.needed.replaced_definitions(&key) {
@@ -317,7 +348,7 @@ fn replaced_definitions(object: &Object, state: &State, version: &Version) -> Ve
 
 /// Returns a message for each input of a release that only the change lacks, and that a run would
 /// replace with a stand-in.
-fn new_stand_ins(set: &Set) -> Vec<String> {
+fn new_stand_ins(set: &ComparedSet) -> Vec<String> {
     let releases = set.states.each_ref().map(|state| state.as_ref()?.rendered.subject.releases());
     let [Some(old), Some(new)] = releases else { return Vec::new() };
 
@@ -333,7 +364,7 @@ fn new_stand_ins(set: &Set) -> Vec<String> {
 }
 
 /// Returns a message if the change edits how Compose builds the image of a Redis.
-fn edited_redis_build(set: &Set) -> Option<String> {
+fn edited_redis_build(set: &ComparedSet) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
     if redis_builds(old) == redis_builds(new) {
         return None;
@@ -345,7 +376,7 @@ fn edited_redis_build(set: &Set) -> Option<String> {
     ))
 }
 
-fn redis_builds(state: &State) -> BTreeSet<&str> {
+fn redis_builds(state: &DeploymentState) -> BTreeSet<&str> {
     let objects = state.needed.objects.iter();
     objects
         .filter_map(|object| object.json["metadata"]["annotations"][compose::BUILD].as_str())
@@ -354,7 +385,7 @@ fn redis_builds(state: &State) -> BTreeSet<&str> {
 
 /// Adds the remarks about what a run would leave out or read differently. They matter even if
 /// nothing runs.
-fn add_rendering_remarks(change: &Side<'_>, changes: &mut Changes) {
+fn add_rendering_remarks(change: &ComparedSide<'_>, changes: &mut Changes) {
     for rendered in change.rendered.values().flatten() {
         let second_documents: Vec<_> =
             rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();

@@ -6,15 +6,15 @@
 
 use super::{
     digest::digest,
-    set::Set,
-    state::{State, strip_image_tags},
-    tried::Tried,
-    uses::Uses,
+    set::ComparedSet,
+    state::{DeploymentState, strip_image_tags},
+    tried::SetResults,
+    uses::JudgedUses,
     version::{BASE, CHANGE},
 };
 use crate::{
     config_file::Config,
-    manifest::{ManifestSet, Object, Roles, Workload, applications::Applications, pointer},
+    manifest::{ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, pointer},
     verdicts::{ScenarioResult, change::Changes},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -26,7 +26,10 @@ const ANY_NAMESPACE: &str = "any-namespace";
 
 /// Removes the overlays that add nothing for Redis. Each is tested, reported and accepted as the
 /// kustomization that it builds on.
-pub(super) fn without_copies(mut sets: Vec<Set>, changes: &mut Changes) -> Vec<Set> {
+pub(super) fn without_copies(
+    mut sets: Vec<ComparedSet>,
+    changes: &mut Changes,
+) -> Vec<ComparedSet> {
     let mut is_copy = Vec::new();
     for set in &sets {
         let original = sets
@@ -45,7 +48,7 @@ pub(super) fn without_copies(mut sets: Vec<Set>, changes: &mut Changes) -> Vec<S
 }
 
 /// Whether `set` has the same content as `other`, and is made from its files and more.
-fn is_copy_of(set: &Set, other: &Set) -> bool {
+fn is_copy_of(set: &ComparedSet, other: &ComparedSet) -> bool {
     let is_equal = other.contents() == set.contents()
         && set.losses.iter().all(|loss| other.losses.contains(loss));
     if !is_equal || set.rules.is_some() || !set.differs() {
@@ -57,7 +60,7 @@ fn is_copy_of(set: &Set, other: &Set) -> bool {
 }
 
 /// Returns for each set the index of an earlier set whose events give the same results, if any.
-pub(super) fn leaders(sets: &[&Set], configs: &[Config; 2]) -> Vec<Option<usize>> {
+pub(super) fn leaders(sets: &[&ComparedSet], configs: &[Config; 2]) -> Vec<Option<usize>> {
     let mut first_with_key = BTreeMap::new();
     let mut leaders = Vec::new();
     for (index, set) in sets.iter().enumerate() {
@@ -69,13 +72,17 @@ pub(super) fn leaders(sets: &[&Set], configs: &[Config; 2]) -> Vec<Option<usize>
 }
 
 /// Whether a finding for one set would name the objects and lines of the other too.
-pub(super) fn have_same_lines(first: &Set, second: &Set) -> bool {
+pub(super) fn have_same_lines(first: &ComparedSet, second: &ComparedSet) -> bool {
     let mut pairs = first.states.iter().flatten().zip(second.states.iter().flatten());
-    pairs.all(|(first, second)| first.places == second.places)
+    pairs.all(|(first, second)| first.cache_digest == second.cache_digest)
 }
 
 /// Returns the results of the `leader` under the names of the `follower`.
-pub(super) fn copy_results(set_results: &Tried, leader: &Set, follower: &Set) -> Tried {
+pub(super) fn copy_results(
+    set_results: &SetResults,
+    leader: &ComparedSet,
+    follower: &ComparedSet,
+) -> SetResults {
     let mut copy = set_results.clone();
     // The third results are those of the upgrade, which use the names after the change.
     for (results, side) in copy.results.iter_mut().zip([BASE, CHANGE, CHANGE]) {
@@ -103,7 +110,7 @@ fn rename_workloads(scenario: &mut ScenarioResult, new_names: &BTreeMap<&String,
 
 /// Returns a digest of everything that the events of a set depend on, or `None` if the set cannot
 /// share a run.
-fn sharing_key(set: &Set, configs: &[Config; 2]) -> Option<String> {
+fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
     if set.rules.is_some() || depends_on_more_than_objects(old) || depends_on_more_than_objects(new)
     {
@@ -117,10 +124,10 @@ fn sharing_key(set: &Set, configs: &[Config; 2]) -> Option<String> {
         key_of_version(old, new, namespace, configs),
         key_of_version(new, old, namespace, configs),
     ];
-    Some(digest((versions, Uses::of(set, configs).caches.len())))
+    Some(digest((versions, JudgedUses::for_set(set, configs).caches.len())))
 }
 
-fn depends_on_more_than_objects(state: &State) -> bool {
+fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
     let subject = &state.rendered.subject;
     subject.needs_operator()
         || subject.runs_applications()
@@ -129,8 +136,8 @@ fn depends_on_more_than_objects(state: &State) -> bool {
 
 /// Returns the part of the sharing key for one version. `other` is the other version.
 fn key_of_version(
-    state: &State,
-    other: &State,
+    state: &DeploymentState,
+    other: &DeploymentState,
     namespace: Option<&str>,
     configs: &[Config; 2],
 ) -> String {
@@ -140,7 +147,7 @@ fn key_of_version(
 
     let objects = running.hashes();
     let upgraded = state.upgraded.as_ref().map(ManifestSet::hashes);
-    let clients = Applications::of_set(&whole).fingerprint();
+    let clients = ApplicationAnalysis::from_set(&whole).fingerprint();
     let connections = &state.applications.connections;
     let faults: Vec<bool> =
         connections.iter().map(|connection| connection.fault.is_some()).collect();
@@ -160,7 +167,7 @@ fn key_of_version(
 /// the objects of the other version.
 fn normalised_set(
     set: &ManifestSet,
-    state: &State,
+    state: &DeploymentState,
     other_hashes: &BTreeSet<String>,
     namespace: Option<&str>,
 ) -> ManifestSet {
@@ -194,7 +201,7 @@ fn without_namespace(object: &Object, namespace: Option<&str>) -> Value {
 
 /// Returns the only namespace of both versions, if no address, selector or script can depend on its
 /// name.
-fn unmentioned_namespace(states: [&State; 2]) -> Option<&str> {
+fn unmentioned_namespace(states: [&DeploymentState; 2]) -> Option<&str> {
     let objects: Vec<&Object> =
         states.into_iter().flat_map(|state| &state.running.objects).collect();
     let namespaces: BTreeSet<&str> =

@@ -6,24 +6,24 @@
 use super::{
     diff::Diff,
     digest::digest,
-    request::Request,
+    request::GateRequest,
     runbook::{procedures, steps_of},
-    version::Version,
+    version::VersionCheckout,
 };
 use crate::{
     base::{root::Under as _, trust::Trust},
     config_file::Config,
     manifest::{
-        Listed, LoadOptions, ManifestError, ManifestSet, Object, Releases,
-        inputs::{InputGraph, Inputs},
-        inventory::{Candidate, Kind, Survey},
-        mentions_redis, normal,
+        LoadOptions, ManifestError, ManifestSet, Object, ReleaseSummary, Releases,
+        inputs::{InputGraph, RenderInputs},
+        inventory::{CandidateKind, DeploymentCandidate, Survey},
+        mentions_redis, normalize_path,
     },
     plan::spec::{Property, System},
     scenario::{
         case::{Subject, Variant},
         named_files::paths_of_command,
-        problem::Problem,
+        problem::CommandError,
         selection::Selection,
     },
 };
@@ -38,9 +38,9 @@ use std::{
 const SHARED_KINDS: [&str; 3] = ["ConfigMap", "Secret", "PersistentVolumeClaim"];
 
 /// One side of the comparison: a version, and the deployments that were found in it.
-pub(super) struct Side<'a> {
-    pub(super) version: &'a mut Version,
-    pub(super) asked: &'a Request<'a>,
+pub(super) struct ComparedSide<'a> {
+    pub(super) version: &'a mut VersionCheckout,
+    pub(super) request: &'a GateRequest<'a>,
     pub(super) config: Config,
     /// The options for listing files, which have the trust of the user. Rendering uses the trust of
     /// the version.
@@ -51,26 +51,29 @@ pub(super) struct Side<'a> {
     /// the inventory finds nothing.
     named: BTreeSet<String>,
     /// The files of each candidate and name, relative to the top of the repository.
-    pub(super) inputs: BTreeMap<String, Inputs>,
+    pub(super) inputs: BTreeMap<String, RenderInputs>,
     /// The result of the latest [`Self::render`], by name.
-    pub(super) rendered: BTreeMap<String, Result<Rendered, Problem>>,
+    pub(super) rendered: BTreeMap<String, Result<RenderedDeployment, CommandError>>,
 }
 
 /// A deployment or system, and all its objects.
 #[derive(Clone, Debug)]
-pub(super) struct Rendered {
+pub(super) struct RenderedDeployment {
     pub(super) subject: Arc<Subject>,
     pub(super) set: Arc<ManifestSet>,
 }
 
-impl<'a> Side<'a> {
+impl<'a> ComparedSide<'a> {
     /// Takes the inventory of the paths that the user named, or else of the whole repository.
-    pub(super) fn of(version: &'a mut Version, request: &'a Request<'a>) -> Result<Self, Problem> {
+    pub(super) fn new(
+        version: &'a mut VersionCheckout,
+        request: &'a GateRequest<'a>,
+    ) -> Result<Self, CommandError> {
         let config = request.config(version.root())?;
-        let selection = version.what(request);
-        let given = request.what.names_given();
+        let selection = version.selection(request);
+        let given = request.selection.names_given();
         let listing = LoadOptions {
-            trust: request.what.trust.rooted_at(&version.folder),
+            trust: request.selection.trust.rooted_at(&version.folder),
             ..selection.load_options(&config)
         };
 
@@ -88,7 +91,7 @@ impl<'a> Side<'a> {
         let graph = InputGraph::within(&version.top, listing.clone());
         let mut side = Self {
             version,
-            asked: request,
+            request,
             config,
             listing,
             survey,
@@ -113,14 +116,16 @@ impl<'a> Side<'a> {
         }
 
         let mut roots = Vec::new();
-        for variant in self.version.what(self.asked).with_variants(name, &self.config) {
-            let selection = variant.applied_by(name, &self.config);
+        for variant in self.version.selection(self.request).with_variants(name, &self.config) {
+            let selection = variant.narrowed_to_applied_part(name, &self.config);
             let paths = if selection.manifests.is_empty() {
                 vec![PathBuf::from(name)]
             } else {
                 selection.manifests.clone()
             };
-            roots.extend(Candidate::of_paths(&paths, &self.listing).roots(&self.listing));
+            roots.extend(
+                DeploymentCandidate::from_paths(&paths, &self.listing).roots(&self.listing),
+            );
             roots.extend(selection.shared_files().cloned());
         }
         self.add_inputs(name, &roots);
@@ -137,31 +142,31 @@ impl<'a> Side<'a> {
     }
 
     /// Returns the files of a release, relative to the top of the repository.
-    pub(super) fn inputs_of(&mut self, release: &Listed) -> Inputs {
-        let inputs = self.graph.of_release(release);
+    pub(super) fn inputs_of(&mut self, release: &ReleaseSummary) -> RenderInputs {
+        let inputs = self.graph.release_inputs(release);
         self.with_shared(inputs)
     }
 
     /// Adds the files of `--with` and `--values`, and makes all paths relative to the top of the
     /// repository.
-    fn with_shared(&mut self, mut inputs: Inputs) -> Inputs {
-        let shared: Vec<PathBuf> = self.asked.what.shared_files().cloned().collect();
+    fn with_shared(&mut self, mut inputs: RenderInputs) -> RenderInputs {
+        let shared: Vec<PathBuf> = self.request.selection.shared_files().cloned().collect();
         inputs.files.extend(self.graph.inputs(&shared).files);
 
         let files =
             inputs.files.iter().filter_map(|file| self.version.in_repository(file)).collect();
-        Inputs { files, ..inputs }
+        RenderInputs { files, ..inputs }
     }
 
     /// Returns the names of the candidates to render: those that the user named, and those that
     /// cannot be shown to be equal in the `other` version.
-    pub(super) fn touched(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
-        let has_same_settings = self.settings() == other.settings();
+    pub(super) fn touched_candidates(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
+        let has_same_settings = self.settings_digest() == other.settings_digest();
         let check = TouchCheck::new(self, other, diff);
 
         let mut names = BTreeSet::new();
         for (name, candidate) in &self.survey.candidates {
-            let is_given = self.asked.what.names_given().contains(name);
+            let is_given = self.request.selection.names_given().contains(name);
             let is_untouched = || has_same_settings && check.is_untouched(name, candidate);
             if is_given || !(self.is_shared_file(candidate) || is_untouched()) {
                 names.insert(name.clone());
@@ -171,8 +176,11 @@ impl<'a> Side<'a> {
     }
 
     /// Whether the candidate is itself a file of `--with` or `--values`.
-    fn is_shared_file(&self, candidate: &Candidate) -> bool {
-        self.asked.what.shared_files().any(|file| normal(file) == normal(candidate.path()))
+    fn is_shared_file(&self, candidate: &DeploymentCandidate) -> bool {
+        self.request
+            .selection
+            .shared_files()
+            .any(|file| normalize_path(file) == normalize_path(candidate.path()))
     }
 
     /// Returns the folders that contain the declaration of their own release, if a file beside that
@@ -195,7 +203,7 @@ impl<'a> Side<'a> {
     }
 
     /// Returns a digest of the settings that the config file adds to every run.
-    pub(super) fn settings(&self) -> String {
+    pub(super) fn settings_digest(&self) -> String {
         let mut programs = Vec::new();
         for (image, program) in &self.config.images {
             // Both versions may use the programs of the base.
@@ -212,8 +220,8 @@ impl<'a> Side<'a> {
         candidates: &BTreeSet<String>,
         releases: &BTreeSet<String>,
     ) {
-        self.version.selected = releases.iter().cloned().collect();
-        let selection = self.version.what(self.asked);
+        self.version.selected_releases = releases.iter().cloned().collect();
+        let selection = self.version.selection(self.request);
 
         let mut rendered = BTreeMap::new();
         for deployment in self.survey.load(candidates, &selection.load_options(&self.config)).await
@@ -233,9 +241,11 @@ impl<'a> Side<'a> {
         selection: &Selection,
         name: &str,
         loaded: Option<Result<(ManifestSet, Releases), ManifestError>>,
-    ) -> Result<Rendered, Problem> {
+    ) -> Result<RenderedDeployment, CommandError> {
         for path in self.config.systems.files(name) {
-            if !self.asked.what.manifests.contains(path) && !selection.trust.admits_path(path) {
+            if !self.request.selection.manifests.contains(path)
+                && !selection.trust.admits_path(path)
+            {
                 return Err(anyhow::anyhow!(selection.trust.refuse_path(path)).into());
             }
         }
@@ -245,21 +255,21 @@ impl<'a> Side<'a> {
         if self.config.systems.sources.contains_key(name) {
             selection.guarantees.clear();
         }
-        let subject = selection.subject_of(name, &self.config, &self.version.program)?;
+        let subject = selection.subject_of(name, &self.config, &self.version.built_in_folder)?;
         let subject =
-            subject.ok_or_else(|| Problem::usage(format!("{name} names nothing to test")))?;
+            subject.ok_or_else(|| CommandError::usage(format!("{name} names nothing to test")))?;
         record_scripts(&subject.system, &selection.trust);
         if let Some(loaded) = loaded {
-            subject.take(&subject.system.manifests, loaded).await;
+            subject.cache_loaded(&subject.system.manifests, loaded).await;
         }
 
         // Rendering the variants records what the base reaches, before the change is rendered.
-        variants_of(&subject).await;
+        render_variants(&subject).await;
         match subject.manifests().await {
-            Ok(set) => Ok(Rendered { subject, set }),
+            Ok(set) => Ok(RenderedDeployment { subject, set }),
             // The last object was taken out.
             Err(error) if matches!(*error, ManifestError::Empty { .. }) => {
-                Ok(Rendered { subject, set: Arc::default() })
+                Ok(RenderedDeployment { subject, set: Arc::default() })
             }
             Err(error) => Err(anyhow::Error::new(error).into()),
         }
@@ -275,8 +285,8 @@ impl<'a> Side<'a> {
 
 /// Decides from the files alone whether a candidate is equal in both versions.
 struct TouchCheck<'c, 'a> {
-    side: &'c Side<'a>,
-    other: &'c Side<'a>,
+    side: &'c ComparedSide<'a>,
+    other: &'c ComparedSide<'a>,
     diff: &'c Diff,
     /// The files that declare releases.
     declarations: BTreeSet<PathBuf>,
@@ -287,7 +297,7 @@ struct TouchCheck<'c, 'a> {
 }
 
 impl<'c, 'a> TouchCheck<'c, 'a> {
-    fn new(side: &'c Side<'a>, other: &'c Side<'a>, diff: &'c Diff) -> Self {
+    fn new(side: &'c ComparedSide<'a>, other: &'c ComparedSide<'a>, diff: &'c Diff) -> Self {
         let releases = side.graph.releases.iter();
         let declarations =
             releases.filter_map(|release| side.version.in_repository(&release.file)).collect();
@@ -298,20 +308,20 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
     }
 
     /// Whether it is certain that the change does not affect this candidate.
-    fn is_untouched(&self, name: &str, candidate: &Candidate) -> bool {
+    fn is_untouched(&self, name: &str, candidate: &DeploymentCandidate) -> bool {
         let inputs = &self.side.inputs[name];
         let files = &inputs.files;
 
         // Plain manifests and Compose files may use a file or an object from anywhere, and cost
         // little to read.
-        let is_plain = matches!(candidate.kind, Kind::Manifests | Kind::Compose)
+        let is_plain = matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
             && candidate.stands_alone()
             && files.is_disjoint(&self.declarations);
         if is_plain || inputs.may_be_more {
             return false;
         }
 
-        let path = normal(candidate.path());
+        let path = normalize_path(candidate.path());
         if path.ancestors().any(|folder| self.taken_over.contains(folder)) {
             return false;
         }
@@ -323,7 +333,7 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
     }
 
     /// Whether a file of the candidate changes, or names an edited object that its Redis may use.
-    fn is_affected(&self, file: &Path, candidate: &Candidate) -> bool {
+    fn is_affected(&self, file: &Path, candidate: &DeploymentCandidate) -> bool {
         if self.diff.changes(file) {
             return true;
         }
@@ -340,7 +350,9 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
 /// name.
 ///
 /// A variant that cannot be rendered is `None`. The scenarios that use it report why.
-pub(super) async fn variants_of(subject: &Subject) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
+pub(super) async fn render_variants(
+    subject: &Subject,
+) -> BTreeMap<String, Option<Arc<ManifestSet>>> {
     let mut variants = BTreeMap::new();
     if !subject.config.systems.sources.contains_key(&subject.system.name) {
         return variants;
@@ -394,21 +406,22 @@ fn names_outside_survey(
 
 fn has_candidate_within(survey: &Survey, folder: &Path) -> bool {
     let mut paths = survey.candidates.values().flat_map(|candidate| &candidate.paths);
-    paths.any(|path| normal(path).starts_with(normal(folder)))
+    paths.any(|path| normalize_path(path).starts_with(normalize_path(folder)))
 }
 
 /// Finds the candidates in these paths, or in the whole repository.
 fn take_survey(
-    version: &Version,
+    version: &VersionCheckout,
     paths: &[PathBuf],
     is_whole_repository: bool,
     options: &LoadOptions,
 ) -> Result<Survey, ManifestError> {
     let (present, absent): (Vec<PathBuf>, Vec<PathBuf>) =
         paths.iter().cloned().partition(|path| path.under(options.root()).exists());
-    let is_in_other_version = |path: &Path| version.other.join(path).exists();
-    let is_given =
-        |path: &Path| present.iter().any(|given| normal(path).starts_with(normal(given)));
+    let is_in_other_version = |path: &Path| version.other_folder.join(path).exists();
+    let is_given = |path: &Path| {
+        present.iter().any(|given| normalize_path(path).starts_with(normalize_path(given)))
+    };
 
     let mut survey = Survey::default();
     if is_whole_repository {
@@ -428,7 +441,7 @@ fn record_scripts(system: &System, trust: &Trust) {
     let mut scripts = Vec::new();
     let mut paths = BTreeSet::new();
     for step in steps_of(system) {
-        if Property::RunsDocString.is_of(step) {
+        if Property::RunsDocString.applies_to(step) {
             scripts.extend(step.docstring.clone());
         }
         if let Some(command) = Property::RunsLocalCommand.first_argument(step) {

@@ -5,17 +5,17 @@
 
 use super::{
     digest::digest,
-    inputs::{self, Files},
+    inputs::{self, FileDigests},
     runbook,
-    side::{Rendered, Side, variants_of},
-    version::Version,
+    side::{ComparedSide, RenderedDeployment, render_variants},
+    version::VersionCheckout,
 };
 use crate::{
     manifest::{
         ManifestSet, Object, ObjectKey, Place, Releases, Roles, Workload,
-        applications::Applications,
+        applications::ApplicationAnalysis,
         compose,
-        inventory::{Candidate, Kind},
+        inventory::{CandidateKind, DeploymentCandidate},
         operator, pointer,
     },
     plan::spec::{Document, Guarantee, Scenario},
@@ -43,13 +43,13 @@ type RenderedVariants = BTreeMap<String, Option<Arc<ManifestSet>>>;
 
 /// One version of a deployment or system.
 #[derive(Clone, Debug)]
-pub(super) struct State {
+pub(super) struct DeploymentState {
     /// A digest that is equal in both versions if nothing that Redis needs differs.
-    pub(super) content: String,
+    pub(super) content_digest: String,
     /// A digest of the content with its line numbers, for the verdict cache.
-    pub(super) places: String,
+    pub(super) cache_digest: String,
     /// A digest of the content without the objects: features, programs, clients and variants.
-    pub(super) surroundings: String,
+    pub(super) surroundings_digest: String,
     /// The objects that Redis needs.
     pub(super) needed: ManifestSet,
     /// The objects that an upgrade starts from: the needed ones, the clients with their variables,
@@ -70,7 +70,7 @@ pub(super) struct State {
     /// Whether `verify` runs it as a system, and not as a path.
     pub(super) has_guarantees: bool,
     /// The files that its scenarios can read.
-    pub(super) files: Files,
+    pub(super) files: FileDigests,
     /// The files that its variants are made from, and those that its shell steps use.
     pub(super) required_files: BTreeSet<PathBuf>,
     /// The objects of the variants that its scenarios use.
@@ -78,7 +78,7 @@ pub(super) struct State {
     /// Whether `verify` needs the paths and [`Self::arguments`], because the name is not enough.
     pub(super) needs_arguments: bool,
     /// A digest of the needed objects, both as an installation and as an upgrade applies them.
-    pub(super) hashes: String,
+    pub(super) objects_digest: String,
     /// The workloads that run Redis.
     pub(super) redis: BTreeSet<String>,
     /// The claims that these workloads mount.
@@ -91,25 +91,26 @@ pub(super) struct State {
     /// The needed objects as an upgrade applies them, if that differs from an installation.
     pub(super) upgraded: Option<ManifestSet>,
     /// All objects and releases of the deployment.
-    pub(super) rendered: Rendered,
-    pub(super) applications: Arc<Applications>,
+    pub(super) rendered: RenderedDeployment,
+    pub(super) applications: Arc<ApplicationAnalysis>,
 }
 
-impl State {
+impl DeploymentState {
     /// Returns `None` if the deployment has no Redis that can run on the target.
     ///
     /// With a `candidate`, the manifests of a system count as a plain deployment: only the events
     /// run on them.
-    pub(super) async fn of(
-        side: &Side<'_>,
-        rendered: &Rendered,
-        candidate: Option<&Candidate>,
+    pub(super) async fn from_rendered(
+        side: &ComparedSide<'_>,
+        rendered: &RenderedDeployment,
+        candidate: Option<&DeploymentCandidate>,
     ) -> Option<Self> {
-        let Rendered { subject, set: whole } = rendered;
+        let RenderedDeployment { subject, set: whole } = rendered;
         let has_guarantees = is_system(subject) && candidate.is_none();
         let roles = Roles::of(whole);
         let resources = operator_resources(side, rendered);
-        let variants = if has_guarantees { variants_of(subject).await } else { BTreeMap::new() };
+        let variants =
+            if has_guarantees { render_variants(subject).await } else { BTreeMap::new() };
         if roles.redis.is_empty() && resources.is_empty() && !may_have_redis(&variants) {
             return None;
         }
@@ -128,11 +129,11 @@ impl State {
         let comparable = |set: &ManifestSet| {
             if is_exact { set.clone() } else { without_versions(set, &applications) }
         };
-        let as_installed = comparable(&needed.set.with_annotated_lives()).hashes();
+        let as_installed = comparable(&needed.set.with_lifecycle_annotations()).hashes();
         let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
         let hashes = digest((as_installed, as_upgraded));
 
-        let clients = Applications::of_set(&comparable(whole)).fingerprint()
+        let clients = ApplicationAnalysis::from_set(&comparable(whole)).fingerprint()
             + &subject.workers().await.fingerprint();
         let of_steps = if has_guarantees {
             FilesOfSteps::find(side, rendered, &variants).await
@@ -140,7 +141,7 @@ impl State {
             FilesOfSteps::default()
         };
         let surroundings = digest((
-            side.settings(),
+            side.settings_digest(),
             clients,
             // A policy may select a client by its version.
             fault_count(&applications),
@@ -150,10 +151,10 @@ impl State {
 
         let paths = verify_paths(subject, candidate);
         let mut state = Self {
-            content: digest((&hashes, &surroundings)),
-            places: String::new(),
-            surroundings,
-            hashes,
+            content_digest: digest((&hashes, &surroundings)),
+            cache_digest: String::new(),
+            surroundings_digest: surroundings,
+            objects_digest: hashes,
             name: verify_name(subject, candidate, &paths),
             needs_arguments: candidate.is_some_and(needs_arguments),
             paths,
@@ -175,13 +176,13 @@ impl State {
             rendered: rendered.clone(),
             applications,
         };
-        state.places = state.digest_with_lines(side.version);
+        state.cache_digest = state.digest_with_lines(side.version);
         Some(state)
     }
 
     /// Returns the digest of the [`CacheKey`].
-    fn digest_with_lines(&self, version: &Version) -> String {
-        let Rendered { subject, set: whole } = &self.rendered;
+    fn digest_with_lines(&self, version: &VersionCheckout) -> String {
+        let RenderedDeployment { subject, set: whole } = &self.rendered;
         let connections = &self.applications.connections;
 
         // The features of a system do not run if it is tested as a plain deployment.
@@ -201,7 +202,7 @@ impl State {
             .chain(subject.releases().into_iter().flat_map(Releases::places_of_values));
         let needed = &self.needed.objects;
         digest(CacheKey {
-            content: &self.content,
+            content: &self.content_digest,
             features: &features,
             fields: needed.iter().map(|object| object.places.keys().collect()).collect(),
             connections: connections
@@ -250,7 +251,7 @@ impl State {
 
     /// Returns for each Redis workload a digest of everything that decides its results. It leaves
     /// out the objects that only unrelated servers need.
-    pub(super) fn by_redis(&self) -> BTreeMap<String, String> {
+    pub(super) fn digests_by_redis(&self) -> BTreeMap<String, String> {
         let mut digests = BTreeMap::<String, String>::new();
         for set in [&self.needed].into_iter().chain(&self.upgraded) {
             let roles = Roles::of(set);
@@ -261,12 +262,12 @@ impl State {
                     .redis
                     .retain(|other| group.iter().any(|(peer, _)| peer.id == other.server.id));
 
-                let hashes = set.relevant(&of_group).set.with_annotated_lives().hashes();
+                let hashes = set.relevant(&of_group).set.with_lifecycle_annotations().hashes();
                 let workload = redis.server.id.workload.to_string();
                 digests
                     .entry(workload)
                     .or_default()
-                    .push_str(&digest((hashes, &self.surroundings)));
+                    .push_str(&digest((hashes, &self.surroundings_digest)));
             }
         }
         digests
@@ -277,7 +278,7 @@ impl State {
 #[derive(Default)]
 struct FilesOfSteps {
     /// The files that the steps can read.
-    readable: Files,
+    readable: FileDigests,
     /// The files of the variants and of the shell steps, relative to the top of the repository.
     required: BTreeSet<PathBuf>,
     /// A digest of all objects, files and settings that the steps can read.
@@ -285,13 +286,18 @@ struct FilesOfSteps {
 }
 
 impl FilesOfSteps {
-    async fn find(side: &Side<'_>, rendered: &Rendered, variants: &RenderedVariants) -> Self {
+    async fn find(
+        side: &ComparedSide<'_>,
+        rendered: &RenderedDeployment,
+        variants: &RenderedVariants,
+    ) -> Self {
         let subject = &rendered.subject;
         let of_shell = runbook::shell_files(subject, side.version, &side.listing);
         let names = Vec::from_iter(variants.keys());
-        let of_variants = inputs::of_variants(subject, &names, side.version, &side.listing).await;
+        let of_variants =
+            inputs::variant_sources(subject, &names, side.version, &side.listing).await;
 
-        let readable = inputs::files(subject, side.version, &of_shell);
+        let readable = inputs::file_digests(subject, side.version, &of_shell);
         let required = of_shell
             .required
             .union(&of_variants)
@@ -300,7 +306,7 @@ impl FilesOfSteps {
 
         // Steps may read any object. The features are left out here, because they are compared
         // scenario by scenario.
-        let objects = rendered.set.with_annotated_lives().hashes();
+        let objects = rendered.set.with_lifecycle_annotations().hashes();
         let settings = subject.config.read_by_steps(&subject.system.name);
         let digest = Some(digest((objects, &readable, settings)));
         Self { readable, required, digest }
@@ -322,32 +328,32 @@ struct CacheKey<'a> {
 }
 
 /// Returns the file, line and column of a place, without the temporary folder.
-fn portable_place<'p>(place: &'p Place, version: &Version) -> (&'p Path, u64, u64) {
+fn portable_place<'p>(place: &'p Place, version: &VersionCheckout) -> (&'p Path, u64, u64) {
     (version.portable(&place.file), place.line, place.column)
 }
 
-fn digest_of_feature(document: &Document, version: &Version) -> String {
+fn digest_of_feature(document: &Document, version: &VersionCheckout) -> String {
     let Document { name, path, guarantees } = document;
     let guarantees: Vec<String> =
         guarantees.iter().map(|guarantee| digest_of_guarantee(guarantee, version)).collect();
     digest((name, version.portable(path), guarantees))
 }
 
-fn digest_of_guarantee(guarantee: &Guarantee, version: &Version) -> String {
+fn digest_of_guarantee(guarantee: &Guarantee, version: &VersionCheckout) -> String {
     let Guarantee { id, promise, reasoning, scenarios } = guarantee;
     let scenarios: Vec<String> =
         scenarios.iter().map(|scenario| digest_of_scenario(scenario, version)).collect();
     digest((id, promise, reasoning, scenarios))
 }
 
-fn digest_of_scenario(scenario: &Scenario, version: &Version) -> String {
+fn digest_of_scenario(scenario: &Scenario, version: &VersionCheckout) -> String {
     let Scenario { name, place, steps, tags } = scenario;
     let mut step_digests = Vec::new();
     for (index, (step, role)) in steps.with_roles().enumerate() {
         let written = scenario.lines(index);
         let lines: Vec<_> = written
             .iter()
-            .map(|line| (line.step(), portable_place(&line.place, version)))
+            .map(|line| (line.with_keyword(), portable_place(&line.place, version)))
             .collect();
         let rows = step.table.as_ref().map(|table| &table.rows);
         step_digests.push(digest((lines, role, step.ty, &step.value, &step.docstring, rows)));
@@ -362,8 +368,11 @@ fn is_system(subject: &Subject) -> bool {
 
 /// Returns the custom resources from which an operator makes a Redis. Empty on the local target,
 /// which runs no operators.
-fn operator_resources<'r>(side: &Side<'_>, rendered: &'r Rendered) -> Vec<&'r Object> {
-    if side.asked.what.is_local {
+fn operator_resources<'r>(
+    side: &ComparedSide<'_>,
+    rendered: &'r RenderedDeployment,
+) -> Vec<&'r Object> {
+    if side.request.selection.is_local {
         return Vec::new();
     }
     let untested = rendered.subject.untested();
@@ -378,7 +387,7 @@ fn may_have_redis(variants: &RenderedVariants) -> bool {
 /// Adds the custom resources, and the objects that they name, to the `needed` objects.
 fn add_resources(needed: &mut ManifestSet, resources: &[&Object], whole: &ManifestSet) {
     for &resource in resources {
-        for object in operator::named_by(resource, &whole.objects).chain([resource]) {
+        for object in operator::referenced_objects(resource, &whole.objects).chain([resource]) {
             if needed.get(&object.key()).is_none() {
                 needed.objects.push(object.clone());
             }
@@ -391,32 +400,40 @@ fn secret_hashes(set: &ManifestSet) -> BTreeSet<String> {
 }
 
 /// Counts the connections of clients that are known to fail.
-fn fault_count(applications: &Applications) -> usize {
+fn fault_count(applications: &ApplicationAnalysis) -> usize {
     applications.connections.iter().filter(|connection| connection.fault.is_some()).count()
 }
 
 fn variant_hashes(variants: &RenderedVariants) -> Vec<(&String, Option<BTreeMap<String, String>>)> {
     variants
         .iter()
-        .map(|(name, set)| (name, set.as_ref().map(|set| set.with_annotated_lives().hashes())))
+        .map(|(name, set)| {
+            (name, set.as_ref().map(|set| set.with_lifecycle_annotations().hashes()))
+        })
         .collect()
 }
 
-fn verify_paths(subject: &Subject, candidate: Option<&Candidate>) -> Vec<String> {
+fn verify_paths(subject: &Subject, candidate: Option<&DeploymentCandidate>) -> Vec<String> {
     let paths = candidate.map_or(subject.paths(), |candidate| candidate.paths.as_slice());
     paths.iter().map(|path| path.display().to_string()).collect()
 }
 
 /// Returns the last path of a candidate, or else the name of the subject.
-fn verify_name(subject: &Subject, candidate: Option<&Candidate>, paths: &[String]) -> String {
+fn verify_name(
+    subject: &Subject,
+    candidate: Option<&DeploymentCandidate>,
+    paths: &[String],
+) -> String {
     match paths.last() {
         Some(path) if candidate.is_some() => path.clone(),
         _ => subject.system.name.clone(),
     }
 }
 
-fn needs_arguments(candidate: &Candidate) -> bool {
-    !candidate.with.is_empty() || candidate.kind == Kind::Compose || candidate.paths.len() > 1
+fn needs_arguments(candidate: &DeploymentCandidate) -> bool {
+    !candidate.with.is_empty()
+        || candidate.kind == CandidateKind::Compose
+        || candidate.paths.len() > 1
 }
 
 fn redis_names(roles: &Roles, resources: &[&Object]) -> BTreeSet<String> {
@@ -428,7 +445,7 @@ fn claims_of_redis(roles: &Roles, set: &ManifestSet) -> BTreeSet<String> {
     roles.redis.iter().flat_map(|redis| claims(set, &redis.server.id.workload)).collect()
 }
 
-fn evident_caches(roles: &Roles, applications: &Applications) -> BTreeMap<ObjectKey, bool> {
+fn evident_caches(roles: &Roles, applications: &ApplicationAnalysis) -> BTreeMap<ObjectKey, bool> {
     let mut caches = BTreeMap::new();
     for redis in &roles.redis {
         if applications.evident_cache(redis).is_some() {
@@ -443,7 +460,7 @@ fn evident_caches(roles: &Roles, applications: &Applications) -> BTreeMap<Object
 fn running_objects(
     whole: &ManifestSet,
     needed: &ManifestSet,
-    applications: &Applications,
+    applications: &ApplicationAnalysis,
 ) -> ManifestSet {
     let mut keys = applications.client_objects(whole);
     keys.extend(needed.objects.iter().chain(whole.of_kind("Secret")).map(Object::key));
@@ -454,7 +471,7 @@ fn running_objects(
 
 /// Returns the objects without the fields that each release of an application changes and no event
 /// uses: the image tags of clients, and the version labels outside the pods that run.
-fn without_versions(set: &ManifestSet, applications: &Applications) -> ManifestSet {
+fn without_versions(set: &ManifestSet, applications: &ApplicationAnalysis) -> ManifestSet {
     let mut objects = Vec::new();
     for object in &set.objects {
         let mut json = object.json.clone();

@@ -4,13 +4,14 @@
 //! even if another release creates it again.
 
 use super::{
-    side::{Rendered, Side},
-    version::Version,
+    side::{ComparedSide, RenderedDeployment},
+    version::VersionCheckout,
 };
 use crate::{
     base::root::Under as _,
     manifest::{
-        Listed, ManifestSet, Object, ObjectKey, Owned, Owner, Releases, Removal, is_manifest_name,
+        ManifestSet, Object, ObjectKey, ObjectRemoval, OwnedObjects, OwningRelease, ReleaseSummary,
+        Releases, is_manifest_name,
     },
 };
 use std::{
@@ -24,7 +25,7 @@ use std::{
 const DATA_HOLDERS: [&str; 2] = ["PersistentVolumeClaim", "Namespace"];
 
 /// The objects that one version of a deployment puts into a cluster, and their releases.
-pub(super) struct Stock {
+pub(super) struct AppliedObjects {
     set: Arc<ManifestSet>,
     /// The index of each object in `set`.
     positions: HashMap<ObjectKey, usize>,
@@ -32,12 +33,12 @@ pub(super) struct Stock {
     /// write them.
     written: HashMap<ObjectKey, Object>,
     /// The objects of each rendered release.
-    owned: Vec<Owned>,
+    owned: Vec<OwnedObjects>,
     declared: Vec<DeclaredRelease>,
 }
 
 struct DeclaredRelease {
-    listed: Listed,
+    listed: ReleaseSummary,
     /// The files that the release applies. Empty unless it applies a folder.
     files: BTreeSet<PathBuf>,
 }
@@ -49,16 +50,16 @@ impl DeclaredRelease {
     }
 }
 
-impl Stock {
-    pub(super) fn of(side: &mut Side<'_>, rendered: &Rendered) -> Self {
-        let Rendered { subject, set } = rendered;
+impl AppliedObjects {
+    pub(super) fn new(side: &mut ComparedSide<'_>, rendered: &RenderedDeployment) -> Self {
+        let RenderedDeployment { subject, set } = rendered;
         let releases = subject.releases();
         let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
 
         let mut declared = Vec::new();
         for listed in releases.into_iter().flat_map(|releases| &releases.declared) {
             let files = if listed.is_folder {
-                side.graph.of_release(listed).files
+                side.graph.release_inputs(listed).files
             } else {
                 BTreeSet::new()
             };
@@ -96,16 +97,16 @@ impl Stock {
     }
 
     /// Returns the claims and namespaces.
-    pub(super) fn holders(&self) -> impl Iterator<Item = &Object> {
+    pub(super) fn data_holders(&self) -> impl Iterator<Item = &Object> {
         let rendered = self.set.objects.iter().filter(|object| holds_data(object));
         rendered.chain(self.written.values())
     }
 
     /// Returns the releases that apply an object. If none has rendered it, these are the innermost
     /// releases that apply its file.
-    fn owners(&self, object: &Object) -> Vec<&Owner> {
+    fn owners(&self, object: &Object) -> Vec<&OwningRelease> {
         let key = object.key();
-        let by_rendering: Vec<&Owner> =
+        let by_rendering: Vec<&OwningRelease> =
             self.owned.iter().filter(|owned| owned.has(&key)).map(|owned| &owned.owner).collect();
         if !by_rendering.is_empty() {
             return by_rendering;
@@ -124,7 +125,7 @@ impl Stock {
     }
 
     /// Returns the owners of an object, the owners of their declarations, and so on.
-    pub(super) fn releases_of(&self, object: &Object) -> BTreeSet<&Owner> {
+    pub(super) fn releases_of(&self, object: &Object) -> BTreeSet<&OwningRelease> {
         let mut releases = BTreeSet::new();
         let mut pending = self.owners(object);
         while let Some(owner) = pending.pop() {
@@ -144,7 +145,7 @@ impl Stock {
         after: &Self,
         old: &Object,
         new: Option<&Object>,
-    ) -> Option<Removal> {
+    ) -> Option<ObjectRemoval> {
         new.and_then(|new| new.recreation(old))
             .or_else(|| self.removal_by_owner(after, old, new, &mut BTreeSet::new()))
     }
@@ -157,7 +158,7 @@ impl Stock {
         old: &Object,
         new: Option<&Object>,
         visited: &mut BTreeSet<ObjectKey>,
-    ) -> Option<Removal> {
+    ) -> Option<ObjectRemoval> {
         let old_owners = self.owners(old);
         let new_owners = new.map(|new| after.owners(new)).unwrap_or_default();
         if old_owners.is_empty() {
@@ -175,28 +176,29 @@ impl Stock {
             let of_declaration = successor.and_then(|successor| {
                 self.removal_of_declaration(after, owner, successor, visited)
             });
-            let is_dropped = !new_owners.iter().any(|new_owner| new_owner.is(owner));
-            removals.extend(owner.deletes(old, successor, is_dropped, of_declaration));
+            let is_dropped =
+                !new_owners.iter().any(|new_owner| new_owner.is_same_declaration(owner));
+            removals.extend(owner.removal_of_object(old, successor, is_dropped, of_declaration));
         }
         // Prefer a removal that does not depend on the version of the tool.
-        removals.into_iter().min_by_key(|removal| removal.unless.is_some())
+        removals.into_iter().min_by_key(|removal| removal.kept_by_versions.is_some())
     }
 
     /// Finds the release of this version that is the same as an `owner` of the other version.
-    fn same_release(&self, owner: &Owner) -> Option<&Owner> {
+    fn same_release(&self, owner: &OwningRelease) -> Option<&OwningRelease> {
         let owners = || self.declared.iter().map(|release| &release.listed.owner);
         let equal = owners().find(|own| *own == owner);
-        equal.or_else(|| owners().find(|own| own.is(owner)))
+        equal.or_else(|| owners().find(|own| own.is_same_declaration(owner)))
     }
 
     /// Returns why the change deletes the declaration of a release that both versions have.
     fn removal_of_declaration(
         &self,
         after: &Self,
-        owner: &Owner,
-        successor: &Owner,
+        owner: &OwningRelease,
+        successor: &OwningRelease,
         visited: &mut BTreeSet<ObjectKey>,
-    ) -> Option<Removal> {
+    ) -> Option<ObjectRemoval> {
         let old = self.find(&owner.key)?;
         if !visited.insert(owner.key.clone()) {
             return None;
@@ -210,7 +212,7 @@ impl Stock {
 /// Returns the files of the declared releases from which no object of the `set` comes.
 fn files_of_unrendered(
     declared: &[DeclaredRelease],
-    owned: &[Owned],
+    owned: &[OwnedObjects],
     set: &ManifestSet,
 ) -> Vec<PathBuf> {
     let rendered_files: BTreeSet<&PathBuf> =
@@ -218,8 +220,9 @@ fn files_of_unrendered(
 
     let mut files = Vec::new();
     for release in declared {
-        let is_rendered = owned.iter().any(|owned| owned.owner.is(&release.listed.owner))
-            || release.files.iter().any(|file| rendered_files.contains(file));
+        let is_rendered =
+            owned.iter().any(|owned| owned.owner.is_same_declaration(&release.listed.owner))
+                || release.files.iter().any(|file| rendered_files.contains(file));
         if !is_rendered {
             files.extend(release.files.iter().cloned());
         }
@@ -228,7 +231,7 @@ fn files_of_unrendered(
 }
 
 /// Returns the claims and namespaces that a file writes.
-fn data_holders_in(file: &Path, version: &Version) -> Vec<Object> {
+fn data_holders_in(file: &Path, version: &VersionCheckout) -> Vec<Object> {
     if !is_manifest_name(file) || !version.trust.is_inside(file) {
         return Vec::new();
     }

@@ -5,20 +5,20 @@
 
 use super::{
     diff::{Diff, reads},
-    gaps::Gap,
-    request::Request,
-    rules::Rules,
-    set::Set,
-    side::Side,
-    state::State,
-    version::{BASE, CHANGE, Version},
+    gaps::CoverageGap,
+    request::GateRequest,
+    rules::RuleVersions,
+    set::ComparedSet,
+    side::ComparedSide,
+    state::DeploymentState,
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
     base::redact::Redactor,
     config_file::Config,
     manifest::is_manifest_name,
     plan::spec::{Document, Markdown},
-    scenario::{problem::Problem, run::hiding_definitions, selection::Selection},
+    scenario::{problem::CommandError, run::hiding_definitions, selection::Selection},
     verdicts::{change::Changes, is_generic},
 };
 use std::{
@@ -30,7 +30,7 @@ use std::{
 const MAX_NAMED_FILES: usize = 3;
 
 /// The name of a system in each version that has it.
-pub(super) type Names = [Option<String>; 2];
+pub(super) type SystemNames = [Option<String>; 2];
 
 /// The signs that a new system is a removed one under another name. An earlier field outweighs the
 /// later ones.
@@ -43,9 +43,9 @@ struct RenameLikeness {
 }
 
 /// Selects the systems to compare in both versions, and returns their names.
-pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
+pub(super) fn select_systems(sides: &mut [ComparedSide<'_>; 2]) -> Vec<SystemNames> {
     let mut systems = pair_names(&sides[BASE].config, &sides[CHANGE].config);
-    let given = sides[BASE].asked.what.names_given();
+    let given = sides[BASE].request.selection.names_given();
     if !given.is_empty() {
         systems.retain(|names| names.iter().flatten().any(|name| given.contains(name)));
     }
@@ -60,7 +60,7 @@ pub(super) fn follow(sides: &mut [Side<'_>; 2]) -> Vec<Names> {
 
 /// Pairs the systems of both config files. A renamed one is recognised by its manifests or
 /// features.
-fn pair_names(old: &Config, new: &Config) -> Vec<Names> {
+fn pair_names(old: &Config, new: &Config) -> Vec<SystemNames> {
     let old_sources = &old.systems.sources;
     let new_sources = &new.systems.sources;
     let mut removed: Vec<&String> =
@@ -69,7 +69,7 @@ fn pair_names(old: &Config, new: &Config) -> Vec<Names> {
         new_sources.keys().partition(|name| old_sources.contains_key(*name));
     let is_only_pair = removed.len() == 1 && added.len() == 1;
 
-    let mut systems: Vec<Names> =
+    let mut systems: Vec<SystemNames> =
         kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
     for name in added {
         let mut alike = Vec::new();
@@ -100,11 +100,11 @@ fn have_same_features(old: &Config, old_name: &str, new: &Config, new_name: &str
 }
 
 /// Returns the systems that have a guarantee that `--guarantee` selects.
-pub(super) fn with_guarantees(
+pub(super) fn names_with_selected_guarantees(
     selection: &Selection,
     config: &Config,
-    version: &Version,
-) -> Result<Vec<String>, Problem> {
+    version: &VersionCheckout,
+) -> Result<Vec<String>, CommandError> {
     let mut names = Vec::new();
     for name in config.systems.sources.keys() {
         let features = version.features_of(name, config)?;
@@ -113,7 +113,7 @@ pub(super) fn with_guarantees(
             Document::read_all_with_remarks(&features, version.root()).unwrap_or_default();
 
         let mut guarantees = documents.iter().flat_map(|document| &document.guarantees);
-        if guarantees.any(|guarantee| selection.takes(&guarantee.id)) {
+        if guarantees.any(|guarantee| selection.includes_guarantee(&guarantee.id)) {
             names.push(name.clone());
         }
     }
@@ -123,15 +123,19 @@ pub(super) fn with_guarantees(
 /// Refuses a built-in system without manifests in the repository. Its examples are the same in both
 /// versions, so nothing could fail.
 pub(super) fn refuse_examples(
-    request: &Request<'_>,
+    request: &GateRequest<'_>,
     configs: &[Config; 2],
-    version: &Version,
-) -> Result<(), Problem> {
-    let given = request.what.names_given();
+    version: &VersionCheckout,
+) -> Result<(), CommandError> {
+    let given = request.selection.names_given();
     for system in request.built_ins.systems() {
         let name = system.name;
         let is_selected = if given.is_empty() {
-            request.what.guarantees.iter().any(|id| normal_id(id).starts_with(system.id_prefix))
+            request
+                .selection
+                .guarantees
+                .iter()
+                .any(|id| normal_id(id).starts_with(system.id_prefix))
         } else {
             given.iter().any(|given| given == name)
         };
@@ -140,11 +144,11 @@ pub(super) fn refuse_examples(
             continue;
         }
 
-        let folder = [system.manifests(), name.to_owned(), "k8s".to_owned()]
+        let folder = [system.manifests_folder(), name.to_owned(), "k8s".to_owned()]
             .into_iter()
             .find(|folder| version.folder.join(folder).is_dir())
             .unwrap_or_else(|| "DIR".to_owned());
-        return Err(Problem::usage(format!(
+        return Err(CommandError::usage(format!(
             "gate would compare the built-in examples of {name} with themselves. Add `systems: \
              {{{name}: {{manifests: {folder}}}}}` to {} and commit it, or run `gate {name} \
              --manifests {folder}`",
@@ -160,7 +164,10 @@ fn normal_id(id: &str) -> String {
 }
 
 /// Refuses a `--guarantee` that no system has in either version.
-pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Result<(), Problem> {
+pub(super) fn check_guarantees(
+    sides: &[ComparedSide<'_>; 2],
+    systems: &[SystemNames],
+) -> Result<(), CommandError> {
     let mut readable = Vec::new();
     for names in systems {
         for (side, name) in sides.iter().zip(names) {
@@ -178,7 +185,7 @@ pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Resu
     }
 
     let labels: Vec<String> = systems.iter().map(label).collect();
-    let mut selection = sides[BASE].asked.what.clone();
+    let mut selection = sides[BASE].request.selection.clone();
     let has_only_systems =
         !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
     if !has_only_systems {
@@ -188,7 +195,7 @@ pub(super) fn check_guarantees(sides: &[Side<'_>; 2], systems: &[Names]) -> Resu
 }
 
 /// Returns the name of a system in the report: its new name, or else its old one.
-pub(super) fn label(names: &Names) -> String {
+pub(super) fn label(names: &SystemNames) -> String {
     names.iter().flatten().next_back().cloned().unwrap_or_default()
 }
 
@@ -196,13 +203,13 @@ pub(super) fn label(names: &Names) -> String {
 ///
 /// # Errors
 /// The change keeps `verify` from starting.
-pub(super) async fn guarantees(
-    sides: &mut [Side<'_>; 2],
-    names: &Names,
+pub(super) async fn set_of_guarantees(
+    sides: &mut [ComparedSide<'_>; 2],
+    names: &SystemNames,
     diff: &Diff,
     changes: &mut Changes,
-) -> Result<Set, Problem> {
-    let mut set = Set { name: label(names), ..Set::default() };
+) -> Result<ComparedSet, CommandError> {
+    let mut set = ComparedSet { name: label(names), ..ComparedSet::default() };
     // An entry stays `None` if that version does not have the system.
     let mut is_readable = [None, None];
     for (index, side) in sides.iter_mut().enumerate() {
@@ -214,14 +221,16 @@ pub(super) async fn guarantees(
         match &side.rendered[name] {
             Ok(rendered) => {
                 let rendered = rendered.clone();
-                set.put(index, State::of(side, &rendered, None).await);
-                set.gaps[index] = Gap::all_of(side, &rendered);
+                set.set_state(index, DeploymentState::from_rendered(side, &rendered, None).await);
+                set.gaps[index] = CoverageGap::find_all(side, &rendered);
                 side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
             }
             Err(problem) if is_readable[BASE] == Some(true) => {
                 return Err(side.version.reworded(problem));
             }
-            Err(problem) => set.gaps[index].push(Gap::of_unreadable(side, name, problem, true)),
+            Err(problem) => {
+                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, true))
+            }
         }
     }
 
@@ -243,7 +252,11 @@ pub(super) async fn guarantees(
 
 /// Whether the change declares a built-in system for the first time, and also edits the manifests
 /// that the system had in the base.
-fn edits_undeclared_built_in(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> bool {
+fn edits_undeclared_built_in(
+    set: &ComparedSet,
+    sides: &[ComparedSide<'_>; 2],
+    diff: &Diff,
+) -> bool {
     let [base, change] = sides;
     let [None, Some(state)] = &set.states else { return false };
     let is_built_in = change.config.systems.built_in_names().any(|name| *name == set.name);
@@ -266,20 +279,20 @@ fn edits_undeclared_built_in(set: &Set, sides: &[Side<'_>; 2], diff: &Diff) -> b
 
 /// Returns the config file, and the new files that a system's entry names under `with` and
 /// `values`.
-fn files_of_declaration(system: &str, [base, change]: &[Side<'_>; 2]) -> BTreeSet<PathBuf> {
+fn files_of_declaration(system: &str, [base, change]: &[ComparedSide<'_>; 2]) -> BTreeSet<PathBuf> {
     let source = &change.config.systems.sources[system];
     let named = source.with.iter().chain(&source.values);
     let mut files: BTreeSet<PathBuf> = named
         .filter_map(|file| change.version.in_repository(file))
         .filter(|file| !base.version.top.join(file).exists())
         .collect();
-    files.extend(change.version.in_repository(change.asked.config_file()));
+    files.extend(change.version.in_repository(change.request.config_file()));
     files
 }
 
 /// Marks a system as unreadable if one of its step definitions hides a built-in step, as `verify`
 /// does.
-fn check_definitions(side: &mut Side<'_>, name: &str, diff: &Diff) {
+fn check_definitions(side: &mut ComparedSide<'_>, name: &str, diff: &Diff) {
     let Some(Ok(rendered)) = side.rendered.get(name) else { return };
     if !diff.edited.iter().any(|file| is_feature(file)) {
         return;
@@ -298,7 +311,12 @@ pub(super) fn is_feature(file: &Path) -> bool {
 
 /// Matches the Rules of both versions. If the features of both can be read, the edits of the Rules
 /// go into `changes`.
-fn compare_rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut Changes) -> Rules {
+fn compare_rules(
+    sides: &[ComparedSide<'_>; 2],
+    names: &SystemNames,
+    set: &ComparedSet,
+    changes: &mut Changes,
+) -> RuleVersions {
     let [old, new] = [BASE, CHANGE].map(|index| match &names[index] {
         Some(name) => read_features(&sides[index], name),
         None => Some(Vec::new()),
@@ -308,23 +326,23 @@ fn compare_rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut 
     let new = new.unwrap_or_default();
 
     let elsewhere = features_of_other_systems(sides, names, &set.name);
-    let rules = Rules::of(&old, &new, &elsewhere);
+    let rules = RuleVersions::new(&old, &new, &elsewhere);
     if !are_readable {
         return rules;
     }
 
     let redactor = Redactor::default();
     for document in old.iter().chain(&new) {
-        document.teach_secrets(&redactor);
+        document.register_secrets(&redactor);
     }
     for (side, state) in sides.iter().zip(&set.states) {
-        let Some(State { rendered, .. }) = state else { continue };
+        let Some(DeploymentState { rendered, .. }) = state else { continue };
         rendered.set.teach_secrets_under(&redactor, side.version.root());
         rendered.subject.teach_secrets(&redactor);
     }
 
     let mut edits = rules.edits(&set.name, &redactor);
-    edits.retain(|edit| sides[BASE].asked.what.takes(&edit.id));
+    edits.retain(|edit| sides[BASE].request.selection.includes_guarantee(&edit.id));
     changes.rules.extend(edits);
     rules
 }
@@ -332,8 +350,8 @@ fn compare_rules(sides: &[Side<'_>; 2], names: &Names, set: &Set, changes: &mut 
 /// Returns the features of the other systems that, after the change, have the manifests that this
 /// system had in the base. A Rule may have moved to one of them.
 fn features_of_other_systems(
-    [base, change]: &[Side<'_>; 2],
-    names: &Names,
+    [base, change]: &[ComparedSide<'_>; 2],
+    names: &SystemNames,
     own_name: &str,
 ) -> Vec<Document> {
     let Some(old_name) = &names[BASE] else { return Vec::new() };
@@ -350,7 +368,7 @@ fn features_of_other_systems(
 
 /// Returns the features of a system, or `None` if they cannot be read. Rendering the system reports
 /// why.
-fn read_features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
+fn read_features(side: &ComparedSide<'_>, name: &str) -> Option<Vec<Document>> {
     if let Some(Ok(rendered)) = side.rendered.get(name) {
         return Some(rendered.subject.system.documents.clone());
     }
@@ -365,7 +383,7 @@ fn read_features(side: &Side<'_>, name: &str) -> Option<Vec<Document>> {
 
 /// Returns a line that names the edited files that scenarios read and from which no object is made,
 /// such as a runbook. Returns `None` if there are none.
-fn describe_edited_files(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
+fn describe_edited_files(set: &ComparedSet, sides: &[ComparedSide<'_>; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
     let files = old.files.keys().chain(new.files.keys());
     let edited: BTreeSet<&PathBuf> = files
@@ -384,13 +402,17 @@ fn describe_edited_files(set: &Set, sides: &[Side<'_>; 2]) -> Option<String> {
     Some(format!("{}: edited, and read by its scenarios: {}", set.name, names.join(", ")))
 }
 
-fn is_input_of_deployment(file: &Path, sides: &[Side<'_>; 2]) -> bool {
+fn is_input_of_deployment(file: &Path, sides: &[ComparedSide<'_>; 2]) -> bool {
     sides.iter().flat_map(|side| side.inputs.values()).any(|inputs| inputs.files.contains(file))
 }
 
 /// Reports a system that the change renames or points at other files. The old files are then left
 /// without guarantees.
-fn report_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, changes: &mut Changes) {
+fn report_other_manifests(
+    [before, after]: &[ComparedSide<'_>; 2],
+    names: &SystemNames,
+    changes: &mut Changes,
+) {
     let [Some(old_name), Some(name)] = names else { return };
     if old_name != name {
         changes.changed.push(format!("{name}: the system was named {old_name}"));
@@ -419,11 +441,16 @@ fn report_other_manifests([before, after]: &[Side<'_>; 2], names: &Names, change
 
 /// Fails if `verify` cannot read the documents of a system after the change, unless it failed in
 /// the same way before.
-pub(super) fn check_documents(sides: &[Side<'_>; 2], changes: &mut Changes) -> Result<(), Problem> {
+pub(super) fn check_documents(
+    sides: &[ComparedSide<'_>; 2],
+    changes: &mut Changes,
+) -> Result<(), CommandError> {
     let [old, new] = sides.each_ref().map(document_errors);
     for error in new {
         if !old.contains(&error) {
-            return Err(Problem::usage(format!("verify cannot start after the change: {error}")));
+            return Err(CommandError::usage(format!(
+                "verify cannot start after the change: {error}"
+            )));
         }
         changes.remarks.push(format!("verify cannot start, as before the change: {error}"));
     }
@@ -431,7 +458,7 @@ pub(super) fn check_documents(sides: &[Side<'_>; 2], changes: &mut Changes) -> R
 }
 
 /// Returns the errors in the `documents` entries of one version's config file.
-fn document_errors(side: &Side<'_>) -> Vec<String> {
+fn document_errors(side: &ComparedSide<'_>) -> Vec<String> {
     let config = &side.config;
     let mut errors = Vec::new();
     for (name, paths) in &config.systems.documents {

@@ -6,22 +6,22 @@
 use super::{
     budget::PodBudget,
     digest::digest,
-    jobs::Job,
+    jobs::GateJob,
     past::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
-    request::Request,
-    set::Set,
-    state::State,
-    uses::Uses,
-    version::{BASE, CHANGE, Version},
+    request::GateRequest,
+    set::ComparedSet,
+    state::DeploymentState,
+    uses::JudgedUses,
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
     config_file::Config,
-    manifest::normal,
+    manifest::normalize_path,
     scenario::{
-        case::{PODS_OF_AN_EVENT, order},
-        problem::Problem,
-        protocol::{self, Call, Comparison, Message, Results},
-        selection::{Choice, Selection},
+        case::{EVENT_PODS_PER_JOB, order},
+        problem::CommandError,
+        protocol::{self, CompareOptions, RunMessage, RunResults, VerifyCommand},
+        selection::{EventChoice, Selection},
     },
     verdicts::{Exit, ScenarioResult, is_generic, survival::Event},
 };
@@ -35,10 +35,10 @@ use tokio_util::sync::CancellationToken;
 const UPGRADE_GUARANTEE: &str = "GEN-9";
 
 /// The state that all runs of a comparison share.
-pub(super) struct Runs<'r> {
-    pub(super) versions: &'r [Version; 2],
+pub(super) struct GateRuns<'r> {
+    pub(super) versions: &'r [VersionCheckout; 2],
     pub(super) configs: &'r [Config; 2],
-    pub(super) asked: &'r Request<'r>,
+    pub(super) request: &'r GateRequest<'r>,
     pub(super) cache: VerdictCache,
     budget: PodBudget,
     docker_images: DockerImages,
@@ -57,9 +57,9 @@ struct PodLoad {
 
 /// One execution of a job.
 pub(super) struct JobRun<'r> {
-    pub(super) runs: &'r Runs<'r>,
-    pub(super) set: &'r Set,
-    pub(super) job: &'r Job,
+    pub(super) runs: &'r GateRuns<'r>,
+    pub(super) set: &'r ComparedSet,
+    pub(super) job: &'r GateJob,
     /// Interrupts the job. A run that fails cancels this token too.
     pub(super) stop: &'r CancellationToken,
     /// Whether the job is repeated to rule out a race. Then no cached verdict is used.
@@ -73,12 +73,12 @@ pub(super) struct JobRun<'r> {
 #[derive(Hash)]
 struct VerifyOptions {
     flags: Vec<String>,
-    comparison: Comparison,
+    comparison: CompareOptions,
 }
 
 /// One call of `verify`.
 struct VerifyCall<'c> {
-    version: &'c Version,
+    version: &'c VersionCheckout,
     /// The systems or paths to test.
     names: &'c [String],
     options: &'c VerifyOptions,
@@ -90,22 +90,22 @@ struct VerifyCall<'c> {
 /// The results of one version.
 #[derive(Default)]
 struct VersionVerdict {
-    results: Results,
+    results: RunResults,
     /// The key under which to cache the results. `None` unless they come from a new run.
     new_key: Option<String>,
 }
 
 /// The results of a set. Those of a run that was not needed are empty.
 #[derive(Clone, Default)]
-pub(super) struct Tried {
+pub(super) struct SetResults {
     /// The results of the base, of the change, and of the upgrade, in that order.
-    pub(super) results: [Results; 3],
+    pub(super) results: [RunResults; 3],
     /// The results of the base's scenarios that the change edits or removes, run on the changed
     /// manifests.
-    pub(super) replaced: Results,
+    pub(super) replaced: RunResults,
 }
 
-impl Tried {
+impl SetResults {
     /// Adds the results of another job of the same set.
     pub(super) fn extend(&mut self, other: &Self) {
         for (results, more) in self.results.iter_mut().zip(&other.results) {
@@ -115,7 +115,7 @@ impl Tried {
     }
 }
 
-fn merge_results(results: &mut Results, more: &Results) {
+fn merge_results(results: &mut RunResults, more: &RunResults) {
     results.scenarios.extend_from_slice(&more.scenarios);
     for remark in &more.remarks {
         if !results.remarks.contains(remark) {
@@ -124,14 +124,14 @@ fn merge_results(results: &mut Results, more: &Results) {
     }
 }
 
-impl<'r> Runs<'r> {
+impl<'r> GateRuns<'r> {
     pub(super) fn new(
-        versions: &'r [Version; 2],
+        versions: &'r [VersionCheckout; 2],
         configs: &'r [Config; 2],
-        request: &'r Request<'r>,
+        request: &'r GateRequest<'r>,
     ) -> Self {
         // A cluster or a namespace is for one run at a time.
-        let budget = PodBudget::new(if request.what.is_local { request.jobs } else { 1 });
+        let budget = PodBudget::new(if request.selection.is_local { request.jobs } else { 1 });
 
         // Without trust, the change runs the programs of the base.
         let programs_of_change = if request.trust_change { CHANGE } else { BASE };
@@ -141,7 +141,7 @@ impl<'r> Runs<'r> {
         Self {
             versions,
             configs,
-            asked: request,
+            request,
             cache: VerdictCache::default(),
             budget,
             docker_images: DockerImages::find(),
@@ -155,7 +155,7 @@ impl JobRun<'_> {
     ///
     /// # Errors
     /// A run was interrupted, or gave no report.
-    pub(super) async fn run(self) -> Result<Tried, Problem> {
+    pub(super) async fn run(self) -> Result<SetResults, CommandError> {
         let [base, change] = self.runs.versions;
         let (before, after, upgrade) =
             futures::join!(self.run_version(base), self.run_version(change), self.run_upgrade());
@@ -168,30 +168,30 @@ impl JobRun<'_> {
                 // A run that fails interrupts the others, so report its error and not theirs.
                 let mut problems = [before.err(), after.err(), upgrade.err()].into_iter().flatten();
                 let failure = problems.find(|problem| !problem.is_interrupt());
-                return Err(failure.unwrap_or_else(Problem::interrupted));
+                return Err(failure.unwrap_or_else(CommandError::interrupted));
             }
         };
 
         let replaced = self.run_replaced(&results[BASE]).await?;
         drop_unchanged_redis(&mut results, self.set);
-        Ok(Tried { results, replaced })
+        Ok(SetResults { results, replaced })
     }
 
     /// Caches the `verdict` of one version if it comes from a new run.
     fn cache_if_new(
         &self,
-        verdict: &Result<VersionVerdict, Problem>,
-        other: &Result<VersionVerdict, Problem>,
+        verdict: &Result<VersionVerdict, CommandError>,
+        other: &Result<VersionVerdict, CommandError>,
     ) {
         let Ok(VersionVerdict { results, new_key: Some(key) }) = verdict else { return };
         match other {
             Ok(other) => self.cache_unless_racy(key, results, &other.results),
-            Err(_) => self.cache_unless_racy(key, results, &Results::default()),
+            Err(_) => self.cache_unless_racy(key, results, &RunResults::default()),
         }
     }
 
     /// Caches the results, unless a race may have caused a bad one that the `other` version lacks.
-    fn cache_unless_racy(&self, key: &str, results: &Results, other: &Results) {
+    fn cache_unless_racy(&self, key: &str, results: &RunResults, other: &RunResults) {
         // Timing does not decide the events of a single Redis.
         let mut states = self.set.states.iter().flatten();
         let may_race = states.any(|state| state.has_guarantees || !state.is_single(None));
@@ -201,7 +201,7 @@ impl JobRun<'_> {
     }
 
     /// Runs the job on one version, or takes its results from the cache.
-    async fn run_version(&self, version: &Version) -> Result<VersionVerdict, Problem> {
+    async fn run_version(&self, version: &VersionCheckout) -> Result<VersionVerdict, CommandError> {
         let Some(state) = &self.set.states[version.side] else {
             return Ok(VersionVerdict::default());
         };
@@ -210,7 +210,7 @@ impl JobRun<'_> {
         }
 
         let options = self.options_with_events(version);
-        let content = (&state.name, &state.places, self.runs.docker_images.of(state));
+        let content = (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
         let key = self.cache_key(version.side, content, &options);
         if let Some(results) = self.cached(&key) {
             for result in &results.scenarios {
@@ -239,8 +239,8 @@ impl JobRun<'_> {
     }
 
     /// Passes the result of a scenario on while its run continues.
-    fn forward_result(&self, message: Message, state: &State, side: usize) {
-        if let Message::Scenario(result) = message
+    fn forward_result(&self, message: RunMessage, state: &DeploymentState, side: usize) {
+        if let RunMessage::Scenario(result) = message
             && belongs_to(&result, state)
         {
             (self.on_scenario)(side, *result);
@@ -249,21 +249,21 @@ impl JobRun<'_> {
 
     /// Runs the base's scenarios that the change edits or removes, in the folder of the change and
     /// with its confinement. `before` has the results of the base.
-    async fn run_replaced(&self, before: &Results) -> Result<Results, Problem> {
+    async fn run_replaced(&self, before: &RunResults) -> Result<RunResults, CommandError> {
         let set = self.set;
-        let Some(rules) = &set.rules else { return Ok(Results::default()) };
-        let Some(selected) = &self.job.scenarios else { return Ok(Results::default()) };
-        let [Some(old), Some(new)] = &set.states else { return Ok(Results::default()) };
+        let Some(rules) = &set.rules else { return Ok(RunResults::default()) };
+        let Some(selected) = &self.job.scenarios else { return Ok(RunResults::default()) };
+        let [Some(old), Some(new)] = &set.states else { return Ok(RunResults::default()) };
 
         let scenarios = &rules.replaced_scenarios() & selected;
         if scenarios.is_empty() || before.scenarios.is_empty() {
-            return Ok(Results::default());
+            return Ok(RunResults::default());
         }
         if !set.has_other_content() {
             return Ok(before.clone());
         }
 
-        (self.runs.asked.progress)(&format!(
+        (self.runs.request.progress)(&format!(
             "testing {} with the scenarios that the change edits or removes",
             set.name
         ));
@@ -271,7 +271,10 @@ impl JobRun<'_> {
         let features = base.features_of(&old.name, &self.runs.configs[BASE])?;
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
-        options.comparison.features.insert(new.name.clone(), normal(&base.folder.join(features)));
+        options
+            .comparison
+            .features
+            .insert(new.name.clone(), normalize_path(&base.folder.join(features)));
 
         let names = std::slice::from_ref(&new.name);
         let load = self.load_of(old).await;
@@ -279,7 +282,7 @@ impl JobRun<'_> {
         let results = self.verify(call, drop).await?;
 
         let has_replaced =
-            |run: &Results| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
+            |run: &RunResults| run.scenarios.iter().any(|result| rules.is_of_replaced(result));
         if has_replaced(before) && !has_replaced(&results) {
             return Err(anyhow::anyhow!(
                 "the scenarios of the base gave no result on the new manifests of {}",
@@ -291,51 +294,52 @@ impl JobRun<'_> {
     }
 
     /// Applies the changed manifests over the running base, or takes the results from the cache.
-    async fn run_upgrade(&self) -> Result<Results, Problem> {
-        let [Some(old), Some(new)] = &self.set.states else { return Ok(Results::default()) };
+    async fn run_upgrade(&self) -> Result<RunResults, CommandError> {
+        let [Some(old), Some(new)] = &self.set.states else { return Ok(RunResults::default()) };
         if self.set.rules.is_some() || !self.is_upgrade_selected() {
-            return Ok(Results::default());
+            return Ok(RunResults::default());
         }
 
         // If the objects stay the same, the other events test the changed clients. Without other
         // events, the upgrade must do that.
         let running = [old, new].map(|state| state.running.hashes());
-        let objects_differ = old.hashes != new.hashes || running[BASE] != running[CHANGE];
+        let objects_differ =
+            old.objects_digest != new.objects_digest || running[BASE] != running[CHANGE];
         let is_needed = objects_differ || self.is_only_upgrade();
         let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
         if !is_needed || !has_redis_in_both {
-            return Ok(Results::default());
+            return Ok(RunResults::default());
         }
 
         let version = &self.runs.versions[CHANGE];
-        let mut options = self.options(version, &self.selection(version).of_a_path());
+        let mut options = self.options(version, &self.selection(version).for_path_events());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
         options.comparison.is_old_supplied = true;
 
-        let images = [old, new].map(|state| self.runs.docker_images.of(state));
-        let content = (&self.set.name, &old.content, &new.places, &running, images);
+        let images = [old, new].map(|state| self.runs.docker_images.ids_for(state));
+        let content = (&self.set.name, &old.content_digest, &new.cache_digest, &running, images);
         let key = self.cache_key(CHANGE, content, &options);
         if let Some(results) = self.cached(&key) {
             return Ok(results);
         }
 
         let results = self.verify_upgrade(old, new, &options).await?;
-        self.cache_unless_racy(&key, &results, &Results::default());
+        self.cache_unless_racy(&key, &results, &RunResults::default());
         Ok(results)
     }
 
     /// Runs `verify --from` with the objects of the base in a temporary file.
     async fn verify_upgrade(
         &self,
-        old: &State,
-        new: &State,
+        old: &DeploymentState,
+        new: &DeploymentState,
         options: &VerifyOptions,
-    ) -> Result<Results, Problem> {
+    ) -> Result<RunResults, CommandError> {
         let version = &self.runs.versions[CHANGE];
         let old_file = write_running_objects(old, version)?;
         let old_path = old_file.display().to_string();
 
-        let paths: Vec<String> = new.paths.iter().map(|path| version.as_path(path)).collect();
+        let paths: Vec<String> = new.paths.iter().map(|path| version.path_argument(path)).collect();
         let load = load_of_events(new, 1).await;
         let mut files = new.arguments();
         files.extend(["--from".to_owned(), old_path.clone()]);
@@ -344,7 +348,7 @@ impl JobRun<'_> {
 
         let mut report = serde_json::json!(report);
         hide_temporary_file(&mut report, &old_path);
-        let mut results: Results =
+        let mut results: RunResults =
             serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
         for scenario in &mut results.scenarios {
             scenario.system = self.set.names[CHANGE].clone().unwrap_or_default();
@@ -357,66 +361,67 @@ impl JobRun<'_> {
         let events = &self.job.events;
         let has_event =
             events.is_empty() || events.iter().any(|choice| choice.includes(Event::Upgrade));
-        has_event && self.selection(&self.runs.versions[CHANGE]).takes(UPGRADE_GUARANTEE)
+        has_event
+            && self.selection(&self.runs.versions[CHANGE]).includes_guarantee(UPGRADE_GUARANTEE)
     }
 
     fn is_only_upgrade(&self) -> bool {
         !self.job.events.is_empty()
-            && self.job.events.iter().all(|choice| *choice == Choice::One(Event::Upgrade))
+            && self.job.events.iter().all(|choice| *choice == EventChoice::One(Event::Upgrade))
     }
 
     /// Returns the pods that this job needs for one version.
-    async fn load_of(&self, state: &State) -> PodLoad {
+    async fn load_of(&self, state: &DeploymentState) -> PodLoad {
         if self.job.scenarios.is_none() {
             return load_of_events(state, self.job.event_count(state.is_single(None))).await;
         }
 
         let mut cases = state.cases();
-        cases.retain(|case| self.job.has(case));
+        cases.retain(|case| self.job.runs_case(case));
         let pods = order(&cases).await.into_iter().map(|(_, weight)| weight.max(1)).sum();
         PodLoad { pods, pods_per_job: 1 }
     }
 
     /// Returns the selection with which `verify` reads one version of the set.
-    fn selection(&self, version: &Version) -> Selection {
+    fn selection(&self, version: &VersionCheckout) -> Selection {
         // Fingerprints select the scenarios of a system, because the id of a Rule may differ
         // between the versions.
         let guarantees = if self.is_repeat || self.job.scenarios.is_some() {
             Vec::new()
         } else {
-            self.runs.asked.what.guarantees.clone()
+            self.runs.request.selection.guarantees.clone()
         };
 
         let form = self.set.states[version.side].as_ref().and_then(|state| state.form.clone());
-        Selection { guarantees, ..form.unwrap_or_else(|| version.what(self.runs.asked)) }
+        Selection { guarantees, ..form.unwrap_or_else(|| version.selection(self.runs.request)) }
     }
 
     /// Returns the options with an `--event` for each event of the job but the upgrade, which needs
     /// both versions.
-    fn options_with_events(&self, version: &Version) -> VerifyOptions {
+    fn options_with_events(&self, version: &VersionCheckout) -> VerifyOptions {
         let mut options = self.options(version, &self.selection(version));
         for event in &self.job.events {
-            if *event != Choice::One(Event::Upgrade) {
+            if *event != EventChoice::One(Event::Upgrade) {
                 options.flags.extend(["--event".to_owned(), event.to_string()]);
             }
         }
         options
     }
 
-    fn options(&self, version: &Version, selection: &Selection) -> VerifyOptions {
-        let uses = Uses::of(self.set, self.runs.configs);
+    fn options(&self, version: &VersionCheckout, selection: &Selection) -> VerifyOptions {
+        let uses = JudgedUses::for_set(self.set, self.runs.configs);
         let without_jobs = Selection { jobs: None, ..selection.clone() };
-        let mut flags = without_jobs.options(self.runs.asked.config.as_deref());
+        let mut flags = without_jobs.verify_arguments(self.runs.request.config.as_deref());
         if !uses.are_all_caches {
             flags.push("--all-findings".to_owned());
         }
 
-        let comparison = Comparison {
+        let comparison = CompareOptions {
             uses: uses.stated,
-            unchanged: self.set.unchanged(),
-            releases: version.selected.clone(),
+            unchanged: self.set.unchanged_redis(),
+            releases: version.selected_releases.clone(),
             scenarios: self.job.scenarios.clone(),
-            ..Comparison::default()
+            ..CompareOptions::default()
         };
         VerifyOptions { flags, comparison }
     }
@@ -426,7 +431,7 @@ impl JobRun<'_> {
     /// It includes the limits, because the failover time of an operator can decide a verdict, and
     /// the trust, because that decides what may run.
     fn cache_key(&self, side: usize, content: impl Hash, options: &VerifyOptions) -> String {
-        let request = self.runs.asked;
+        let request = self.runs.request;
         digest((
             content,
             &self.runs.configs[side].limits,
@@ -437,7 +442,7 @@ impl JobRun<'_> {
         ))
     }
 
-    fn cached(&self, key: &str) -> Option<Results> {
+    fn cached(&self, key: &str) -> Option<RunResults> {
         if self.is_repeat { None } else { VerdictCache::read(key) }
     }
 
@@ -445,18 +450,18 @@ impl JobRun<'_> {
     async fn verify(
         &self,
         call: VerifyCall<'_>,
-        on_message: impl FnMut(Message),
-    ) -> Result<Results, Problem> {
+        on_message: impl FnMut(RunMessage),
+    ) -> Result<RunResults, CommandError> {
         let version = call.version;
         let share = self.runs.budget.take(call.load.pods).await?;
         if self.stop.is_cancelled() {
-            return Err(Problem::interrupted());
+            return Err(CommandError::interrupted());
         }
 
         let selection = self.selection(version);
         let arguments = call.arguments(&selection, share.pods);
-        let child = Call {
-            request: protocol::Request::Compare(call.options.comparison.clone()),
+        let child = VerifyCommand {
+            request: protocol::RunRequest::Compare(call.options.comparison.clone()),
             arguments: &arguments,
             folder: &version.folder,
             trust: &selection.trust,
@@ -475,7 +480,7 @@ impl JobRun<'_> {
                 )
                 .into());
             }
-            _ => return Err(Problem::interrupted()),
+            _ => return Err(CommandError::interrupted()),
         };
 
         // The releases and resources that cannot run are compared without a run.
@@ -509,9 +514,9 @@ impl VerifyCall<'_> {
 }
 
 /// Returns the system or the paths that `verify` takes for one version of a set.
-fn names_to_verify(state: &State, version: &Version) -> Vec<String> {
+fn names_to_verify(state: &DeploymentState, version: &VersionCheckout) -> Vec<String> {
     if state.form.is_some() {
-        state.paths.iter().map(|path| version.as_path(path)).collect()
+        state.paths.iter().map(|path| version.path_argument(path)).collect()
     } else if state.needs_arguments {
         state.paths.clone()
     } else {
@@ -521,30 +526,33 @@ fn names_to_verify(state: &State, version: &Version) -> Vec<String> {
 
 /// Writes the objects that an upgrade starts from into a temporary file beside the versions. They
 /// are rendered already, with the values of the base.
-fn write_running_objects(old: &State, version: &Version) -> Result<TempPath, Problem> {
+fn write_running_objects(
+    old: &DeploymentState,
+    version: &VersionCheckout,
+) -> Result<TempPath, CommandError> {
     let file = tempfile::Builder::new()
         .prefix("base")
         .suffix(".yaml")
         .tempfile_in(version.top.with_file_name(""))
         .context("there is no temporary file")?
         .into_temp_path();
-    fs::write(&file, old.running.with_annotated_lives().to_yaml()?)
+    fs::write(&file, old.running.with_lifecycle_annotations().to_yaml()?)
         .context("the old manifests cannot be written")?;
     Ok(file)
 }
 
-async fn load_of_events(state: &State, event_count: usize) -> PodLoad {
+async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad {
     let pods = state.rendered.subject.weight().await;
     // `verify` counts the pods of an event as fewer than they are, but their Sentinels and probes
     // use the processors even while the event waits.
-    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(PODS_OF_AN_EVENT) };
+    let pods_per_job = if state.is_single(None) { 1 } else { pods.min(EVENT_PODS_PER_JOB) };
     PodLoad { pods: pods * event_count, pods_per_job }
 }
 
 /// Removes the events of each Redis that the change does not affect. They decide nothing, even if
 /// they ran.
-fn drop_unchanged_redis(verdicts: &mut [Results; 3], set: &Set) {
-    let unchanged = set.unchanged();
+fn drop_unchanged_redis(verdicts: &mut [RunResults; 3], set: &ComparedSet) {
+    let unchanged = set.unchanged_redis();
     for verdict in verdicts {
         verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis))
@@ -553,7 +561,7 @@ fn drop_unchanged_redis(verdicts: &mut [Results; 3], set: &Set) {
 }
 
 /// Whether the result is that of an event on a release or resource that cannot run.
-fn is_of_untested(result: &ScenarioResult, version: &Version) -> bool {
+fn is_of_untested(result: &ScenarioResult, version: &VersionCheckout) -> bool {
     let Some(survival) = &result.survival else { return false };
     survival.container.is_empty() && version.untested.contains(&survival.redis)
 }
@@ -595,7 +603,7 @@ fn without_line_numbers(text: &str) -> &str {
 
 /// Whether a result belongs to this deployment. A folder may hold other deployments too, or have
 /// the name of a system.
-fn belongs_to(result: &ScenarioResult, state: &State) -> bool {
+fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
     if state.form.is_some() {
         return true;
     }
@@ -603,7 +611,8 @@ fn belongs_to(result: &ScenarioResult, state: &State) -> bool {
         return result.system == state.name;
     }
 
-    let has_same_path = normal(result.system.as_ref()) == normal(state.name.as_ref());
+    let has_same_path =
+        normalize_path(result.system.as_ref()) == normalize_path(state.name.as_ref());
     let is_of_a_path = result.survival.is_some() || is_generic(&result.guarantee);
     has_same_path && is_of_a_path
 }

@@ -6,11 +6,13 @@
 use super::{
     digest::digest,
     rules::is_result_of,
-    set::Set,
-    state::{State, without_tag},
+    set::ComparedSet,
+    state::{DeploymentState, without_tag},
 };
 use crate::{
-    manifest::{Index, ManifestSet, Object, Reference, Roles, Workload, leads_to},
+    manifest::{
+        ManifestSet, Object, ObjectIndex, Roles, Workload, WorkloadReference, service_selects,
+    },
     plan::spec::Property,
     scenario::{
         case::Case,
@@ -44,7 +46,10 @@ enum CheckedPart {
 
 /// Returns the results in `after` whose scenario did not get to check something that the change
 /// edits.
-pub(super) fn results<'r>(set: &Set, after: &'r [ScenarioResult]) -> Vec<&'r ScenarioResult> {
+pub(super) fn find_results<'r>(
+    set: &ComparedSet,
+    after: &'r [ScenarioResult],
+) -> Vec<&'r ScenarioResult> {
     let [Some(old), Some(new)] = &set.states else { return Vec::new() };
     let mut unguarded = Vec::new();
     for case in new.cases() {
@@ -82,7 +87,7 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         _ => return Vec::new(),
     };
 
-    if case.scenario.steps.have(Property::ReadsMonitoring) {
+    if case.scenario.steps.any_has(Property::ReadsMonitoring) {
         parts.push(CheckedPart::Monitoring);
     }
     parts
@@ -107,15 +112,15 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
             }
         }
     }
-    if steps.have(Property::RunsRunbook) {
+    if steps.any_has(Property::RunsRunbook) {
         parts.push(CheckedPart::File("README.md".into()));
     }
 
     // With an undefined step nothing runs, and only its names show what the scenario is about.
     let has_begun = !result.steps.is_empty();
-    let names_nothing = parts.is_empty() && !steps.have(Property::ReadsMonitoring);
-    let asks_redis = steps.have(Property::SendsRedisCommand) || names_nothing;
-    if steps.have(Property::InjectsFault) || steps.have(Property::InjectsEvent) {
+    let names_nothing = parts.is_empty() && !steps.any_has(Property::ReadsMonitoring);
+    let asks_redis = steps.any_has(Property::SendsRedisCommand) || names_nothing;
+    if steps.any_has(Property::InjectsFault) || steps.any_has(Property::InjectsEvent) {
         parts.push(CheckedPart::Deployment);
     } else if has_begun && asks_redis {
         parts.push(if case.reads_only_files() {
@@ -130,7 +135,7 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
 impl CheckedPart {
     /// Returns digests that are equal in both versions unless the change edits this part, either in
     /// the manifests or in a variant that the scenario names.
-    fn digests(&self, state: &State, case: &Case) -> Vec<String> {
+    fn digests(&self, state: &DeploymentState, case: &Case) -> Vec<String> {
         let mut digests = match self {
             Self::File(name) => {
                 let without_dots = name.rsplit("./").next().unwrap_or(name);
@@ -153,7 +158,7 @@ impl CheckedPart {
     }
 
     fn digests_of_objects(&self, set: &ManifestSet) -> Vec<String> {
-        let index = Index::of(set);
+        let index = ObjectIndex::new(set);
         match self {
             Self::File(_) => Vec::new(),
             Self::Monitoring => monitoring_contents(set),
@@ -177,24 +182,27 @@ impl CheckedPart {
 }
 
 /// Returns the digests of the files that scenarios can read and whose paths end with `name`.
-fn digests_of_files(state: &State, name: &Path) -> Vec<String> {
+fn digests_of_files(state: &DeploymentState, name: &Path) -> Vec<String> {
     let matching = state.files.iter().filter(|(file, _)| file.ends_with(name));
     matching.map(|(_, hash)| hash.clone()).collect()
 }
 
 /// Returns a digest of the configuration of each selected workload.
-fn configurations(index: &Index<'_>, is_selected: impl Fn(&Workload<'_>) -> bool) -> Vec<String> {
-    let selected = index.all.workloads().filter(is_selected);
+fn configurations(
+    index: &ObjectIndex<'_>,
+    is_selected: impl Fn(&Workload<'_>) -> bool,
+) -> Vec<String> {
+    let selected = index.manifests.workloads().filter(is_selected);
     selected.map(|workload| configuration_digest(&workload, index)).collect()
 }
 
 /// Returns the digests for the workloads that have this name, or are behind a Service that has it.
-fn configurations_by_name(index: &Index<'_>, name: &str) -> Vec<String> {
+fn configurations_by_name(index: &ObjectIndex<'_>, name: &str) -> Vec<String> {
     let services: Vec<&Object> =
-        index.all.of_kind("Service").filter(|service| service.is_called(name)).collect();
+        index.manifests.of_kind("Service").filter(|service| service.is_called(name)).collect();
     configurations(index, |workload| {
         workload.object.is_called(name)
-            || services.iter().any(|service| leads_to(service, workload))
+            || services.iter().any(|service| service_selects(service, workload))
     })
 }
 
@@ -224,11 +232,11 @@ fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
 
 /// Returns a digest of the commands and variables of a workload, and of the ConfigMaps and Secrets
 /// that it uses.
-fn configuration_digest(workload: &Workload<'_>, index: &Index<'_>) -> String {
+fn configuration_digest(workload: &Workload<'_>, index: &ObjectIndex<'_>) -> String {
     let fields = workload.containers().flat_map(|container| {
         ["command", "args", "env"].map(|field| container.json[field].to_string())
     });
-    let used = Reference::all_of(index, workload)
+    let used = WorkloadReference::for_workload(index, workload)
         .into_iter()
         .filter_map(|reference| index.get(&reference.to));
     let data =

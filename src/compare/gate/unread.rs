@@ -6,17 +6,17 @@
 
 use super::{
     diff::Diff,
-    gaps::Gap,
+    gaps::CoverageGap,
     runbook,
-    set::Set,
-    side::Side,
-    state::State,
-    version::{BASE, CHANGE, Version},
+    set::ComparedSet,
+    side::ComparedSide,
+    state::DeploymentState,
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
     manifest::{
-        Concern, Object, compose,
-        inventory::{Kind, is_foreign},
+        Object, RedisContent, compose,
+        inventory::{CandidateKind, is_in_excluded_folder},
         is_manifest_name, relative,
     },
     scenario::{case::Case, steps::needs_applications},
@@ -33,7 +33,10 @@ use std::{
 const NON_CODE_EXTENSIONS: [&str; 2] = ["md", "feature"];
 
 /// Returns the files that these sets and all declared releases are made from.
-pub(super) fn read_files(sides: &mut [Side<'_>; 2], sets: &[Set]) -> BTreeSet<PathBuf> {
+pub(super) fn files_in_use(
+    sides: &mut [ComparedSide<'_>; 2],
+    sets: &[ComparedSet],
+) -> BTreeSet<PathBuf> {
     let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
     for side in sides {
         let releases: Vec<_> =
@@ -53,7 +56,7 @@ struct FileDefinitions<'f> {
 /// Reports each edited file that is not among the `read` ones and whose definition of a Redis
 /// changes.
 pub(super) fn report(
-    sides: &[Side<'_>; 2],
+    sides: &[ComparedSide<'_>; 2],
     diff: &Diff,
     read: &BTreeSet<PathBuf>,
     changes: &mut Changes,
@@ -63,7 +66,7 @@ pub(super) fn report(
     let mut files = Vec::new();
     for file in &diff.edited {
         let is_in_scope = scope.iter().any(|path| file.starts_with(path));
-        if !read.contains(file) && !is_foreign(file) && is_in_scope {
+        if !read.contains(file) && !is_in_excluded_folder(file) && is_in_scope {
             let old = redis_definitions(base, file);
             let new = redis_definitions(change, file);
             files.push(FileDefinitions { file, old, new });
@@ -87,14 +90,19 @@ pub(super) fn report(
             "{name} configures a Redis that no deployment here renders; add --values if a chart \
              needs them, or test the result with `verify --from`"
         );
-        Gap::of_file(file, reason).report(&name, true, [&base.config, &change.config], changes);
+        CoverageGap::for_file(file, reason).report(
+            &name,
+            true,
+            [&base.config, &change.config],
+            changes,
+        );
     }
 }
 
 /// Returns the paths that the user named, or else the whole folder, relative to the top of the
 /// repository.
-fn paths_in_scope(side: &Side<'_>) -> Vec<PathBuf> {
-    let given = side.asked.what.names_given();
+fn paths_in_scope(side: &ComparedSide<'_>) -> Vec<PathBuf> {
+    let given = side.request.selection.names_given();
     if given.is_empty() {
         return Vec::from_iter(side.version.in_repository(Path::new("")));
     }
@@ -102,15 +110,15 @@ fn paths_in_scope(side: &Side<'_>) -> Vec<PathBuf> {
 }
 
 /// Converts a path from the top of the repository into the one that the report shows.
-fn reported_path(file: &Path, version: &Version) -> PathBuf {
+fn reported_path(file: &Path, version: &VersionCheckout) -> PathBuf {
     relative(&version.folder, &version.top.join(file))
 }
 
 /// Returns the parts of a file that configure a Redis server. In a file for `--env-file`, these are
 /// the variables that a Redis service of a nearby Compose file uses.
-fn redis_definitions(side: &Side<'_>, file: &Path) -> BTreeSet<String> {
+fn redis_definitions(side: &ComparedSide<'_>, file: &Path) -> BTreeSet<String> {
     let top = &side.version.top;
-    let mut parts = Concern::of(top, file).parts;
+    let mut parts = RedisContent::read(top, file).parts;
     if !is_env_file(file) {
         return parts;
     }
@@ -139,13 +147,14 @@ fn is_env_file(file: &Path) -> bool {
 }
 
 /// Returns the text of the Redis services in the Compose files that are beside or above a file.
-fn redis_services_above(side: &Side<'_>, file: &Path) -> String {
-    let projects = side.survey.candidates.values().filter(|project| project.kind == Kind::Compose);
+fn redis_services_above(side: &ComparedSide<'_>, file: &Path) -> String {
+    let projects =
+        side.survey.candidates.values().filter(|project| project.kind == CandidateKind::Compose);
     projects
         .flat_map(|project| &project.paths)
         .filter_map(|path| side.version.in_repository(path))
         .filter(|path| file.starts_with(path.with_file_name("")))
-        .flat_map(|path| Concern::of(&side.version.top, &path).parts)
+        .flat_map(|path| RedisContent::read(&side.version.top, &path).parts)
         .collect()
 }
 
@@ -163,7 +172,12 @@ fn variables_in(text: &str) -> BTreeSet<&str> {
 ///
 /// An edited Dockerfile or `build` leaves the change undecided. Other sources get a warning,
 /// because nearly every change edits one.
-pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, changes: &mut Changes) {
+pub(super) fn report_builds(
+    set: &ComparedSet,
+    sides: &[ComparedSide<'_>; 2],
+    diff: &Diff,
+    changes: &mut Changes,
+) {
     let [Some(old), Some(new)] = &set.states else { return };
     let [base, change] = sides;
     for service in &new.rendered.set.objects {
@@ -194,12 +208,12 @@ pub(super) fn report_builds(set: &Set, sides: &[Side<'_>; 2], diff: &Diff, chang
             service.subject()
         );
         let configs = [&base.config, &change.config];
-        Gap::of_file(file, reason).report(&set.name, is_undecided, configs, changes);
+        CoverageGap::for_file(file, reason).report(&set.name, is_undecided, configs, changes);
     }
 }
 
 /// Whether the service is an application whose built image a run starts.
-fn runs_built_image(service: &Object, state: &State, side: &Side<'_>) -> bool {
+fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSide<'_>) -> bool {
     // The sources of a Redis are compared by this annotation.
     let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
@@ -220,13 +234,13 @@ struct ServiceBuild<'s> {
 }
 
 /// Whether the base builds this service too, and does so in another way.
-fn has_other_build(service: &Object, old: &State, sides: &[Side<'_>; 2]) -> bool {
+fn has_other_build(service: &Object, old: &DeploymentState, sides: &[ComparedSide<'_>; 2]) -> bool {
     let Some(old_service) = old.rendered.set.get(&service.key()) else { return false };
     let old_build = build_of(old_service, sides[BASE].version);
     old_build.is_some() && old_build != build_of(service, sides[CHANGE].version)
 }
 
-fn build_of<'s>(service: &'s Object, version: &Version) -> Option<ServiceBuild<'s>> {
+fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<ServiceBuild<'s>> {
     let (context, dockerfile) = service.build_sources()?;
     Some(ServiceBuild {
         context: version.in_repository(context),
@@ -236,13 +250,13 @@ fn build_of<'s>(service: &'s Object, version: &Version) -> Option<ServiceBuild<'
 }
 
 /// Returns the first edited file of a build context that may be part of the program.
-fn edited_code_in(context: &Path, side: &Side<'_>, diff: &Diff) -> Option<PathBuf> {
+fn edited_code_in(context: &Path, side: &ComparedSide<'_>, diff: &Diff) -> Option<PathBuf> {
     let context = side.version.in_repository(context)?;
     diff.edited.iter().find(|file| file.starts_with(&context) && is_code(file, side, diff)).cloned()
 }
 
 /// Whether a run of the deployment starts applications, and not only Redis.
-fn uses_applications(state: &State) -> bool {
+fn uses_applications(state: &DeploymentState) -> bool {
     state.rendered.subject.runs_applications() || state.cases().iter().any(starts_applications)
 }
 
@@ -252,7 +266,11 @@ fn starts_applications(case: &Case) -> bool {
 
 /// Whether a shell step, or a script that it calls, names the service or its container, as
 /// `docker compose exec web` does.
-fn is_named_by_script(service: &Object, state: &State, version: &Version) -> bool {
+fn is_named_by_script(
+    service: &Object,
+    state: &DeploymentState,
+    version: &VersionCheckout,
+) -> bool {
     if !state.has_guarantees {
         return false;
     }
@@ -284,12 +302,12 @@ fn has_word(text: &str, word: &str) -> bool {
 
 /// Whether a file may be part of a program. Manifests and our config file are not: the gate
 /// compares them itself.
-fn is_code(file: &Path, side: &Side<'_>, diff: &Diff) -> bool {
+fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
     let version = &*side.version;
     let is_text = file
         .extension()
         .is_some_and(|extension| NON_CODE_EXTENSIONS.iter().any(|other| extension == *other));
-    let is_config_file = version.in_repository(side.asked.config_file()).as_deref() == Some(file);
+    let is_config_file = version.in_repository(side.request.config_file()).as_deref() == Some(file);
 
     let has_objects = diff.objects.iter().any(|object| object.place.file.as_path() == file);
     let is_manifest = has_objects

@@ -7,14 +7,14 @@ use super::{
     called::has_shebang,
     configs::keys_in,
     recipes::has_recipes,
-    request::Request,
-    set::Set,
-    version::{BASE, CHANGE, Version},
+    request::GateRequest,
+    set::ComparedSet,
+    version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
     config_file::Config,
-    scenario::problem::Problem,
+    scenario::problem::CommandError,
     verdicts::change::Changes,
 };
 use anyhow::Context as _;
@@ -31,12 +31,12 @@ const DATA_EXTENSIONS: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "featu
 /// Confines both versions, and gives the change the base's config for everything that reaches this
 /// machine. `variables` are the environment variables that the user passes on.
 pub(super) fn confine(
-    versions: &mut [Version; 2],
-    request: &Request<'_>,
+    versions: &mut [VersionCheckout; 2],
+    request: &GateRequest<'_>,
     base_config: &Config,
     variables: &[String],
     changes: &mut Changes,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     for version in versions.iter_mut() {
         version.trust = confined_trust(version, base_config, variables);
     }
@@ -63,7 +63,7 @@ pub(super) fn confine(
     Ok(())
 }
 
-fn confined_trust(version: &Version, base_config: &Config, variables: &[String]) -> Trust {
+fn confined_trust(version: &VersionCheckout, base_config: &Config, variables: &[String]) -> Trust {
     let password_variables =
         base_config.clients.iter().filter_map(|client| client.password_env.clone());
     let confinement = Confinement {
@@ -176,11 +176,11 @@ fn write_config(mut config: Value, file: &Path) -> io::Result<()> {
 /// Gives shell steps the base's version of every changed file that they might run. A file that a
 /// set requires keeps its change, and then no shell step runs.
 pub(super) fn hold_back_programs(
-    [base, change]: &mut [Version; 2],
+    [base, change]: &mut [VersionCheckout; 2],
     changed: &[PathBuf],
-    sets: &mut [Set],
+    sets: &mut [ComparedSet],
     changes: &mut Changes,
-) -> Result<(), Problem> {
+) -> Result<(), CommandError> {
     if !change.trust.has_scripts() {
         return Ok(());
     }
@@ -231,14 +231,14 @@ fn has_data_extension(path: &Path) -> bool {
 
 /// Reports that the scenarios run with the base's version of these files, and gives their verdicts
 /// another cache key.
-fn report_outdated_files(outdated: &[&Path], sets: &mut [Set], changes: &mut Changes) {
+fn report_outdated_files(outdated: &[&Path], sets: &mut [ComparedSet], changes: &mut Changes) {
     let [first, others @ ..] = outdated else { return };
 
     // The verdict is not that of the merged files, so the next change must not find it in the
     // cache.
     for state in sets.iter_mut().flat_map(|set| &mut set.states[CHANGE]) {
         if state.has_guarantees {
-            state.places.push_str(" held back");
+            state.cache_digest.push_str(" held back");
         }
     }
 

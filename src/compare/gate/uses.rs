@@ -3,7 +3,7 @@
 //! The config file states that under `uses`. Both versions are judged under the same use, so that a
 //! change cannot excuse its own data loss: the one that the base states, or else the stricter one.
 
-use super::set::Set;
+use super::set::ComparedSet;
 use crate::{
     config_file::{Config, Use},
     manifest::{ManifestSet, ObjectKey, Roles},
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The uses under which the Redis workloads of one set are judged.
 #[derive(Default)]
-pub(super) struct Uses {
+pub(super) struct JudgedUses {
     /// The value of `uses` to pass to `verify`. `None` if both config files have that value
     /// already.
     pub(super) stated: Option<BTreeMap<String, Use>>,
@@ -24,8 +24,8 @@ pub(super) struct Uses {
     pub(super) restated: Vec<String>,
 }
 
-impl Uses {
-    pub(super) fn of(set: &Set, configs: &[Config; 2]) -> Self {
+impl JudgedUses {
+    pub(super) fn for_set(set: &ComparedSet, configs: &[Config; 2]) -> Self {
         let empty = ManifestSet::default();
         let needed =
             set.states.each_ref().map(|state| state.as_ref().map_or(&empty, |state| &state.needed));
@@ -127,7 +127,7 @@ mod tests {
             std::fs::write(&file, format!("uses: {{{uses}}}")).unwrap();
             Config::read(file.path()).unwrap()
         });
-        let uses = Uses::of_versions(sets.each_ref(), &configs, &[]);
+        let uses = JudgedUses::of_versions(sets.each_ref(), &configs, &[]);
         for (set, config) in sets.iter().zip(configs) {
             let config =
                 Config { uses: uses.stated.clone().unwrap_or(config.uses), ..Config::default() };

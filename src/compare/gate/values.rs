@@ -2,11 +2,11 @@
 //! template that uses the value.
 
 use super::{
-    set::Set,
-    version::{CHANGE, Version},
+    set::ComparedSet,
+    version::{CHANGE, VersionCheckout},
 };
 use crate::{
-    manifest::{Object, Place, is_manifest_name, normal, only_document, pointer, relative},
+    manifest::{Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative},
     verdicts::change::Changes,
 };
 use std::{
@@ -33,8 +33,8 @@ impl EditedValue {
 /// Moves each new finding of the set that is in an unchanged template to the edited value that its
 /// line uses, or else to the only edit of the change.
 pub(super) fn point_at_edits(
-    set: &Set,
-    versions: &[Version; 2],
+    set: &ComparedSet,
+    versions: &[VersionCheckout; 2],
     changed: &[PathBuf],
     changes: &mut Changes,
 ) {
@@ -68,12 +68,12 @@ pub(super) fn point_at_edits(
 
 /// Returns the values that the change edits in a file, or `None` if it is not a values file in both
 /// versions.
-fn edited_values([base, change]: &[Version; 2], file: &Path) -> Option<Vec<EditedValue>> {
+fn edited_values([base, change]: &[VersionCheckout; 2], file: &Path) -> Option<Vec<EditedValue>> {
     if !is_manifest_name(file) || is_template(file) {
         return None;
     }
 
-    let reported_path = Arc::new(normal(&relative(&change.folder, &change.top.join(file))));
+    let reported_path = Arc::new(normalize_path(&relative(&change.folder, &change.top.join(file))));
     let old = only_document(&fs::read_to_string(base.top.join(file)).ok()?, &reported_path)?;
     let new = only_document(&fs::read_to_string(change.top.join(file)).ok()?, &reported_path)?;
     if new.at("/apiVersion").is_some() {
@@ -98,7 +98,7 @@ fn is_template(file: &Path) -> bool {
 
 /// Returns the text of the line at this place, if it is in a template that the change leaves alone.
 fn unchanged_template_line(
-    version: &Version,
+    version: &VersionCheckout,
     place: &Place,
     changed: &[PathBuf],
 ) -> Option<String> {

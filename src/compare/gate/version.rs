@@ -3,15 +3,15 @@
 //! Values that exist once for each version are kept in arrays of two, indexed by [`BASE`] and
 //! [`CHANGE`].
 
-use super::request::Request;
+use super::request::GateRequest;
 use crate::{
-    base::{root::Root, trust::Trust},
+    base::{root::BaseFolder, trust::Trust},
     compare::versions::{LeftOut, Repository, VersionError},
     config_file::Config,
-    manifest::{compose, normal},
+    manifest::{compose, normalize_path},
     scenario::{
-        problem::Problem,
-        selection::{Selection, home::home},
+        problem::CommandError,
+        selection::{Selection, home::locate_built_ins},
     },
 };
 use std::{
@@ -25,7 +25,7 @@ pub(super) const BASE: usize = 0;
 pub(super) const CHANGE: usize = 1;
 
 /// A temporary copy of all files of the repository in one version.
-pub(super) struct Version {
+pub(super) struct VersionCheckout {
     /// The top folder of this copy.
     pub(super) top: PathBuf,
     /// The top folder of the base's copy.
@@ -34,22 +34,22 @@ pub(super) struct Version {
     /// or the top.
     pub(super) folder: PathBuf,
     /// The same folder in the other version.
-    pub(super) other: PathBuf,
+    pub(super) other_folder: PathBuf,
     /// Limits what this version may reach when it is rendered and run.
     pub(super) trust: Trust,
     /// The folder for the built-in files, used unless the repository is a checkout of this program.
-    pub(super) program: PathBuf,
+    pub(super) built_in_folder: PathBuf,
     /// The submodules and links that were left out of this copy.
     pub(super) left_out: Vec<LeftOut>,
     /// The declared releases to render, at any depth.
-    pub(super) selected: Vec<String>,
+    pub(super) selected_releases: Vec<String>,
     /// The subjects of the releases and resources that cannot run, such as `HelmRelease jobs`.
     pub(super) untested: BTreeSet<String>,
     /// [`BASE`] or [`CHANGE`].
     pub(super) side: usize,
 }
 
-impl Version {
+impl VersionCheckout {
     /// Writes the files of the commit or tree `id` into a new folder in `scratch`.
     pub(super) fn write(
         repository: &Repository,
@@ -80,52 +80,61 @@ impl Version {
             top,
             top_of_base: tops[BASE].clone(),
             folder,
-            other: tops[other_side].join(subfolder),
+            other_folder: tops[other_side].join(subfolder),
             trust,
-            program: scratch.join("program"),
+            built_in_folder: scratch.join("program"),
             left_out,
-            selected: Vec::new(),
+            selected_releases: Vec::new(),
             untested: BTreeSet::new(),
             side,
         })
     }
 
     /// Returns the user's selection, with the files, releases and trust of this version.
-    pub(super) fn what(&self, request: &Request<'_>) -> Selection {
-        let mut selection = request.what.within(&self.folder, &self.other, request.here);
-        selection.charts.rendered.clone_from(&self.selected);
+    pub(super) fn selection(&self, request: &GateRequest<'_>) -> Selection {
+        let mut selection =
+            request.selection.for_copy(&self.folder, &self.other_folder, request.current_folder);
+        selection.charts.rendered.clone_from(&self.selected_releases);
         Selection { trust: self.trust.clone(), ..selection }
     }
 
     /// Returns the file or folder with the features of a system, as seen from this version's
     /// folder.
-    pub(super) fn features_of(&self, system: &str, config: &Config) -> Result<PathBuf, Problem> {
+    pub(super) fn features_of(
+        &self,
+        system: &str,
+        config: &Config,
+    ) -> Result<PathBuf, CommandError> {
         match config.systems.own.get(system) {
             Some(paths) => Ok(paths.features.clone()),
-            None => Ok(home(&self.program, self.root())?.join("features").join(system)),
+            None => Ok(locate_built_ins(&self.built_in_folder, self.root())?
+                .join("features")
+                .join(system)),
         }
     }
 
     /// Converts a path that is relative to this version's folder into one that is relative to the
     /// top of the repository. Returns `None` if it is outside the repository.
     pub(super) fn in_repository(&self, path: &Path) -> Option<PathBuf> {
-        let absolute = normal(&self.folder.join(path));
+        let absolute = normalize_path(&self.folder.join(path));
         Some(absolute.strip_prefix(&self.top).ok()?.to_owned())
     }
 
     /// Strips the temporary folders, whose names differ from run to run, off a path.
     pub(super) fn portable<'p>(&self, path: &'p Path) -> &'p Path {
-        path.strip_prefix(&self.program).or_else(|_| path.strip_prefix(&self.top)).unwrap_or(path)
+        path.strip_prefix(&self.built_in_folder)
+            .or_else(|_| path.strip_prefix(&self.top))
+            .unwrap_or(path)
     }
 
     /// Returns the folder that the paths of the manifests and the config file are relative to.
-    pub(super) fn root(&self) -> &Root {
+    pub(super) fn root(&self) -> &BaseFolder {
         self.trust.root()
     }
 
     /// Formats a path as an argument of `verify`. A bare folder name gets `./`, because a system
     /// may have the same name.
-    pub(super) fn as_path(&self, name: &str) -> String {
+    pub(super) fn path_argument(&self, name: &str) -> String {
         if self.folder.join(name).exists() && !name.contains('/') {
             format!("./{name}")
         } else {
@@ -134,12 +143,12 @@ impl Version {
     }
 
     /// Returns the same problem with the text of [`Self::describe`].
-    pub(super) fn reworded(&self, problem: &Problem) -> Problem {
-        Problem { exit: problem.exit, error: anyhow::anyhow!(self.describe(problem)) }
+    pub(super) fn reworded(&self, problem: &CommandError) -> CommandError {
+        CommandError { exit: problem.exit, error: anyhow::anyhow!(self.describe(problem)) }
     }
 
     /// Returns the message of an error without the temporary folders in its paths.
-    pub(super) fn describe(&self, problem: &Problem) -> String {
+    pub(super) fn describe(&self, problem: &CommandError) -> String {
         let mut text = format!("{:#}", problem.error);
         for folder in [&self.folder, &self.top] {
             text = text.replace(&format!("{}/", folder.display()), "");

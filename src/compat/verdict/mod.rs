@@ -203,7 +203,9 @@ impl Verdict {
     /// tried.
     #[must_use]
     pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
-        self.engine()
-            .exit_with(strict, &required.iter().map(|&event| event.into()).collect::<Vec<_>>())
+        self.engine().exit_with_required(
+            strict,
+            &required.iter().map(|&event| event.into()).collect::<Vec<_>>(),
+        )
     }
 }

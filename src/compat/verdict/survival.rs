@@ -37,7 +37,7 @@ released! {
 
 impl Event {
     /// `None` for an event that came later.
-    pub(in crate::compat) fn of(event: Engine) -> Option<Self> {
+    pub(in crate::compat) fn from_engine(event: Engine) -> Option<Self> {
         Self::ALL.iter().copied().find(|released| *released == event)
     }
 
@@ -88,7 +88,7 @@ impl FromStr for Event {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Self::of(text.parse()?)
+        Self::from_engine(text.parse()?)
             .ok_or_else(|| format!("this type has no variant for the event {text}"))
     }
 }

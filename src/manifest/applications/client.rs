@@ -2,9 +2,9 @@
 //! settings that the manifests do not show.
 
 use crate::manifest::{
-    Container, Index,
+    Container, ObjectIndex,
     object::json,
-    redis::roles::clients::settings::{self, Setting},
+    redis::roles::clients::settings::{self, ContainerSetting},
 };
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ const NON_CLIENT_IMAGES: &str = "adminer caddy cassandra certbot clickhouse-serv
 /// How strongly the manifests show that a container uses Redis, not counting the variables of an
 /// env file. The weakest variant comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Evidence {
+pub(super) enum ClientEvidence {
     Nothing,
     /// The container is a worker, or has another setting for Redis.
     Likely,
@@ -29,26 +29,26 @@ pub(super) enum Evidence {
 /// The context of a setting that a container gets as part of a bundle. A bundle is an env file,
 /// ConfigMap or Secret from which the container takes all variables, needed or not.
 #[derive(Clone, Debug)]
-pub(super) struct Bundled {
+pub(super) struct BundledSetting {
     /// The bundles that hold the setting.
     pub(super) bundles: Vec<String>,
     /// Identifies the container's program: its Dockerfile, or else its image without the tag.
     pub(super) program: String,
-    pub(super) evidence: Evidence,
+    pub(super) evidence: ClientEvidence,
 }
 
 /// A container, with the settings in which it may have the address of a Redis.
-pub(super) struct Client<'c> {
+pub(super) struct ClientContainer<'c> {
     pub(super) container: &'c Container<'c>,
-    pub(super) settings: Vec<Setting>,
+    pub(super) settings: Vec<ContainerSetting>,
     /// The result of [`has_hidden_settings`].
     pub(super) has_hidden_settings: bool,
 }
 
-impl<'c> Client<'c> {
-    pub(super) fn of(set: &Index<'_>, container: &'c Container<'c>) -> Self {
-        let mut settings = settings::of(set, container);
-        if settings.iter().any(Setting::is_bundled) && has_non_client_image(container) {
+impl<'c> ClientContainer<'c> {
+    pub(super) fn new(set: &ObjectIndex<'_>, container: &'c Container<'c>) -> Self {
+        let mut settings = settings::for_container(set, container);
+        if settings.iter().any(ContainerSetting::is_bundled) && has_non_client_image(container) {
             settings.retain(|setting| !setting.is_bundled());
         }
 
@@ -76,8 +76,8 @@ fn has_non_client_image(container: &Container<'_>) -> bool {
         && NON_CLIENT_IMAGES.split(' ').any(|name| name == image.base())
 }
 
-fn may_hold_port(setting: &Setting, port: &str) -> bool {
-    match setting.known() {
+fn may_hold_port(setting: &ContainerSetting, port: &str) -> bool {
+    match setting.known_value() {
         Some(value) => value.trim() == port,
         None => setting.has_word(&["port"]),
     }
@@ -98,7 +98,7 @@ fn has_project_files(volume: &Value) -> bool {
 }
 
 /// Whether a container gets variables or secret files whose content is not in the manifests.
-pub(super) fn has_hidden_settings(set: &Index<'_>, container: &Container<'_>) -> bool {
+pub(super) fn has_hidden_settings(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let object = container.workload.object;
     let is_missing =
         |kind, name: &str| !name.is_empty() && set.named(kind, object.namespace(), name).is_none();

@@ -1,23 +1,25 @@
 //! Turns a Redis address in a container's settings into a connection.
 //!
 //! A connection records two things: how a test client can connect in the same way (its [`Dial`]),
-//! and the [`Fault`] that the manifests show, if any.
+//! and the [`ConnectionFault`] that the manifests show, if any.
 
 use super::{
-    client::{Bundled, Client},
-    destination::{Destination, Entrance, Found, Network, REDIS_PORT, SENTINEL_PORT},
-    fault::{Fault, FaultKind},
-    login::{self, ConfiguredLogin, Login},
-    policies::{self, Access, PluginPolicy},
+    client::{BundledSetting, ClientContainer},
+    destination::{
+        Destination, REDIS_PORT, RedisNetwork, ResolvedService, SENTINEL_PORT, ServiceEntrance,
+    },
+    fault::{ConnectionFault, ConnectionFaultKind},
+    login::{self, ClientLogin, ConfiguredLogin},
+    policies::{self, PluginPolicy, PolicyAccess},
 };
 use crate::manifest::{
-    Index, Object, ObjectKey, Place, Source, Workload,
-    object::index::leads_to,
+    FactSource, Object, ObjectIndex, ObjectKey, Place, Workload,
+    object::index::service_selects,
     redis::roles::{
         Redis,
         clients::{
-            configured::{Configured, Sources},
-            settings::Setting,
+            configured::{ConfiguredAddress, FactSources},
+            settings::ContainerSetting,
         },
     },
 };
@@ -43,7 +45,7 @@ pub(crate) enum Outdated {
 
 /// The way in which one or more workloads are configured to reach a Redis.
 #[derive(Clone, Debug)]
-pub(crate) struct Connection {
+pub(crate) struct AppConnection {
     /// The workloads as reports name them: `Deployment shop/web`, or `service web`.
     pub(crate) clients: Vec<String>,
     /// The clients whose only sign of using Redis is an env file that other programs have too.
@@ -61,8 +63,8 @@ pub(crate) struct Connection {
     pub(super) redis: Vec<ObjectKey>,
     /// `None` if a test cannot try the connection.
     pub(crate) dial: Option<Dial>,
-    pub(crate) fault: Option<Fault>,
-    pub(crate) sources: Sources,
+    pub(crate) fault: Option<ConnectionFault>,
+    pub(crate) sources: FactSources,
     /// Why the manifests do not show whether the connection, or a part of it, works.
     pub(crate) unknown: Option<String>,
     /// A network plugin's policy that may block the connection. No run enforces it.
@@ -70,16 +72,16 @@ pub(crate) struct Connection {
     /// Whether the address leads outside the manifests.
     pub(crate) is_external: bool,
     /// Whether all clients only form the Redis Cluster, and use no data.
-    pub(crate) is_of_setup: bool,
+    pub(crate) is_cluster_setup: bool,
     /// `None` if the setting is written for this container alone.
-    pub(super) bundled: Option<Bundled>,
+    pub(super) bundled: Option<BundledSetting>,
     /// Whether the connection has a fault while the workload may not use Redis at all: the only
     /// sign is an env file that the workload shares with a client.
     pub(crate) is_assumed: bool,
     /// Set if the connection exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
     /// In an upgrade, the logins with which the clients reached a Redis before.
-    pub(crate) old_logins: Vec<Login>,
+    pub(crate) old_logins: Vec<ClientLogin>,
 }
 
 /// The parameters with which a test client makes the same connection as an application.
@@ -93,10 +95,10 @@ pub(crate) struct Dial {
     pub(crate) via: Via,
     pub(crate) database: u32,
     pub(crate) tls: bool,
-    pub(crate) login: Login,
+    pub(crate) login: ClientLogin,
     /// Whether the client writes through this connection, because it has no other address for that.
     pub(crate) writes: bool,
-    /// The client's namespace and its [`policies::class`]. `None` unless NetworkPolicies decide
+    /// The client's namespace and its [`policies::selector_matches`]. `None` unless NetworkPolicies decide
     /// whether the connection works.
     pub(crate) pod: Option<(String, Vec<bool>)>,
 }
@@ -111,7 +113,7 @@ pub(crate) enum Via {
     /// The client asks Sentinels for the master. `login` is its login for the Sentinels.
     Sentinels {
         master: Option<String>,
-        login: Login,
+        login: ClientLogin,
     },
 }
 
@@ -123,13 +125,17 @@ struct PortMatch<'s> {
     /// The default port for this kind of address.
     default: u16,
     /// The best entrance at the requested port, or at any port if none is requested.
-    exact: Option<Entrance<'s>>,
+    exact: Option<ServiceEntrance<'s>>,
     /// The best entrance at any port.
-    nearest: Option<Entrance<'s>>,
+    nearest: Option<ServiceEntrance<'s>>,
 }
 
 impl<'s> PortMatch<'s> {
-    fn new(set: &Index<'_>, configured: &Configured<'_>, service: &Found<'s>) -> Self {
+    fn new(
+        set: &ObjectIndex<'_>,
+        configured: &ConfiguredAddress<'_>,
+        service: &ResolvedService<'s>,
+    ) -> Self {
         let address = &configured.address;
         let default = default_port(address.has_sentinels);
         let requested = service.port.or(address.is_url.then_some(default));
@@ -153,9 +159,9 @@ impl<'s> PortMatch<'s> {
 /// The way from an address through a Service to a Redis.
 struct RouteToRedis<'a> {
     /// The Services of all hosts of the address.
-    services: &'a [Found<'a>],
+    services: &'a [ResolvedService<'a>],
     /// The first of them, which is the one that is checked.
-    service: &'a Found<'a>,
+    service: &'a ResolvedService<'a>,
     ports: PortMatch<'a>,
     /// The workload that answers: a Redis, a Sentinel or a proxy.
     server: &'a ObjectKey,
@@ -164,14 +170,14 @@ struct RouteToRedis<'a> {
 }
 
 impl RouteToRedis<'_> {
-    fn via(&self, configured: &Configured<'_>, login: &Login) -> Via {
+    fn via(&self, configured: &ConfiguredAddress<'_>, login: &ClientLogin) -> Via {
         match self.ports.exact {
             Some(entrance) if entrance.is_sentinel() => Via::Sentinels {
                 master: configured.address.master.clone(),
                 login: sentinel_login(configured, login),
             },
-            Some(Entrance { server: None, .. }) => Via::Proxy,
-            _ if self.service.is_pinned => Via::Pod,
+            Some(ServiceEntrance { server: None, .. }) => Via::Proxy,
+            _ if self.service.names_one_pod => Via::Pod,
             _ => Via::Service,
         }
     }
@@ -192,9 +198,13 @@ impl RouteToRedis<'_> {
     }
 }
 
-impl Connection {
+impl AppConnection {
     /// Returns a connection whose address has not been resolved yet.
-    pub(super) fn new(workload: &Workload<'_>, setting: &Setting, address: String) -> Self {
+    pub(super) fn new(
+        workload: &Workload<'_>,
+        setting: &ContainerSetting,
+        address: String,
+    ) -> Self {
         let setting_name =
             if setting.name.is_empty() { "an argument".into() } else { setting.name.clone() };
         Self {
@@ -208,11 +218,11 @@ impl Connection {
             redis: Vec::new(),
             dial: None,
             fault: None,
-            sources: Sources::default(),
+            sources: FactSources::default(),
             unknown: None,
             plugin_policy: None,
             is_external: false,
-            is_of_setup: false,
+            is_cluster_setup: false,
             bundled: None,
             is_assumed: false,
             outdated: None,
@@ -221,7 +231,7 @@ impl Connection {
     }
 
     /// Describes the clients for a report: `Deployment shop/web and 2 more`.
-    pub(crate) fn client(&self) -> String {
+    pub(crate) fn describe_clients(&self) -> String {
         match &self.clients[..] {
             [first, _, ..] => format!("{first} and {} more", self.clients.len() - 1),
             clients => clients.concat(),
@@ -230,10 +240,10 @@ impl Connection {
 
     /// Resolves and checks one address of a client. Returns `None` if the address has nothing to do
     /// with a Redis.
-    pub(super) fn of(
-        network: &Network<'_>,
-        client: &Client<'_>,
-        configured: &Configured<'_>,
+    pub(super) fn resolve(
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        configured: &ConfiguredAddress<'_>,
     ) -> Option<Self> {
         let workload = &client.container.workload;
         let address = written_address(network, workload.object, configured);
@@ -244,9 +254,9 @@ impl Connection {
         };
 
         if let Some(flaw) = configured.address.flaw {
-            let source = Source::inferred("its library refuses such a URL, as most do");
+            let source = FactSource::inferred("its library refuses such a URL, as most do");
             connection.address.clear();
-            connection.report_fault(FaultKind::Url, flaw, source);
+            connection.report_fault(ConnectionFaultKind::Url, flaw, source);
             return Some(connection);
         }
 
@@ -273,19 +283,19 @@ impl Connection {
     /// Returns a connection with a fault if a switch such as `redis.enabled: false` keeps the
     /// application from using a Redis of the set.
     pub(super) fn switched_off(
-        network: &Network<'_>,
-        client: &Client<'_>,
-        configured: &Configured<'_>,
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        configured: &ConfiguredAddress<'_>,
     ) -> Option<Self> {
         let switch = configured.switched_off_by?;
-        let connection =
-            Self::of(network, client, configured).filter(|connection| connection.dial.is_some())?;
+        let connection = Self::resolve(network, client, configured)
+            .filter(|connection| connection.dial.is_some())?;
 
         let may_be_overridden = switch.is_in_file && client.has_hidden_settings;
         let finality =
-            Source::written_if(!may_be_overridden, "no other setting overrides this one");
-        let fault = Fault {
-            kind: FaultKind::SwitchedOff,
+            FactSource::written_if(!may_be_overridden, "no other setting overrides this one");
+        let fault = ConnectionFault {
+            kind: ConnectionFaultKind::SwitchedOff,
             why: format!("{} switches it off", switch.name),
             place: switch.place.clone(),
             source: switch.source.clone().max(finality),
@@ -300,17 +310,27 @@ impl Connection {
         })
     }
 
-    pub(super) fn has_fault(&self, kind: FaultKind) -> bool {
+    pub(super) fn has_fault(&self, kind: ConnectionFaultKind) -> bool {
         self.fault.as_ref().is_some_and(|fault| fault.kind == kind)
     }
 
     /// Adds a fault at the location of the address.
-    fn report_fault(&mut self, kind: FaultKind, why: impl Into<String>, source: Source) {
-        self.add_fault(Fault { kind, why: why.into(), place: self.place.clone(), source });
+    fn report_fault(
+        &mut self,
+        kind: ConnectionFaultKind,
+        why: impl Into<String>,
+        source: FactSource,
+    ) {
+        self.add_fault(ConnectionFault {
+            kind,
+            why: why.into(),
+            place: self.place.clone(),
+            source,
+        });
     }
 
     /// Keeps the first fault, unless that is a guess and the files prove the new one.
-    fn add_fault(&mut self, fault: Fault) {
+    fn add_fault(&mut self, fault: ConnectionFault) {
         let takes_precedence = match &self.fault {
             Some(first) => !self.sources.prove(first) && self.sources.prove(&fault),
             None => true,
@@ -324,9 +344,9 @@ impl Connection {
     /// address should be ignored.
     fn with_other_destination(
         mut self,
-        network: &Network<'_>,
-        client: &Client<'_>,
-        configured: &Configured<'_>,
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        configured: &ConfiguredAddress<'_>,
         destination: Destination<'_>,
     ) -> Option<Self> {
         let workload = &client.container.workload;
@@ -342,15 +362,23 @@ impl Connection {
                 return None;
             }
             Destination::Loopback { is_of_host: false } => {
-                let source = Source::inferred("its image runs no Redis of its own");
-                self.report_fault(FaultKind::Host, "this is the client's own container", source);
+                let source = FactSource::inferred("its image runs no Redis of its own");
+                self.report_fault(
+                    ConnectionFaultKind::Host,
+                    "this is the client's own container",
+                    source,
+                );
             }
             Destination::Loopback { .. } if workload.object.is_of_compose() => {
-                let source = Source::inferred("the host runs no Redis of its own");
-                self.report_fault(FaultKind::Port, "no service publishes this port", source);
+                let source = FactSource::inferred("the host runs no Redis of its own");
+                self.report_fault(
+                    ConnectionFaultKind::Port,
+                    "no service publishes this port",
+                    source,
+                );
             }
             Destination::Missing { why, namespace, source } => {
-                self.report_fault(FaultKind::Host, why, source);
+                self.report_fault(ConnectionFaultKind::Host, why, source);
                 self.redis = workload_keys(network.redis_in(&namespace));
             }
             Destination::Unknown(why) => self.unknown = Some(why),
@@ -365,10 +393,10 @@ impl Connection {
     /// the address is not meant for a Redis, or if no Redis is behind the Service.
     fn with_services(
         mut self,
-        network: &Network<'_>,
-        client: &Client<'_>,
-        configured: &Configured<'_>,
-        services: &[Found<'_>],
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        configured: &ConfiguredAddress<'_>,
+        services: &[ResolvedService<'_>],
     ) -> Option<Self> {
         let service = &services[0];
         let ports = PortMatch::new(network.set, configured, service);
@@ -385,7 +413,7 @@ impl Connection {
         let redis = *reached.first()?;
 
         if let Some(obstacle) = &service.obstacle {
-            self.report_fault(FaultKind::Blocked, &obstacle.why, obstacle.source.clone());
+            self.report_fault(ConnectionFaultKind::Blocked, &obstacle.why, obstacle.source.clone());
             return Some(self);
         }
 
@@ -407,9 +435,9 @@ impl Connection {
     /// Returns the parameters with which a test tries the connection.
     fn check_route(
         &mut self,
-        network: &Network<'_>,
-        client: &Client<'_>,
-        configured: &Configured<'_>,
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        configured: &ConfiguredAddress<'_>,
         route: &RouteToRedis<'_>,
     ) -> Dial {
         let workload = &client.container.workload;
@@ -430,8 +458,8 @@ impl Connection {
 
         let ConfiguredLogin { login, why_unknown } =
             login::read(network.set, configured, client, route.redis);
-        if login == Login::Anonymous {
-            self.sources.password = login::absence(configured, client);
+        if login == ClientLogin::Anonymous {
+            self.sources.password = login::source_of_missing_password(configured, client);
         }
         self.unknown = why_unknown;
 
@@ -452,7 +480,7 @@ impl Connection {
         let writes = workload.lasts() && !is_for_reading;
         if writes && route.leads_to_one_pod(&via) && network.fails_over(route.redis) {
             let why = "it writes to one Redis, which is a replica after a failover";
-            self.report_fault(FaultKind::Replica, why, Source::Written);
+            self.report_fault(ConnectionFaultKind::Replica, why, FactSource::Written);
         }
 
         Dial {
@@ -474,7 +502,7 @@ impl Connection {
         let port = match (ports.requested, ports.exact) {
             (Some(port), _) => port,
             // If the port is the fault, a run must try the wrong port, so as to show that fault.
-            (None, Some(entrance)) if !self.has_fault(FaultKind::Port) => entrance.port,
+            (None, Some(entrance)) if !self.has_fault(ConnectionFaultKind::Port) => entrance.port,
             (None, _) => ports.default,
         };
 
@@ -491,11 +519,11 @@ impl Connection {
         };
 
         let why = format!("port {port} of {name} does not lead to Redis; {advice}");
-        self.report_fault(FaultKind::Port, why, Source::Written);
+        self.report_fault(ConnectionFaultKind::Port, why, FactSource::Written);
     }
 
     /// Checks that a client whose address has no port finds Redis anyway.
-    fn check_default_port(&mut self, client: &Client<'_>, entrance: &Entrance<'_>) {
+    fn check_default_port(&mut self, client: &ClientContainer<'_>, entrance: &ServiceEntrance<'_>) {
         let port = entrance.port;
         let default = default_port(entrance.is_sentinel());
         if port == default || client.may_know_port(port) {
@@ -503,12 +531,12 @@ impl Connection {
         }
 
         self.sources.port =
-            Source::inferred("the application has no port in its code or its files");
+            FactSource::inferred("the application has no port in its code or its files");
         let why = format!("it names no port, so it connects to {default}, and Redis is at {port}");
-        self.report_fault(FaultKind::Port, why, Source::Written);
+        self.report_fault(ConnectionFaultKind::Port, why, FactSource::Written);
     }
 
-    fn check_tls(&mut self, entrance: &Entrance<'_>, client_uses_tls: bool) {
+    fn check_tls(&mut self, entrance: &ServiceEntrance<'_>, client_uses_tls: bool) {
         if entrance.tls == client_uses_tls {
             return;
         }
@@ -518,7 +546,7 @@ impl Connection {
         } else {
             "this port needs TLS, and it uses none"
         };
-        self.report_fault(FaultKind::Tls, why, Source::Written);
+        self.report_fault(ConnectionFaultKind::Tls, why, FactSource::Written);
     }
 
     fn check_database(&mut self, database: u32, redis: &Redis) {
@@ -527,52 +555,61 @@ impl Connection {
             return;
         }
 
-        let source =
-            Source::written_if(!redis.is_cluster(), "its library selects a database in a cluster");
+        let source = FactSource::written_if(
+            !redis.is_cluster(),
+            "its library selects a database in a cluster",
+        );
         let why =
             format!("it selects database {database}, and the last database of Redis is {last}");
-        self.report_fault(FaultKind::Database, why, source);
+        self.report_fault(ConnectionFaultKind::Database, why, source);
     }
 
     /// Checks whether the network policies admit the connection. Returns [`Dial::pod`].
     fn check_policies(
         &mut self,
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         client: &Workload<'_>,
         service: &Object,
-        entrance: &Entrance<'_>,
+        entrance: &ServiceEntrance<'_>,
     ) -> Option<(String, Vec<bool>)> {
         let server = Workload::of(set.get(entrance.workload)?)?;
         let mut access = policies::access(set, client, &server, entrance.pod_port());
 
         // A test pod with the client's labels would receive connections that are meant for Redis.
         let is_behind_service =
-            leads_to(service, client) && service.namespace() == self.workload.namespace;
-        if is_behind_service && matches!(access, Access::Admitted | Access::Blocked { .. }) {
-            access = Access::Unknown("the Service of Redis selects its pods too".into());
+            service_selects(service, client) && service.namespace() == self.workload.namespace;
+        if is_behind_service
+            && matches!(access, PolicyAccess::Admitted | PolicyAccess::Blocked { .. })
+        {
+            access = PolicyAccess::Unknown("the Service of Redis selects its pods too".into());
         }
 
         match access {
-            Access::Open => return None,
-            Access::LeftToPlugin(policy) => {
+            PolicyAccess::Open => return None,
+            PolicyAccess::LeftToPlugin(policy) => {
                 self.unknown.get_or_insert_with(|| {
                     format!("its network policies were not tested: {} may block it", policy.title)
                 });
                 self.plugin_policy = Some(policy);
                 return None;
             }
-            Access::Unknown(why) => {
+            PolicyAccess::Unknown(why) => {
                 self.unknown
                     .get_or_insert_with(|| format!("its network policies were not tested: {why}"));
                 return None;
             }
-            Access::Blocked { why, place } => {
-                let fault = Fault { kind: FaultKind::Blocked, why, place, source: Source::Written };
+            PolicyAccess::Blocked { why, place } => {
+                let fault = ConnectionFault {
+                    kind: ConnectionFaultKind::Blocked,
+                    why,
+                    place,
+                    source: FactSource::Written,
+                };
                 self.add_fault(fault);
             }
-            Access::Admitted => {}
+            PolicyAccess::Admitted => {}
         }
-        Some((self.workload.namespace.clone(), policies::class(set, client, &server)))
+        Some((self.workload.namespace.clone(), policies::selector_matches(set, client, &server)))
     }
 }
 
@@ -584,11 +621,15 @@ fn workload_keys(servers: &[&Redis]) -> Vec<ObjectKey> {
     servers.iter().map(|redis| redis.server.id.workload.clone()).collect()
 }
 
-/// Returns [`Connection::address`].
-fn written_address(network: &Network<'_>, client: &Object, configured: &Configured<'_>) -> String {
+/// Returns [`AppConnection::address`].
+fn written_address(
+    network: &RedisNetwork<'_>,
+    client: &Object,
+    configured: &ConfiguredAddress<'_>,
+) -> String {
     let mut hosts = Vec::new();
     for (host, port) in &configured.address.hosts {
-        let host = network.written(host, client);
+        let host = network.written_host(host, client);
         let port = port.map(|port| format!(":{port}")).unwrap_or_default();
         hosts.push(format!("{host}{port}"));
     }
@@ -597,9 +638,9 @@ fn written_address(network: &Network<'_>, client: &Object, configured: &Configur
 
 /// Returns every Redis that a client may reach through the workload `server`.
 fn reached_redis<'s>(
-    network: &Network<'s>,
+    network: &RedisNetwork<'s>,
     server: &ObjectKey,
-    entrance: Option<Entrance<'_>>,
+    entrance: Option<ServiceEntrance<'_>>,
 ) -> Vec<&'s Redis> {
     let may_pass_proxy = entrance.is_none_or(|entrance| entrance.server.is_none());
     match network.proxies.get(server) {
@@ -611,12 +652,12 @@ fn reached_redis<'s>(
 }
 
 /// Returns the client's login for the Sentinels, given its login for Redis.
-fn sentinel_login(configured: &Configured<'_>, redis_login: &Login) -> Login {
-    match configured.sentinel_password.and_then(Setting::known) {
-        Some(password) if *redis_login != Login::Ours && !password.is_empty() => {
-            Login::Given { user: None, password: password.into() }
+fn sentinel_login(configured: &ConfiguredAddress<'_>, redis_login: &ClientLogin) -> ClientLogin {
+    match configured.sentinel_password.and_then(ContainerSetting::known_value) {
+        Some(password) if *redis_login != ClientLogin::Ours && !password.is_empty() => {
+            ClientLogin::Given { user: None, password: password.into() }
         }
-        _ => Login::Ours,
+        _ => ClientLogin::Ours,
     }
 }
 
@@ -638,7 +679,7 @@ fn last_database(redis: &Redis) -> Option<u32> {
 }
 
 /// Whether an address in a mounted file may be a default that the client overrides or never uses.
-fn may_be_unused_default(network: &Network<'_>, client: &Client<'_>) -> bool {
+fn may_be_unused_default(network: &RedisNetwork<'_>, client: &ClientContainer<'_>) -> bool {
     let object = client.container.workload.object;
     let has_redis_variable =
         client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());

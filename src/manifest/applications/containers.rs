@@ -2,19 +2,19 @@
 //! hints at what they use Redis for.
 
 use super::{
-    Applications, Connection, FaultKind,
-    client::{Client, Evidence},
-    destination::{Network, REDIS_PORT, SENTINEL_PORT},
+    AppConnection, ApplicationAnalysis, ConnectionFaultKind,
+    client::{ClientContainer, ClientEvidence},
+    destination::{REDIS_PORT, RedisNetwork, SENTINEL_PORT},
 };
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ObjectKey, Roles, Source,
+        Container, FactSource, ObjectIndex, ObjectKey, Roles,
         redis::roles::{
-            Command, Proxy, Script,
+            Proxy, Script, ScriptCommand,
             clients::{
-                configured::{self, Configured},
-                settings::Setting,
+                configured::{self, ConfiguredAddress},
+                settings::ContainerSetting,
             },
         },
     },
@@ -23,8 +23,8 @@ use std::collections::{BTreeSet, HashSet};
 
 /// An address of a container, with the connection that it gives.
 struct ResolvedAddress<'a> {
-    configured: &'a Configured<'a>,
-    connection: Connection,
+    configured: &'a ConfiguredAddress<'a>,
+    connection: AppConnection,
 }
 
 /// An address through which a container may write.
@@ -34,15 +34,15 @@ struct WriteAddress {
     hosts: Vec<(String, u16)>,
 }
 
-impl Applications {
+impl ApplicationAnalysis {
     /// Returns the connections of all containers that are not part of a Redis deployment. Also
     /// records the workloads that only use Redis.
     pub(super) fn read_workloads(
         &mut self,
-        network: &Network<'_>,
+        network: &RedisNetwork<'_>,
         roles: &Roles,
         proxies: &[Proxy],
-    ) -> Vec<Connection> {
+    ) -> Vec<AppConnection> {
         let set = network.set;
         let redis_parts: HashSet<_> = roles
             .servers()
@@ -54,7 +54,7 @@ impl Applications {
 
         let mut connections = Vec::new();
         let mut doubtful_containers = Vec::new();
-        for workload in set.all.workloads() {
+        for workload in set.manifests.workloads() {
             let key = workload.object.key();
             let mut only_uses_redis = key.kind != "Job";
 
@@ -67,38 +67,43 @@ impl Applications {
                     only_uses_redis = false;
                 }
 
-                let client = Client::of(set, &container);
-                let has_bundle = client.settings.iter().any(Setting::is_bundled);
-                if has_bundle && client.evidence(network) == Evidence::Nothing {
+                let client = ClientContainer::new(set, &container);
+                let has_bundle = client.settings.iter().any(ContainerSetting::is_bundled);
+                if has_bundle && client.evidence(network) == ClientEvidence::Nothing {
                     doubtful_containers.push(container.clone());
                 } else {
-                    connections.extend(self.read(network, &client));
+                    connections.extend(self.read_container(network, &client));
                 }
             }
 
             if only_uses_redis {
-                self.users.insert(key);
+                self.pure_clients.insert(key);
             }
         }
 
         // Reports name the first client of a connection, so the doubtful clients come last.
         for container in &doubtful_containers {
-            connections.extend(self.read(network, &Client::of(set, container)));
+            connections.extend(self.read_container(network, &ClientContainer::new(set, container)));
         }
         connections
     }
 
     /// Returns the connections of one container, and records its passwords and its hints at a use.
-    pub(super) fn read(&mut self, network: &Network<'_>, client: &Client<'_>) -> Vec<Connection> {
-        let (switched_off, addresses): (Vec<_>, Vec<_>) = configured::all(&client.settings)
-            .into_iter()
-            .partition(|address| address.switched_off_by.is_some());
+    pub(super) fn read_container(
+        &mut self,
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+    ) -> Vec<AppConnection> {
+        let (switched_off, addresses): (Vec<_>, Vec<_>) =
+            configured::find_addresses(&client.settings)
+                .into_iter()
+                .partition(|address| address.switched_off_by.is_some());
 
-        let mut connections: Vec<Connection> = Vec::new();
+        let mut connections: Vec<AppConnection> = Vec::new();
         connections.extend(
             switched_off
                 .iter()
-                .find_map(|address| Connection::switched_off(network, client, address)),
+                .find_map(|address| AppConnection::switched_off(network, client, address)),
         );
         connections.extend(self.read_addresses(network, client, &addresses));
         connections.extend(connections_without_value(client));
@@ -110,7 +115,7 @@ impl Applications {
 
         if !connections.is_empty() && only_forms_cluster(network.set, client.container) {
             for connection in &mut connections {
-                connection.is_of_setup = true;
+                connection.is_cluster_setup = true;
             }
         }
         connections
@@ -119,10 +124,10 @@ impl Applications {
     /// Returns the connections of a container's addresses. Each is judged in view of the others.
     fn read_addresses(
         &mut self,
-        network: &Network<'_>,
-        client: &Client<'_>,
-        addresses: &[Configured<'_>],
-    ) -> Vec<Connection> {
+        network: &RedisNetwork<'_>,
+        client: &ClientContainer<'_>,
+        addresses: &[ConfiguredAddress<'_>],
+    ) -> Vec<AppConnection> {
         let resolved = resolve_addresses(network, client, addresses);
         let write_addresses = write_addresses(&resolved);
         let working_stems: Vec<&[String]> = resolved
@@ -136,7 +141,9 @@ impl Applications {
             self.record_passwords(configured);
 
             let object = client.container.workload.object;
-            if object.lacks_part_of(&configured.setting.name) && connection.fault.is_some() {
+            if object.has_incomplete_variable(&configured.setting.name)
+                && connection.fault.is_some()
+            {
                 connection.fault = None;
                 connection.dial = None;
                 connection.unknown = Some("a variable in its value is not set".into());
@@ -150,7 +157,8 @@ impl Applications {
             let has_working_variant = working_stems.contains(&configured.stem);
             let may_be_overridden = configured.setting.is_in_file && client.has_hidden_settings;
             if connection.fault.is_some() && (has_working_variant || may_be_overridden) {
-                connection.sources.host = Source::inferred("no other setting overrides this one");
+                connection.sources.host =
+                    FactSource::inferred("no other setting overrides this one");
             }
 
             if !client.container.image().is_official() {
@@ -167,7 +175,7 @@ impl Applications {
     }
 
     /// Remembers the passwords of an address, so that reports can redact them.
-    fn record_passwords(&mut self, configured: &Configured<'_>) {
+    fn record_passwords(&mut self, configured: &ConfiguredAddress<'_>) {
         let settings = [configured.password, configured.sentinel_password].into_iter().flatten();
         let in_settings = settings.filter_map(|setting| setting.value.as_ref());
         for password in in_settings.chain(&configured.address.password) {
@@ -180,13 +188,13 @@ impl Applications {
 
 /// Resolves the addresses of a container, and drops those that it probably does not use.
 fn resolve_addresses<'a>(
-    network: &Network<'_>,
-    client: &Client<'_>,
-    addresses: &'a [Configured<'a>],
+    network: &RedisNetwork<'_>,
+    client: &ClientContainer<'_>,
+    addresses: &'a [ConfiguredAddress<'a>],
 ) -> Vec<ResolvedAddress<'a>> {
     let mut resolved = Vec::new();
     for configured in addresses {
-        if let Some(connection) = Connection::of(network, client, configured) {
+        if let Some(connection) = AppConnection::resolve(network, client, configured) {
             resolved.push(ResolvedAddress { configured, connection });
         }
     }
@@ -219,24 +227,24 @@ fn count_write_addresses(addresses: &BTreeSet<WriteAddress>, redis: &[ObjectKey]
     addresses.iter().filter(|address| address.redis.iter().any(|key| redis.contains(key))).count()
 }
 
-fn assume_read_only(connection: &mut Connection) {
+fn assume_read_only(connection: &mut AppConnection) {
     if let Some(dial) = &mut connection.dial {
         dial.writes = false;
     }
-    if connection.has_fault(FaultKind::Replica) {
+    if connection.has_fault(ConnectionFaultKind::Replica) {
         connection.fault = None;
     }
 }
 
 /// Returns a connection for each setting that is named like a Redis address, and whose value is not
 /// in the manifests.
-fn connections_without_value(client: &Client<'_>) -> Vec<Connection> {
+fn connections_without_value(client: &ClientContainer<'_>) -> Vec<AppConnection> {
     let mut connections = Vec::new();
     for setting in &client.settings {
         if setting.value.is_none() && configured::names_a_redis(setting) {
-            connections.push(Connection {
+            connections.push(AppConnection {
                 unknown: Some("no file holds its value".into()),
-                ..Connection::new(&client.container.workload, setting, String::new())
+                ..AppConnection::new(&client.container.workload, setting, String::new())
             });
         }
     }
@@ -245,7 +253,7 @@ fn connections_without_value(client: &Client<'_>) -> Vec<Connection> {
 
 /// Whether a container has the tools to configure Redis or to label its pods, or may be a server
 /// itself.
-fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
+fn may_set_redis_up(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let json = container.json;
     let mut text = format!("{}{}{}", json["image"], json["command"], json["args"]);
     for file in set.mounted_files(container) {
@@ -262,17 +270,17 @@ fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
 }
 
 /// Whether a container with a Redis image creates a Redis Cluster, and sends no command about data.
-fn only_forms_cluster(set: &Index<'_>, container: &Container<'_>) -> bool {
+fn only_forms_cluster(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     if container.image().family().is_none() {
         return false;
     }
 
     let mut commands = Script::all_commands(set, container);
-    commands.retain(Command::is_redis_cli);
-    commands.iter().any(Command::creates_cluster) && commands.iter().all(leaves_data_alone)
+    commands.retain(ScriptCommand::is_redis_cli);
+    commands.iter().any(ScriptCommand::creates_cluster) && commands.iter().all(leaves_data_alone)
 }
 
-fn leaves_data_alone(command: &Command) -> bool {
+fn leaves_data_alone(command: &ScriptCommand) -> bool {
     let has_any = |words: &[&str]| words.iter().any(|word| command.has_argument(word));
     has_any(&["--cluster", "cluster", "ping"]) && !has_any(&["call", "import"])
 }

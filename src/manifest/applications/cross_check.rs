@@ -5,11 +5,11 @@
 //! fault is.
 
 use super::{
-    Connection, FaultKind,
-    client::Evidence,
-    destination::{NOT_ELSEWHERE, Network},
+    AppConnection, ConnectionFaultKind,
+    client::ClientEvidence,
+    destination::{NOT_ELSEWHERE, RedisNetwork},
 };
-use crate::manifest::{ObjectKey, Place, Source, redis::roles::Redis};
+use crate::manifest::{FactSource, ObjectKey, Place, redis::roles::Redis};
 use std::collections::{HashMap, HashSet};
 
 /// The assumption behind a fault in a setting that other workloads have too.
@@ -34,7 +34,7 @@ struct SettingSharers {
 
 /// Marks the connections that may exist only because of a shared env file. Such a file shows that
 /// one of its workloads uses Redis, and not that each does.
-pub(super) fn weigh_bundled_settings(connections: &mut [Connection]) {
+pub(super) fn weigh_bundled_settings(connections: &mut [AppConnection]) {
     let sharers = sharers_by_setting(connections);
     for connection in connections {
         let groups: Vec<&SettingSharers> =
@@ -44,7 +44,7 @@ pub(super) fn weigh_bundled_settings(connections: &mut [Connection]) {
 }
 
 /// Returns the connection's setting once for each bundle that holds it.
-fn bundled_names(connection: &Connection) -> Vec<BundledName> {
+fn bundled_names(connection: &AppConnection) -> Vec<BundledName> {
     let Some(bundled) = &connection.bundled else { return Vec::new() };
     bundled
         .bundles
@@ -53,7 +53,7 @@ fn bundled_names(connection: &Connection) -> Vec<BundledName> {
         .collect()
 }
 
-fn sharers_by_setting(connections: &[Connection]) -> HashMap<BundledName, SettingSharers> {
+fn sharers_by_setting(connections: &[AppConnection]) -> HashMap<BundledName, SettingSharers> {
     let mut by_setting: HashMap<BundledName, SettingSharers> = HashMap::new();
     for connection in connections {
         let Some(bundled) = &connection.bundled else { continue };
@@ -63,7 +63,7 @@ fn sharers_by_setting(connections: &[Connection]) -> HashMap<BundledName, Settin
             if works(connection) {
                 sharers.working.insert(bundled.program.clone());
             }
-            if bundled.evidence > Evidence::Nothing {
+            if bundled.evidence > ClientEvidence::Nothing {
                 sharers.evident.insert(bundled.program.clone());
             }
         }
@@ -72,9 +72,9 @@ fn sharers_by_setting(connections: &[Connection]) -> HashMap<BundledName, Settin
 }
 
 /// Compares one connection with the `groups` of programs that share its setting.
-fn weigh_bundled_connection(connection: &mut Connection, groups: &[&SettingSharers]) {
+fn weigh_bundled_connection(connection: &mut AppConnection, groups: &[&SettingSharers]) {
     let Some(bundled) = &connection.bundled else { return };
-    if bundled.evidence == Evidence::Written {
+    if bundled.evidence == ClientEvidence::Written {
         return;
     }
 
@@ -93,14 +93,14 @@ fn weigh_bundled_connection(connection: &mut Connection, groups: &[&SettingShare
     let has_fault = connection.fault.is_some();
     connection.is_assumed = has_fault && is_meant_for_another;
     if has_fault && (is_meant_for_another || has_working_user) {
-        connection.sources.host = Source::inferred(USES_SHARED_SETTING);
+        connection.sources.host = FactSource::inferred(USES_SHARED_SETTING);
     }
 }
 
 /// Adjusts the certainty of each connection's fault by what the other clients do.
 pub(super) fn weigh_against_other_clients(
-    network: &Network<'_>,
-    connections: &mut Vec<Connection>,
+    network: &RedisNetwork<'_>,
+    connections: &mut Vec<AppConnection>,
 ) {
     let reached: HashSet<ObjectKey> = connections
         .iter()
@@ -111,36 +111,36 @@ pub(super) fn weigh_against_other_clients(
     // A client that switches Redis off matters only if that Redis has no other client.
     connections.retain(|connection| {
         let has_other_client = connection.redis.iter().any(|redis| reached.contains(redis));
-        !(connection.has_fault(FaultKind::SwitchedOff) && has_other_client)
+        !(connection.has_fault(ConnectionFaultKind::SwitchedOff) && has_other_client)
     });
 
     let working_settings: HashSet<_> =
         connections.iter().filter(|connection| works(connection)).map(setting_identity).collect();
     for connection in connections {
         if connection.fault.is_some() && working_settings.contains(&setting_identity(connection)) {
-            connection.sources.host = Source::inferred(USES_SHARED_SETTING);
+            connection.sources.host = FactSource::inferred(USES_SHARED_SETTING);
         }
-        if connection.has_fault(FaultKind::Host) {
+        if connection.has_fault(ConnectionFaultKind::Host) {
             choose_intended_redis(network, connection, &reached);
         }
     }
 }
 
-fn works(connection: &Connection) -> bool {
+fn works(connection: &AppConnection) -> bool {
     connection.dial.is_some() && connection.fault.is_none()
 }
 
 /// Returns the name and the location of a connection's setting. Workloads that share the setting
 /// have the same result.
-fn setting_identity(connection: &Connection) -> (String, Place) {
+fn setting_identity(connection: &AppConnection) -> (String, Place) {
     (connection.setting.clone(), connection.place.clone())
 }
 
 /// Narrows a connection with a wrong host down to one Redis. A Redis that no client reaches is
 /// probably the intended one, and makes the fault certain.
 fn choose_intended_redis(
-    network: &Network<'_>,
-    connection: &mut Connection,
+    network: &RedisNetwork<'_>,
+    connection: &mut AppConnection,
     reached: &HashSet<ObjectKey>,
 ) {
     let intended = connection
@@ -154,16 +154,16 @@ fn choose_intended_redis(
     };
 
     if let Some(fault) = &mut connection.fault
-        && fault.source == Source::inferred(NOT_ELSEWHERE)
+        && fault.source == FactSource::inferred(NOT_ELSEWHERE)
     {
-        fault.source = Source::Written;
+        fault.source = FactSource::Written;
     }
     connection.redis = vec![intended.server.id.workload.clone()];
 }
 
 /// Whether a Redis should have a client and has none, so that the wrong `address` may mean it.
 fn lacks_its_client(
-    network: &Network<'_>,
+    network: &RedisNetwork<'_>,
     redis: &Redis,
     address: &str,
     reached: &HashSet<ObjectKey>,

@@ -7,13 +7,13 @@
 use crate::{
     base::products,
     manifest::{
-        Index, Object, ObjectKey, Roles, Source, Workload, is_built_in,
-        object::{index::leads_to, json},
+        FactSource, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+        object::{index::service_selects, json},
         redis::{
             roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
-            stand_in::nearly::is_nearly,
+            stand_in::nearly::is_typo_of,
         },
-        render::compose::{Dns, Lookup, is_loopback},
+        render::compose::{Dns, DnsAnswer, is_loopback},
     },
 };
 use serde_json::Value;
@@ -36,13 +36,13 @@ pub(super) const NOT_ELSEWHERE: &str =
 
 /// The result of resolving a host name.
 pub(super) enum Destination<'s> {
-    Found(Found<'s>),
+    Found(ResolvedService<'s>),
     /// No Service has the name, or the Service selects no pod.
     Missing {
         why: String,
         /// The namespace of the Redis that the client probably means.
         namespace: String,
-        source: Source,
+        source: FactSource,
     },
     /// The workload's own pod, or the machine that it runs on.
     Loopback {
@@ -55,12 +55,12 @@ pub(super) enum Destination<'s> {
 }
 
 /// A Service that a host name leads to, with the servers or the proxy behind it.
-pub(super) struct Found<'s> {
+pub(super) struct ResolvedService<'s> {
     pub(super) service: &'s Object,
     /// The fully qualified name, which resolves from any namespace.
     pub(super) host: String,
     /// Whether the host name stands for a single pod.
-    pub(super) is_pinned: bool,
+    pub(super) names_one_pod: bool,
     pub(super) servers: Vec<NetworkServer<'s>>,
     pub(super) proxy: Option<&'s Proxy>,
     /// The port that the client names, or the container port behind a published port.
@@ -71,7 +71,7 @@ pub(super) struct Found<'s> {
 /// The reason why Docker does not resolve a service's name for a client.
 pub(super) struct DockerObstacle {
     pub(super) why: String,
-    pub(super) source: Source,
+    pub(super) source: FactSource,
 }
 
 /// A Redis or a Sentinel.
@@ -82,8 +82,8 @@ pub(super) struct NetworkServer<'s> {
 }
 
 /// The servers and proxies of a set, indexed for resolving host names.
-pub(super) struct Network<'s> {
-    pub(super) set: &'s Index<'s>,
+pub(super) struct RedisNetwork<'s> {
+    pub(super) set: &'s ObjectIndex<'s>,
     /// The Redis and Sentinel containers, by workload.
     pub(super) servers: HashMap<&'s ObjectKey, Vec<NetworkServer<'s>>>,
     /// The proxies, by workload.
@@ -97,17 +97,18 @@ pub(super) struct Network<'s> {
     /// The custom resources whose controllers may create Services.
     service_creators: Vec<&'s Object>,
     compose_dns: Dns<'s>,
-    /// The cached result of [`Self::user_makers`].
+    /// The cached result of [`Self::acl_user_creators`].
     acl_user_objects: OnceCell<Vec<&'s Object>>,
     /// The namespaces that have a RabbitMQ.
-    pub(super) with_other_broker: HashSet<&'s str>,
+    pub(super) namespaces_with_rabbitmq: HashSet<&'s str>,
 }
 
-impl<'s> Network<'s> {
-    pub(super) fn of(set: &'s Index<'s>, roles: &'s Roles, proxies: &'s [Proxy]) -> Self {
+impl<'s> RedisNetwork<'s> {
+    pub(super) fn new(set: &'s ObjectIndex<'s>, roles: &'s Roles, proxies: &'s [Proxy]) -> Self {
         let server_services = roles.servers().flat_map(|server| &server.services);
-        let service_creators = set.all.objects.iter().filter(|object| may_create_services(object));
-        let brokers = set.all.workloads().filter(runs_rabbitmq);
+        let service_creators =
+            set.manifests.objects.iter().filter(|object| may_create_services(object));
+        let brokers = set.manifests.workloads().filter(runs_rabbitmq);
         let mut network = Self {
             set,
             servers: HashMap::new(),
@@ -117,11 +118,15 @@ impl<'s> Network<'s> {
             server_services: server_services
                 .map(|service| (service.key.name.as_str(), &service.key))
                 .collect(),
-            namespaces: set.all.workloads().map(|workload| workload.object.namespace()).collect(),
+            namespaces: set
+                .manifests
+                .workloads()
+                .map(|workload| workload.object.namespace())
+                .collect(),
             service_creators: service_creators.collect(),
-            compose_dns: Dns::of(set.all),
+            compose_dns: Dns::new(set.manifests),
             acl_user_objects: OnceCell::new(),
-            with_other_broker: brokers.map(|workload| workload.object.namespace()).collect(),
+            namespaces_with_rabbitmq: brokers.map(|workload| workload.object.namespace()).collect(),
         };
 
         for redis in &roles.redis {
@@ -196,9 +201,9 @@ impl<'s> Network<'s> {
     }
 
     /// Returns the objects that have a command which creates ACL users.
-    pub(super) fn user_makers(&self) -> &[&'s Object] {
+    pub(super) fn acl_user_creators(&self) -> &[&'s Object] {
         self.acl_user_objects.get_or_init(|| {
-            self.set.all.objects.iter().filter(|object| creates_acl_users(object)).collect()
+            self.set.manifests.objects.iter().filter(|object| creates_acl_users(object)).collect()
         })
     }
 
@@ -207,14 +212,14 @@ impl<'s> Network<'s> {
         let services = self.compose_dns.dependencies(client);
         services
             .into_iter()
-            .flat_map(|service| self.set.candidates(service))
+            .flat_map(|service| self.set.selectable_workloads(service))
             .map(|workload| workload.object.key())
             .filter(|key| self.servers.contains_key(key))
             .collect()
     }
 
     /// Returns a host name as it is spelled in the user's files.
-    pub(super) fn written<'h>(&'h self, host: &'h str, client: &Object) -> &'h str {
+    pub(super) fn written_host<'h>(&'h self, host: &'h str, client: &Object) -> &'h str {
         self.set.named("Service", client.namespace(), host).map_or(host, Object::written_name)
     }
 
@@ -229,7 +234,7 @@ impl<'s> Network<'s> {
             return Destination::Unknown("its host is filled in later".into());
         }
 
-        let host = self.written(host.trim_end_matches('.'), client.object).to_lowercase();
+        let host = self.written_host(host.trim_end_matches('.'), client.object).to_lowercase();
         let dialed_port = port.unwrap_or(REDIS_PORT);
         let mut destination = match self.compose_dns.resolve(&host, dialed_port, client.object) {
             Some(lookup) => {
@@ -247,7 +252,7 @@ impl<'s> Network<'s> {
     /// Turns the answer of Docker's DNS into a destination.
     fn resolve_in_docker(
         &self,
-        lookup: Lookup<'s>,
+        lookup: DnsAnswer<'s>,
         host: &str,
         port: u16,
         namespace: &str,
@@ -255,20 +260,22 @@ impl<'s> Network<'s> {
         let unknown_server = || Destination::Unknown(format!("{host} is no known Redis or proxy"));
 
         match lookup {
-            Lookup::Containers(services, container_port) => {
+            DnsAnswer::Containers(services, container_port) => {
                 match self.best_service(services, container_port.unwrap_or(port)) {
-                    Some(service) => Destination::Found(Found { port: container_port, ..service }),
+                    Some(service) => {
+                        Destination::Found(ResolvedService { port: container_port, ..service })
+                    }
                     None => unknown_server(),
                 }
             }
-            Lookup::Apart(services, why, source) => {
+            DnsAnswer::OnOtherNetwork(services, why, source) => {
                 let obstacle = Some(DockerObstacle { why, source });
                 match self.best_service(services, port) {
-                    Some(service) => Destination::Found(Found { obstacle, ..service }),
+                    Some(service) => Destination::Found(ResolvedService { obstacle, ..service }),
                     None => unknown_server(),
                 }
             }
-            Lookup::Loopback { containers, is_of_host } => {
+            DnsAnswer::Loopback { containers, is_of_host } => {
                 match self.best_service(containers, port) {
                     Some(service) if service.listens_at(self.set, port) => {
                         Destination::Found(service)
@@ -276,14 +283,16 @@ impl<'s> Network<'s> {
                     _ => Destination::Loopback { is_of_host },
                 }
             }
-            Lookup::Missing(absence) => self.no_such_service("service", host, namespace, absence),
-            Lookup::External => Destination::External,
-            Lookup::Unknown(why) => Destination::Unknown(why.into()),
+            DnsAnswer::Missing(absence) => {
+                self.no_such_service("service", host, namespace, absence)
+            }
+            DnsAnswer::External => Destination::External,
+            DnsAnswer::Unknown(why) => Destination::Unknown(why.into()),
         }
     }
 
     /// Picks a Service that leads to a server or a proxy, preferably one that listens at `port`.
-    fn best_service(&self, services: Vec<&'s Object>, port: u16) -> Option<Found<'s>> {
+    fn best_service(&self, services: Vec<&'s Object>, port: u16) -> Option<ResolvedService<'s>> {
         let mut usable = Vec::new();
         for service in services {
             if let Destination::Found(resolved) = self.follow_service(service, None) {
@@ -309,7 +318,7 @@ impl<'s> Network<'s> {
         let has_other_dns = has_host_network
             || matches!(json::text(pod, "/dnsPolicy"), "None" | "Default")
             || !json::list(pod, "/dnsConfig/searches").is_empty();
-        let absence = Source::written_if(
+        let absence = FactSource::written_if(
             !has_other_dns,
             "the pod's own DNS settings do not resolve this name",
         );
@@ -318,7 +327,12 @@ impl<'s> Network<'s> {
 
     /// Resolves a host by the cluster's DNS. `absence` says how it is known that a name without a
     /// Service does not resolve.
-    fn resolve_in_cluster(&self, host: &str, client: &Object, absence: Source) -> Destination<'s> {
+    fn resolve_in_cluster(
+        &self,
+        host: &str,
+        client: &Object,
+        absence: FactSource,
+    ) -> Destination<'s> {
         let short_host = strip_cluster_suffix(host);
         let has_cluster_suffix = short_host.is_some();
         let labels: Vec<&str> = short_host.unwrap_or(host).split('.').collect();
@@ -365,7 +379,7 @@ impl<'s> Network<'s> {
         &self,
         name: &str,
         namespace: &str,
-        absence: Source,
+        absence: FactSource,
     ) -> Destination<'s> {
         let creator = self.service_creators.iter().find(|creator| name.contains(creator.name()));
         if let Some(creator) = creator {
@@ -398,19 +412,19 @@ impl<'s> Network<'s> {
         kind: &str,
         name: &str,
         namespace: &str,
-        absence: Source,
+        absence: FactSource,
     ) -> Destination<'s> {
         let services = self.redis_in(namespace).iter().flat_map(|redis| &redis.server.services);
         let known_names =
             services.filter_map(|service| self.set.get(&service.key)).map(Object::written_name);
         let nearest = known_names
-            .min_by_key(|known| (!is_nearly(known, name), known.ends_with("headless"), *known));
+            .min_by_key(|known| (!is_typo_of(known, name), known.ends_with("headless"), *known));
 
-        let is_misspelled = nearest.is_some_and(|known| is_nearly(known, name));
+        let is_misspelled = nearest.is_some_and(|known| is_typo_of(known, name));
         let source = if is_misspelled {
             absence
-        } else if absence == Source::Written {
-            Source::inferred(NOT_ELSEWHERE)
+        } else if absence == FactSource::Written {
+            FactSource::inferred(NOT_ELSEWHERE)
         } else {
             return Destination::Unknown(format!(
                 "there is no {kind} {name}, and its network may have other hosts"
@@ -436,9 +450,9 @@ impl<'s> Network<'s> {
 
         let selected: Vec<ObjectKey> = self
             .set
-            .candidates(service)
+            .selectable_workloads(service)
             .iter()
-            .filter(|workload| leads_to(service, workload))
+            .filter(|workload| service_selects(service, workload))
             .map(|workload| workload.object.key())
             .collect();
         let Some(first_workload) = selected.first() else {
@@ -467,10 +481,10 @@ impl<'s> Network<'s> {
 
         let namespace = service.namespace();
         let pod_prefix = pod.map(|pod| format!("{pod}.")).unwrap_or_default();
-        Destination::Found(Found {
+        Destination::Found(ResolvedService {
             service,
             host: format!("{pod_prefix}{name}.{namespace}.svc.cluster.local"),
-            is_pinned: pod.is_some(),
+            names_one_pod: pod.is_some(),
             servers,
             proxy,
             port: None,
@@ -499,7 +513,7 @@ impl<'s> Network<'s> {
         Destination::Missing {
             why,
             namespace: service.namespace().into(),
-            source: Source::written_if(has_name_of_server, NOT_ELSEWHERE),
+            source: FactSource::written_if(has_name_of_server, NOT_ELSEWHERE),
         }
     }
 
@@ -567,7 +581,7 @@ fn strip_cluster_suffix(host: &str) -> Option<&str> {
 
 /// One port of a Service at which a server or a proxy answers.
 #[derive(Clone, Copy)]
-pub(super) struct Entrance<'s> {
+pub(super) struct ServiceEntrance<'s> {
     pub(super) port: u16,
     pub(super) tls: bool,
     pub(super) workload: &'s ObjectKey,
@@ -575,7 +589,7 @@ pub(super) struct Entrance<'s> {
     pub(super) server: Option<NetworkServer<'s>>,
 }
 
-impl Entrance<'_> {
+impl ServiceEntrance<'_> {
     pub(super) fn is_sentinel(&self) -> bool {
         self.server.is_some_and(|server| server.is_sentinel)
     }
@@ -591,15 +605,15 @@ impl Entrance<'_> {
     }
 }
 
-impl<'s> Found<'s> {
+impl<'s> ResolvedService<'s> {
     /// Returns the ports of the Service at which its proxy or one of its servers answers.
-    pub(super) fn entrances(&self, set: &Index<'_>) -> Vec<Entrance<'s>> {
+    pub(super) fn entrances(&self, set: &ObjectIndex<'_>) -> Vec<ServiceEntrance<'s>> {
         let mut entrances = Vec::new();
 
         if let Some(proxy) = self.proxy {
             let key = self.service.key();
             for service in proxy.services.iter().filter(|service| service.key == key) {
-                entrances.push(Entrance {
+                entrances.push(ServiceEntrance {
                     port: service.port,
                     tls: service.tls,
                     workload: &proxy.id.workload,
@@ -614,10 +628,14 @@ impl<'s> Found<'s> {
         entrances
     }
 
-    fn server_entrances(&self, set: &Index<'_>, target: NetworkServer<'s>) -> Vec<Entrance<'s>> {
+    fn server_entrances(
+        &self,
+        set: &ObjectIndex<'_>,
+        target: NetworkServer<'s>,
+    ) -> Vec<ServiceEntrance<'s>> {
         let server = target.server;
         let workload = &server.id.workload;
-        let entrance = |port, tls| Entrance { port, tls, workload, server: Some(target) };
+        let entrance = |port, tls| ServiceEntrance { port, tls, workload, server: Some(target) };
         let mut entrances = Vec::new();
 
         if is_headless(self.service) {
@@ -641,12 +659,12 @@ impl<'s> Found<'s> {
         entrances
     }
 
-    fn listens_at(&self, set: &Index<'_>, port: u16) -> bool {
+    fn listens_at(&self, set: &ObjectIndex<'_>, port: u16) -> bool {
         self.entrances(set).iter().any(|entrance| entrance.port == port)
     }
 
     /// Whether the manifests show every port of the Service's pods that leads to Redis.
-    pub(super) fn has_known_ports(&self, network: &Network<'_>) -> bool {
+    pub(super) fn has_known_ports(&self, network: &RedisNetwork<'_>) -> bool {
         self.proxy.is_none()
             && self.servers.iter().all(|target| network.server_has_known_ports(target.server))
     }

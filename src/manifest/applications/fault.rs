@@ -1,24 +1,24 @@
 //! The ways in which an application's connection to Redis can be misconfigured, and how certain
 //! the manifests make each of them.
 
-use crate::manifest::{Place, Source, redis::roles::clients::configured::Sources};
+use crate::manifest::{FactSource, Place, redis::roles::clients::configured::FactSources};
 use std::iter;
 
 /// A reason why a connection fails, found by reading the manifests.
 #[derive(Clone, Debug)]
-pub(crate) struct Fault {
-    pub(crate) kind: FaultKind,
+pub(crate) struct ConnectionFault {
+    pub(crate) kind: ConnectionFaultKind,
     /// The cause, without the client's name.
     pub(crate) why: String,
     pub(crate) place: Place,
-    /// How the facts about Redis or the network are known. [`Sources`] says the same for the facts
+    /// How the facts about Redis or the network are known. [`FactSources`] says the same for the facts
     /// about the client.
-    pub(crate) source: Source,
+    pub(crate) source: FactSource,
 }
 
 /// The kinds of faults, in the order in which a connecting client runs into them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum FaultKind {
+pub(crate) enum ConnectionFaultKind {
     /// A setting keeps the application from connecting.
     SwitchedOff,
     /// The URL cannot be parsed.
@@ -41,29 +41,32 @@ pub(crate) enum FaultKind {
     Replica,
 }
 
-impl FaultKind {
+impl ConnectionFaultKind {
     /// Whether the connection works until a restart or a failover.
-    pub(crate) fn needs_event(self) -> bool {
+    pub(crate) fn needs_restart_or_failover(self) -> bool {
         self >= Self::UserLost
     }
 }
 
-impl Sources {
+impl FactSources {
     /// Returns the sources of the client's facts that a fault of this kind rests on. The host is
     /// always one of these facts.
-    pub(crate) fn of(&self, kind: Option<FaultKind>) -> impl Iterator<Item = &Source> {
+    pub(crate) fn relevant_to(
+        &self,
+        kind: Option<ConnectionFaultKind>,
+    ) -> impl Iterator<Item = &FactSource> {
         let specific = match kind {
-            Some(FaultKind::Port) => vec![&self.port],
-            Some(FaultKind::Tls) => vec![&self.tls],
-            Some(FaultKind::Login) => vec![&self.user, &self.password],
-            Some(FaultKind::UserLost) => vec![&self.user],
-            Some(FaultKind::Database) => vec![&self.database],
+            Some(ConnectionFaultKind::Port) => vec![&self.port],
+            Some(ConnectionFaultKind::Tls) => vec![&self.tls],
+            Some(ConnectionFaultKind::Login) => vec![&self.user, &self.password],
+            Some(ConnectionFaultKind::UserLost) => vec![&self.user],
+            Some(ConnectionFaultKind::Database) => vec![&self.database],
             Some(
-                FaultKind::SwitchedOff
-                | FaultKind::Url
-                | FaultKind::Host
-                | FaultKind::Blocked
-                | FaultKind::Replica,
+                ConnectionFaultKind::SwitchedOff
+                | ConnectionFaultKind::Url
+                | ConnectionFaultKind::Host
+                | ConnectionFaultKind::Blocked
+                | ConnectionFaultKind::Replica,
             )
             | None => Vec::new(),
         };
@@ -71,12 +74,12 @@ impl Sources {
     }
 
     /// Whether the files alone show that the connection fails from the start.
-    pub(crate) fn prove(&self, fault: &Fault) -> bool {
-        if fault.kind.needs_event() {
+    pub(crate) fn prove(&self, fault: &ConnectionFault) -> bool {
+        if fault.kind.needs_restart_or_failover() {
             return false;
         }
 
-        let mut sources = self.of(Some(fault.kind)).chain([&fault.source]);
-        sources.all(|source| *source <= Source::Written)
+        let mut sources = self.relevant_to(Some(fault.kind)).chain([&fault.source]);
+        sources.all(|source| *source <= FactSource::Written)
     }
 }

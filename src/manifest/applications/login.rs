@@ -1,19 +1,19 @@
 //! Determines how a client logs in, and whether the manifests show that Redis refuses that login.
 
 use super::{
-    Fault, FaultKind,
-    client::{Client, has_hidden_settings},
-    destination::Network,
+    ConnectionFault, ConnectionFaultKind,
+    client::{ClientContainer, has_hidden_settings},
+    destination::RedisNetwork,
 };
 use crate::{
-    base::redact::names::{Kind, usual_words},
+    base::redact::names::{SecretKind, usual_words},
     manifest::{
-        Container, Index, Source, Workload,
+        Container, FactSource, ObjectIndex, Workload,
         redis::roles::{
             Config, Redis, Variable,
             clients::{
-                configured::Configured,
-                settings::{Setting, is_placeholder},
+                configured::ConfiguredAddress,
+                settings::{ContainerSetting, is_placeholder},
             },
         },
         render::compose::STAND_IN_PASSWORD,
@@ -31,7 +31,7 @@ pub(crate) const NEEDLESS_PASSWORD: [&str; 2] =
 
 /// The credentials that a client sends.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Login {
+pub(crate) enum ClientLogin {
     Anonymous,
     Given {
         /// `None` for the default user.
@@ -42,7 +42,7 @@ pub(crate) enum Login {
     Ours,
 }
 
-impl Login {
+impl ClientLogin {
     /// Returns the ACL user, unless that is the default user.
     pub(crate) fn user(&self) -> Option<&str> {
         if let Self::Given { user, .. } = self { user.as_deref() } else { None }
@@ -50,7 +50,7 @@ impl Login {
 }
 
 /// Hides the password.
-impl fmt::Debug for Login {
+impl fmt::Debug for ClientLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Login")
     }
@@ -58,31 +58,31 @@ impl fmt::Debug for Login {
 
 /// The login that a client's settings give it.
 pub(super) struct ConfiguredLogin {
-    pub(super) login: Login,
+    pub(super) login: ClientLogin,
     /// Why the client's own password cannot be tested.
     pub(super) why_unknown: Option<String>,
 }
 
 impl ConfiguredLogin {
-    fn known(login: Login) -> Self {
+    fn known(login: ClientLogin) -> Self {
         Self { login, why_unknown: None }
     }
 
     fn unknown(why: &str) -> Self {
         let why_unknown = Some(format!("its password was not tested: {why}"));
-        Self { login: Login::Ours, why_unknown }
+        Self { login: ClientLogin::Ours, why_unknown }
     }
 }
 
 /// Reads the login that belongs to one address of a client.
 pub(super) fn read(
-    set: &Index<'_>,
-    configured: &Configured<'_>,
-    client: &Client<'_>,
+    set: &ObjectIndex<'_>,
+    configured: &ConfiguredAddress<'_>,
+    client: &ClientContainer<'_>,
     redis: &Redis,
 ) -> ConfiguredLogin {
     if may_only_wait_for_port(configured) {
-        return ConfiguredLogin::known(Login::Ours);
+        return ConfiguredLogin::known(ClientLogin::Ours);
     }
 
     let address = &configured.address;
@@ -90,7 +90,7 @@ pub(super) fn read(
     let password = credential(address.password.as_deref(), configured.password, redis);
     let (Some(user), Some(password)) = (user, password) else {
         if client.settings.iter().any(|setting| has_same_secret(setting, redis)) {
-            return ConfiguredLogin::known(Login::Ours);
+            return ConfiguredLogin::known(ClientLogin::Ours);
         }
         return ConfiguredLogin::unknown("no file holds it");
     };
@@ -108,11 +108,11 @@ pub(super) fn read(
 
     let is_default_user = user.is_empty() || user == "default";
     let user = if is_default_user { None } else { Some(user) };
-    ConfiguredLogin::known(Login::Given { user, password })
+    ConfiguredLogin::known(ClientLogin::Given { user, password })
 }
 
 /// Whether an address may belong to a script that waits for the port, and so never logs in.
-fn may_only_wait_for_port(configured: &Configured<'_>) -> bool {
+fn may_only_wait_for_port(configured: &ConfiguredAddress<'_>) -> bool {
     let is_bare_host = !configured.address.is_url && configured.address.password.is_none();
     let setting = configured.setting;
     is_bare_host && (setting.name.is_empty() || setting.has_word(&["wait"]))
@@ -122,7 +122,7 @@ fn may_only_wait_for_port(configured: &Configured<'_>) -> bool {
 /// is empty if the client has none, and `None` if the manifests do not show it.
 fn credential(
     in_address: Option<&str>,
-    setting: Option<&Setting>,
+    setting: Option<&ContainerSetting>,
     redis: &Redis,
 ) -> Option<String> {
     if let Some(text) = in_address {
@@ -131,7 +131,7 @@ fn credential(
     }
 
     let Some(setting) = setting else { return Some(String::new()) };
-    match setting.known() {
+    match setting.known_value() {
         // Laravel reads this word as no value.
         Some("null") => Some(String::new()),
         Some(value) => Some(value.to_owned()),
@@ -143,16 +143,16 @@ fn credential(
 /// Returns the login for an address that comes without a password. The client is anonymous unless
 /// it may get the password in another way.
 fn login_without_password(
-    configured: &Configured<'_>,
-    client: &Client<'_>,
+    configured: &ConfiguredAddress<'_>,
+    client: &ClientContainer<'_>,
     redis: &Redis,
 ) -> ConfiguredLogin {
     if needs_no_login(redis) {
-        return ConfiguredLogin::known(Login::Anonymous);
+        return ConfiguredLogin::known(ClientLogin::Anonymous);
     }
 
     let settings = &client.settings;
-    let password_words = usual_words(&[Kind::Password, Kind::Auth, Kind::Secret]);
+    let password_words = usual_words(&[SecretKind::Password, SecretKind::Auth, SecretKind::Secret]);
     let possible_password = settings
         .iter()
         .find(|setting| may_hold_password(setting, &password_words, redis))
@@ -170,11 +170,11 @@ fn login_without_password(
     if settings.iter().any(|setting| has_same_value(setting, redis)) {
         return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
     }
-    ConfiguredLogin::known(Login::Anonymous)
+    ConfiguredLogin::known(ClientLogin::Anonymous)
 }
 
 /// Whether the name, the source or the value of a setting suggests that it is the Redis password.
-fn may_hold_password(setting: &Setting, password_words: &[&str], redis: &Redis) -> bool {
+fn may_hold_password(setting: &ContainerSetting, password_words: &[&str], redis: &Redis) -> bool {
     let is_password = setting.has_word(password_words) || setting.name == "-a";
     let is_empty = matches!(setting.value.as_deref(), Some("" | "null"));
     let is_for_redis = setting.has_product_name()
@@ -184,18 +184,18 @@ fn may_hold_password(setting: &Setting, password_words: &[&str], redis: &Redis) 
         return true;
     }
 
-    let is_stand_in = setting.known() == Some(STAND_IN_PASSWORD);
+    let is_stand_in = setting.known_value() == Some(STAND_IN_PASSWORD);
     has_same_secret(setting, redis) || (has_same_value(setting, redis) && !is_stand_in)
 }
 
 /// Whether a setting comes from the same key of the same Secret or ConfigMap as Redis's password.
-fn has_same_secret(setting: &Setting, redis: &Redis) -> bool {
+fn has_same_secret(setting: &ContainerSetting, redis: &Redis) -> bool {
     setting.holder.is_some()
         && redis.password.as_ref().is_some_and(|password| password.source == setting.holder)
 }
 
 /// Whether the value of a setting equals Redis's password.
-fn has_same_value(setting: &Setting, redis: &Redis) -> bool {
+fn has_same_value(setting: &ContainerSetting, redis: &Redis) -> bool {
     setting.value.is_some() && server_password(redis) == setting.value.as_deref()
 }
 
@@ -206,7 +206,10 @@ fn server_password(redis: &Redis) -> Option<&str> {
 
 /// Finds the password of a Grafana data source. It is in a section below the address, and the next
 /// address begins another data source.
-fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Option<&'s Setting> {
+fn password_of_data_source<'s>(
+    address: &ContainerSetting,
+    settings: &'s [ContainerSetting],
+) -> Option<&'s ContainerSetting> {
     let name = format!("{}.secureJsonData.password", address.name.strip_suffix(".url")?);
     let below = settings.iter().filter(|other| {
         other.place.file == address.place.file && other.place.line > address.place.line
@@ -215,7 +218,7 @@ fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Op
 }
 
 /// Whether a run gives this Redis a made-up password in place of the one it has in production.
-fn has_stand_in_password(set: &Index<'_>, redis: &Redis) -> bool {
+fn has_stand_in_password(set: &ObjectIndex<'_>, redis: &Redis) -> bool {
     if let Some(password) = server_password(redis) {
         let is_template = password.contains(['<', '{']) && is_placeholder(password);
         return password == STAND_IN_PASSWORD || is_template;
@@ -229,7 +232,7 @@ fn has_stand_in_password(set: &Index<'_>, redis: &Redis) -> bool {
         .any(|container| has_unknown_settings(set, &container))
 }
 
-fn has_unknown_settings(set: &Index<'_>, container: &Container<'_>) -> bool {
+fn has_unknown_settings(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     has_hidden_settings(set, container) || set.environment(container).iter().any(has_unknown_value)
 }
 
@@ -242,9 +245,12 @@ fn has_unknown_value(variable: &Variable) -> bool {
 
 /// Returns how it is known that a client has no password. A URL has a place for a password, so its
 /// absence means something. A bare host has no such place.
-pub(super) fn absence(configured: &Configured<'_>, client: &Client<'_>) -> Source {
+pub(super) fn source_of_missing_password(
+    configured: &ConfiguredAddress<'_>,
+    client: &ClientContainer<'_>,
+) -> FactSource {
     let is_complete = configured.address.is_url || configured.password.is_some();
-    Source::written_if(
+    FactSource::written_if(
         is_complete && !client.has_own_files(),
         "the application has no password in its code or its files",
     )
@@ -263,7 +269,7 @@ fn needs_no_login(redis: &Redis) -> bool {
 
 /// Returns the ACL users that Redis starts with, each as the words of its `user` line: the name,
 /// then the rules. Returns `None` if the manifests do not show all of them.
-fn acl_users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
+fn acl_users(set: &ObjectIndex<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
     if redis.hidden_start.is_some() {
         return None;
     }
@@ -275,7 +281,7 @@ fn acl_users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
     let workload = Workload::of(set.get(&id.workload)?)?;
     let container = workload.containers().find(|container| container.pointer == id.pointer)?;
     let acl_file = set.mounted_files(&container).into_iter().find(|file| file.path == acl_path)?;
-    user_lines(&Config::of_text(&acl_file.content)).filter(|users| !users.is_empty())
+    user_lines(&Config::from_text(&acl_file.content)).filter(|users| !users.is_empty())
 }
 
 /// Returns the words of each `user` line, or `None` if a line is known only at run time.
@@ -329,15 +335,15 @@ fn rule_may_accept(rule: &str, password: Option<&str>) -> bool {
 
 /// Returns the fault of a login, if the manifests alone show one.
 pub(super) fn fault(
-    network: &Network<'_>,
-    login: &Login,
-    configured: &Configured<'_>,
+    network: &RedisNetwork<'_>,
+    login: &ClientLogin,
+    configured: &ConfiguredAddress<'_>,
     redis: &Redis,
-) -> Option<Fault> {
+) -> Option<ConnectionFault> {
     let password = match login {
-        Login::Ours => return None,
-        Login::Anonymous => None,
-        Login::Given { password, .. } => Some(password.as_str()),
+        ClientLogin::Ours => return None,
+        ClientLogin::Anonymous => None,
+        ClientLogin::Given { password, .. } => Some(password.as_str()),
     };
     let user = login.user();
     let users = acl_users(network.set, redis)?;
@@ -346,15 +352,15 @@ pub(super) fn fault(
     let rules = users.iter().find(|words| words.first().is_some_and(|name| name == user_name));
     if let Some(rules) = rules {
         let why = acl_refusal(rules, password)?;
-        if !network.user_makers().is_empty() {
+        if !network.acl_user_creators().is_empty() {
             // A command may change the user after Redis has started.
             return None;
         }
         let setting = configured.password.unwrap_or(configured.setting);
-        return Some(login_fault(why, setting, Source::Written));
+        return Some(login_fault(why, setting, FactSource::Written));
     }
 
-    if user.is_some() && network.user_makers().is_empty() {
+    if user.is_some() && network.acl_user_creators().is_empty() {
         return Some(undefined_user_fault(configured, &users));
     }
     if redis.server.config.setting("aclfile").is_some() {
@@ -368,8 +374,11 @@ pub(super) fn fault(
 
 /// Returns the fault of an ACL user that is not among the `defined_users`, and that nothing
 /// creates.
-fn undefined_user_fault(configured: &Configured<'_>, defined_users: &[Vec<String>]) -> Fault {
-    let source = Source::written_if(
+fn undefined_user_fault(
+    configured: &ConfiguredAddress<'_>,
+    defined_users: &[Vec<String>],
+) -> ConnectionFault {
+    let source = FactSource::written_if(
         !defined_users.is_empty(),
         "its library sends the user name and nothing else creates that user",
     );
@@ -382,49 +391,54 @@ fn undefined_user_fault(configured: &Configured<'_>, defined_users: &[Vec<String
 
 /// Returns a fault if a Job creates the ACL user, because Redis forgets that user at a restart.
 fn lost_user_fault(
-    network: &Network<'_>,
-    configured: &Configured<'_>,
+    network: &RedisNetwork<'_>,
+    configured: &ConfiguredAddress<'_>,
     redis: &Redis,
-) -> Option<Fault> {
+) -> Option<ConnectionFault> {
     let namespace = redis.server.id.workload.namespace.as_str();
     let job = network
-        .user_makers()
+        .acl_user_creators()
         .iter()
         .find(|object| object.kind() == "Job" && object.namespace() == namespace)?;
 
     let setting = configured.user.unwrap_or(configured.setting);
-    Some(Fault {
-        kind: FaultKind::UserLost,
+    Some(ConnectionFault {
+        kind: ConnectionFaultKind::UserLost,
         why: format!("Job {} creates its ACL user once, and no config file defines it", job.name()),
         place: setting.place.clone(),
-        source: Source::Written,
+        source: FactSource::Written,
     })
 }
 
 /// Compares the password of the default user with the `requirepass` of Redis.
 fn requirepass_fault(
     password: Option<&str>,
-    configured: &Configured<'_>,
+    configured: &ConfiguredAddress<'_>,
     redis: &Redis,
-) -> Option<Fault> {
+) -> Option<ConnectionFault> {
     let password_setting = configured.password.unwrap_or(configured.setting);
     match (password, &redis.password) {
-        (None, Some(_)) => Some(login_fault(NO_PASSWORD, configured.setting, Source::Written)),
+        (None, Some(_)) => Some(login_fault(NO_PASSWORD, configured.setting, FactSource::Written)),
         (Some(password), Some(required)) => {
             if required.value.as_ref()?.trim() == password.trim() {
                 return None;
             }
             let why = "its password is not that of Redis";
-            Some(login_fault(why, password_setting, Source::Written))
+            Some(login_fault(why, password_setting, FactSource::Written))
         }
         (Some(_), None) if needs_no_login(redis) => {
             let [why, assumption] = NEEDLESS_PASSWORD;
-            Some(login_fault(why, password_setting, Source::inferred(assumption)))
+            Some(login_fault(why, password_setting, FactSource::inferred(assumption)))
         }
         _ => None,
     }
 }
 
-fn login_fault(why: &str, setting: &Setting, source: Source) -> Fault {
-    Fault { kind: FaultKind::Login, why: why.into(), place: setting.place.clone(), source }
+fn login_fault(why: &str, setting: &ContainerSetting, source: FactSource) -> ConnectionFault {
+    ConnectionFault {
+        kind: ConnectionFaultKind::Login,
+        why: why.into(),
+        place: setting.place.clone(),
+        source,
+    }
 }

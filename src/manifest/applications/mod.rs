@@ -19,16 +19,16 @@ mod upgrade;
 mod uses;
 mod workers;
 
-use self::{client::Client, destination::Network, policies::UndecidedLink};
+use self::{client::ClientContainer, destination::RedisNetwork, policies::UndecidedLink};
 use super::{
-    Index, ManifestSet, Object, ObjectKey, Place, Roles, Workload,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload,
     redis::{relevant::left_alone, roles::Redis},
-    render::compose::{Development, Names},
+    render::compose::{ComposeNames, Development},
 };
 use crate::base::redact::Redactor;
-pub(crate) use connection::{Connection, Dial, Outdated, Via, is_for_readers};
-pub(crate) use fault::{Fault, FaultKind};
-pub(crate) use login::{Login, NEEDLESS_PASSWORD};
+pub(crate) use connection::{AppConnection, Dial, Outdated, Via, is_for_readers};
+pub(crate) use fault::{ConnectionFault, ConnectionFaultKind};
+pub(crate) use login::{ClientLogin, NEEDLESS_PASSWORD};
 pub(crate) use restore::Restore;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -39,41 +39,41 @@ use std::{
 };
 pub(crate) use upgrade::{changed_configuration, is_reloaded};
 pub use uses::Use;
-pub(crate) use uses::{Origin, Purpose};
+pub(crate) use uses::{RedisPurpose, UseOrigin};
 pub(crate) use workers::{RunApplications, Workers, likely_workers};
 
 /// The result of analyzing all applications of a set.
 #[derive(Default)]
-pub(crate) struct Applications {
+pub(crate) struct ApplicationAnalysis {
     /// The distinct connections. Clients with equal connections share one entry.
-    pub(crate) connections: Vec<Connection>,
+    pub(crate) connections: Vec<AppConnection>,
     /// The Compose names of the whole set, of which a run applies only a part.
-    pub(crate) names: Names,
+    pub(crate) names: ComposeNames,
     /// For each Redis workload, the indices of its entries in `connections`.
     by_redis: HashMap<ObjectKey, Vec<usize>>,
     /// For each Redis workload, one list of purposes per address that leads to it.
-    hints: HashMap<ObjectKey, Vec<Vec<Purpose>>>,
+    hints: HashMap<ObjectKey, Vec<Vec<RedisPurpose>>>,
     /// The restore of each Redis workload that has one.
     restores: HashMap<ObjectKey, Restore>,
     /// The workloads that have an address of a Redis.
     clients: BTreeSet<ObjectKey>,
     /// The workloads that only use Redis. Nothing that a test needs comes from their images.
-    users: HashSet<ObjectKey>,
+    pure_clients: HashSet<ObjectKey>,
     /// For each Redis workload, the namespaces, Services and policies that decide whether its
     /// connections work.
     surroundings: BTreeMap<ObjectKey, BTreeMap<ObjectKey, Object>>,
     /// The passwords of the clients, which reports must redact.
     passwords: BTreeSet<String>,
-    /// [`Usage::unknown_policy`] by namespace.
+    /// [`RedisUsage::unknown_policy`] by namespace.
     unknown_policies: HashMap<String, String>,
-    /// [`Usage::undecided_links`] by namespace.
+    /// [`RedisUsage::undecided_links`] by namespace.
     undecided_links: HashMap<String, Vec<UndecidedLink>>,
     /// The Redis workloads that belong to a Compose project for development.
     for_development: HashMap<ObjectKey, Development>,
 }
 
 /// Hides the passwords.
-impl fmt::Debug for Applications {
+impl fmt::Debug for ApplicationAnalysis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Applications")
             .field("connections", &self.connections)
@@ -83,12 +83,12 @@ impl fmt::Debug for Applications {
 
 /// The way in which the applications use one Redis.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Usage {
-    pub(crate) connections: Vec<Connection>,
+pub(crate) struct RedisUsage {
+    pub(crate) connections: Vec<AppConnection>,
     /// `None` if the use of the Redis is unknown.
-    pub(crate) purpose: Option<Purpose>,
+    pub(crate) purpose: Option<RedisPurpose>,
     /// The evidence that one client uses the Redis as a cache, whatever the others do.
-    pub(crate) cache: Option<Purpose>,
+    pub(crate) cache: Option<RedisPurpose>,
     pub(crate) restore: Option<Restore>,
     /// Why the NetworkPolicies that isolate the Redis are not all that decides who can reach it.
     pub(crate) unknown_policy: Option<String>,
@@ -104,14 +104,14 @@ pub(crate) struct Usage {
     pub(crate) needs_no_advice: bool,
 }
 
-impl Usage {
+impl RedisUsage {
     pub(crate) fn kind(&self) -> Option<Use> {
         self.purpose.as_ref().map(|purpose| purpose.kind)
     }
 
     /// Whether the user has stated the use.
     pub(crate) fn is_stated(&self) -> bool {
-        self.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Stated)
+        self.purpose.as_ref().is_some_and(|purpose| purpose.origin == UseOrigin::Stated)
     }
 
     /// Whether the user or a setting of a client says that the Redis is a cache, which grows until
@@ -124,24 +124,24 @@ impl Usage {
 
     /// Whether a client or the user shows that the data of the Redis must be kept.
     pub(crate) fn needs_data(&self) -> bool {
-        self.purpose
-            .as_ref()
-            .is_some_and(|purpose| purpose.kind != Use::Cache && purpose.origin != Origin::Settings)
+        self.purpose.as_ref().is_some_and(|purpose| {
+            purpose.kind != Use::Cache && purpose.origin != UseOrigin::Settings
+        })
     }
 }
 
-impl Applications {
-    pub(crate) fn of_set(set: &ManifestSet) -> Self {
-        let index = Index::of(set);
-        Self::of(&index, &Roles::of_index(&index))
+impl ApplicationAnalysis {
+    pub(crate) fn from_set(set: &ManifestSet) -> Self {
+        let index = ObjectIndex::new(set);
+        Self::analyze(&index, &Roles::from_index(&index))
     }
 
     /// Analyzes the applications of a set. The result is empty if the set has no Redis.
-    pub(crate) fn of(set: &Index<'_>, roles: &Roles) -> Self {
+    pub(crate) fn analyze(set: &ObjectIndex<'_>, roles: &Roles) -> Self {
         let mut applications = Self::default();
         let Some(first_redis) = roles.redis.first() else { return applications };
         let proxies = roles.proxies(set);
-        let network = Network::of(set, roles, &proxies);
+        let network = RedisNetwork::new(set, roles, &proxies);
 
         let mut connections = applications.read_workloads(&network, roles, &proxies);
         cross_check::weigh_bundled_settings(&mut connections);
@@ -163,24 +163,25 @@ impl Applications {
         }
 
         Self {
-            for_development: development_workloads(set.all),
-            unknown_policies: policies::enforced_in_part(set, roles),
+            for_development: development_workloads(set.manifests),
+            unknown_policies: policies::partly_enforced_by_namespace(set, roles),
             undecided_links: policies::undecided_links(set, roles),
             restores: restores_by_redis(set, roles),
-            names: Names::of(set.all),
+            names: ComposeNames::for_set(set.manifests),
             ..applications
         }
     }
 
     /// Reads the connections of a set that has no Redis.
-    pub(crate) fn without_redis(set: &Index<'_>) -> Self {
+    pub(crate) fn without_redis(set: &ObjectIndex<'_>) -> Self {
         let roles = Roles::default();
-        let network = Network::of(set, &roles, &[]);
+        let network = RedisNetwork::new(set, &roles, &[]);
 
         let mut applications = Self::default();
-        for workload in set.all.workloads() {
+        for workload in set.manifests.workloads() {
             for container in workload.containers().filter(|container| !container.init) {
-                let connections = applications.read(&network, &Client::of(set, &container));
+                let connections =
+                    applications.read_container(&network, &ClientContainer::new(set, &container));
                 applications.connections.extend(connections);
             }
         }
@@ -190,8 +191,8 @@ impl Applications {
     /// Adds a connection. If an equal one exists, adds only its clients to that one.
     fn add_connection(
         &mut self,
-        set: &Index<'_>,
-        connection: Connection,
+        set: &ObjectIndex<'_>,
+        connection: AppConnection,
         indices_by_hash: &mut BTreeMap<u64, usize>,
     ) {
         let hash = hash_without_clients(&connection);
@@ -199,7 +200,7 @@ impl Applications {
         if let Some(equal) = self.connections.get_mut(index) {
             equal.clients.extend(connection.clients);
             equal.clients.dedup();
-            equal.is_of_setup &= connection.is_of_setup;
+            equal.is_cluster_setup &= connection.is_cluster_setup;
             equal.doubtful.extend(connection.doubtful);
             return;
         }
@@ -215,33 +216,38 @@ impl Applications {
     }
 
     /// Returns the connections to a Redis workload.
-    fn connections_to(&self, redis: &ObjectKey) -> Vec<&Connection> {
+    fn connections_to(&self, redis: &ObjectKey) -> Vec<&AppConnection> {
         let Some(indices) = self.by_redis.get(redis) else { return Vec::new() };
         indices.iter().map(|index| &self.connections[*index]).collect()
     }
 
     /// Returns how the applications use one Redis. `stated` is the use that the config file gives
     /// it.
-    pub(crate) fn usage(&self, redis: &Redis, stated: Option<Use>, hides_findings: bool) -> Usage {
+    pub(crate) fn usage(
+        &self,
+        redis: &Redis,
+        stated: Option<Use>,
+        hides_findings: bool,
+    ) -> RedisUsage {
         let key = &redis.server.id.workload;
         let hints = self.hints.get(key).map_or(&[][..], Vec::as_slice);
         let purpose = match (stated, self.evident_cache(redis)) {
             // `gate` states this use too, so the config file may not be the evidence.
             (Some(Use::Cache), Some(evident)) => {
-                Some(Purpose { origin: Origin::Stated, ..evident.clone() })
+                Some(RedisPurpose { origin: UseOrigin::Stated, ..evident.clone() })
             }
-            (Some(kind), _) => Some(Purpose::stated(kind)),
+            (Some(kind), _) => Some(RedisPurpose::stated(kind)),
             (None, _) => uses::infer(hints, redis),
         };
 
-        let is_written = purpose.as_ref().is_some_and(Purpose::is_written);
+        let is_written = purpose.as_ref().is_some_and(RedisPurpose::is_written);
         let development = self
             .for_development
             .get(key)
             .copied()
             .filter(|sign| hides_findings && sign.outweighs(stated.is_some(), is_written));
 
-        Usage {
+        RedisUsage {
             development,
             connections: self.connections_to(key).into_iter().cloned().collect(),
             purpose,
@@ -255,7 +261,7 @@ impl Applications {
     }
 
     /// Returns the evidence for a cache, if every client and the Redis itself agree on that use.
-    pub(crate) fn evident_cache(&self, redis: &Redis) -> Option<&Purpose> {
+    pub(crate) fn evident_cache(&self, redis: &Redis) -> Option<&RedisPurpose> {
         uses::evident_cache(self.hints.get(&redis.server.id.workload)?, redis)
     }
 
@@ -265,16 +271,16 @@ impl Applications {
     }
 
     pub(crate) fn only_uses_redis(&self, workload: &ObjectKey) -> bool {
-        self.users.contains(workload)
+        self.pure_clients.contains(workload)
     }
 
     /// Returns one sentence about the objects that neither Redis nor its clients need, or `None` if
     /// there are none.
-    pub(crate) fn unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
+    pub(crate) fn describe_unrelated(&self, set: &ManifestSet, roles: &Roles) -> Option<String> {
         // Without a server, there is nothing to be related to.
         roles.servers().next()?;
 
-        let index = Index::of(set);
+        let index = ObjectIndex::new(set);
         let related: HashSet<ObjectKey> =
             index.relevant_with(roles, self.clients.iter()).map(Object::key).collect();
         let unrelated = set.objects.iter().filter(|object| !related.contains(&object.key()));
@@ -283,7 +289,11 @@ impl Applications {
 
     /// Returns one client workload for each connection to this Redis, and the objects that decide
     /// whether those connections work.
-    pub(crate) fn clients_of<'a>(&'a self, set: &'a Index<'a>, redis: &Redis) -> Vec<&'a Object> {
+    pub(crate) fn clients_of<'a>(
+        &'a self,
+        set: &'a ObjectIndex<'a>,
+        redis: &Redis,
+    ) -> Vec<&'a Object> {
         let key = &redis.server.id.workload;
 
         let mut objects = Vec::new();
@@ -303,8 +313,8 @@ impl Applications {
     }
 
     /// Removes the workloads that only use Redis.
-    pub(crate) fn remove_from(&self, objects: &mut Vec<Object>) {
-        objects.retain(|object| !self.users.contains(&object.key()));
+    pub(crate) fn remove_pure_clients(&self, objects: &mut Vec<Object>) {
+        objects.retain(|object| !self.pure_clients.contains(&object.key()));
     }
 
     /// Adds the namespaces, Services and policies that the connections to this Redis depend on.
@@ -323,7 +333,7 @@ impl Applications {
     }
 
     /// Registers the passwords of the clients with the redactor.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
         for password in &self.passwords {
             redactor.secret(password.as_bytes());
         }
@@ -365,7 +375,7 @@ impl Applications {
 }
 
 /// Returns a hash that is equal for connections that differ only in their clients.
-fn hash_without_clients(connection: &Connection) -> u64 {
+fn hash_without_clients(connection: &AppConnection) -> u64 {
     // Two spellings of an address are the same connection if they give the same dial.
     let address = connection.dial.is_none().then_some(&connection.address);
     let fault = connection.fault.as_ref().map(|fault| (fault.kind, &fault.place, &fault.source));
@@ -383,7 +393,11 @@ fn hash_without_clients(connection: &Connection) -> u64 {
 
 /// Adds the objects that a test needs to try a dial: the Service and, if NetworkPolicies decide,
 /// the client's namespace with its policies.
-fn add_objects_of_dial(set: &Index<'_>, dial: &Dial, objects: &mut BTreeMap<ObjectKey, Object>) {
+fn add_objects_of_dial(
+    set: &ObjectIndex<'_>,
+    dial: &Dial,
+    objects: &mut BTreeMap<ObjectKey, Object>,
+) {
     if let Some(service) = set.get(&dial.service) {
         objects.entry(service.key()).or_insert_with(|| service.clone());
     }
@@ -411,8 +425,8 @@ fn development_workloads(set: &ManifestSet) -> HashMap<ObjectKey, Development> {
         .collect()
 }
 
-fn restores_by_redis(set: &Index<'_>, roles: &Roles) -> HashMap<ObjectKey, Restore> {
-    let mounts = restore::by_claim(set);
+fn restores_by_redis(set: &ObjectIndex<'_>, roles: &Roles) -> HashMap<ObjectKey, Restore> {
+    let mounts = restore::claim_mounts(set);
     let mut restores = HashMap::new();
     for redis in &roles.redis {
         if let Some(restore) = restore::find(set, redis, &mounts) {

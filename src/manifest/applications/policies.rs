@@ -4,12 +4,12 @@
 //! Cilium are not enforced, so a connection that one of them may block is reported as undecided.
 
 use crate::manifest::{
-    Index, Object, Place, Roles, Workload,
+    Object, ObjectIndex, Place, Roles, Workload,
     object::{
         json::{self, list},
         network_policy::{
-            Decision, Direction, Pod, added_by_kustomization, decide, left_to_plugin,
-            may_allow_dns, not_evaluated,
+            Direction, PolicyDecision, PolicyPod, added_by_kustomization, blocking_plugin_policy,
+            decide, may_allow_dns, plugin_policy_message,
         },
         pointer,
     },
@@ -48,7 +48,7 @@ pub(crate) struct UndecidedLink {
 }
 
 /// The effect of the network policies on a connection between two workloads.
-pub(super) enum Access {
+pub(super) enum PolicyAccess {
     /// No policy isolates either workload.
     Open,
     /// Policies apply, and they allow the connection.
@@ -66,16 +66,16 @@ pub(super) enum Access {
 /// Decides whether `client` may connect to `server`. `port` is a port of the server's pods, not of
 /// its Service.
 pub(super) fn access(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     client: &Workload<'_>,
     server: &Workload<'_>,
     port: u16,
-) -> Access {
-    let client_pod = Pod::of(set, client);
-    let server_pod = Pod::of(set, server);
+) -> PolicyAccess {
+    let client_pod = PolicyPod::for_workload(set, client);
+    let server_pod = PolicyPod::for_workload(set, server);
 
     let ingress = decide(set, Direction::Ingress, &client_pod, &server_pod, port);
-    if let Decision::Denied(policy) = ingress {
+    if let PolicyDecision::Denied(policy) = ingress {
         return ingress_blocked(policy, client, port);
     }
 
@@ -87,31 +87,38 @@ pub(super) fn access(
 
     let egress = decide(set, Direction::Egress, &client_pod, &server_pod, port);
     match (ingress, egress) {
-        (_, Decision::Denied(policy)) => egress_blocked(policy, &format!("Redis at port {port}")),
-        (Decision::LeftToPlugin(policy), _) | (_, Decision::LeftToPlugin(policy)) => {
-            Access::LeftToPlugin(PluginPolicy::new(policy))
+        (_, PolicyDecision::Denied(policy)) => {
+            egress_blocked(policy, &format!("Redis at port {port}"))
         }
-        (Decision::Unknown(why), _) | (_, Decision::Unknown(why)) => Access::Unknown(why),
-        (Decision::Open, Decision::Open) => Access::Open,
-        _ => Access::Admitted,
+        (PolicyDecision::LeftToPlugin(policy), _) | (_, PolicyDecision::LeftToPlugin(policy)) => {
+            PolicyAccess::LeftToPlugin(PluginPolicy::new(policy))
+        }
+        (PolicyDecision::Unknown(why), _) | (_, PolicyDecision::Unknown(why)) => {
+            PolicyAccess::Unknown(why)
+        }
+        (PolicyDecision::Open, PolicyDecision::Open) => PolicyAccess::Open,
+        _ => PolicyAccess::Admitted,
     }
 }
 
 /// Returns, by namespace, why a run may drop traffic between servers that production allows. That
 /// happens if both a standard policy and a plugin's policy apply, since a run enforces only the
 /// first.
-pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String, String> {
+pub(super) fn partly_enforced_by_namespace(
+    set: &ObjectIndex<'_>,
+    roles: &Roles,
+) -> HashMap<String, String> {
     let mut reasons = HashMap::new();
     for server in roles.servers() {
         let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
-        let pod = Pod::of(set, &workload);
+        let pod = PolicyPod::for_workload(set, &workload);
 
         let plugin_policy = Direction::BOTH
             .into_iter()
             .filter(|direction| !pod.policies(set, *direction).is_empty())
             .find_map(|direction| pod.plugin_policy(set, direction));
         if let Some(policy) = plugin_policy {
-            reasons.insert(pod.namespace.to_owned(), not_evaluated(policy));
+            reasons.insert(pod.namespace.to_owned(), plugin_policy_message(policy));
         }
     }
     reasons
@@ -120,7 +127,7 @@ pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String
 /// Returns the links between servers that a plugin's policy may block, by the namespace that they
 /// lead into.
 pub(super) fn undecided_links(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     roles: &Roles,
 ) -> HashMap<String, Vec<UndecidedLink>> {
     let mut links: HashMap<String, Vec<UndecidedLink>> = HashMap::new();
@@ -179,22 +186,23 @@ fn bus_port(server: &Server) -> Option<u16> {
     configured.or(client_port.checked_add(BUS_PORT_OFFSET))
 }
 
-fn undecided_link(set: &Index<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
+fn undecided_link(set: &ObjectIndex<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
     let client = Workload::of(set.get(&from.id.workload)?)?;
     let server = Workload::of(set.get(&to.id.workload)?)?;
 
     let (client_port, _) = to.entrance();
     let mut ports = vec![client_port];
     ports.extend(bus_port(to));
-    let policy = ports.into_iter().find_map(|port| left_to_plugin(set, &client, &server, port))?;
+    let policy =
+        ports.into_iter().find_map(|port| blocking_plugin_policy(set, &client, &server, port))?;
 
     let policy = PluginPolicy::new(policy);
     Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
 }
 
-fn egress_blocked(policy: &Object, destination: &str) -> Access {
+fn egress_blocked(policy: &Object, destination: &str) -> PolicyAccess {
     let why = format!("NetworkPolicy {} lets it reach no {destination}", policy.name());
-    Access::Blocked { why, place: policy.place_of(Direction::Egress.rules()) }
+    PolicyAccess::Blocked { why, place: policy.place_of(Direction::Egress.rules_pointer()) }
 }
 
 /// The `podSelector` of one peer in an ingress rule.
@@ -241,7 +249,7 @@ fn nearest_selector<'p>(policy: &'p Object, client: &Workload<'_>) -> Option<Pee
 ///
 /// If the client lacks a label, the location is the kustomization that adds the label to the
 /// policy, or else the client's label with the wrong value. Otherwise the location is the policy.
-fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
+fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> PolicyAccess {
     let why = format!("NetworkPolicy {} does not admit its pods at port {port}", policy.name());
 
     if let Some(selector) = nearest_selector(policy, client) {
@@ -252,7 +260,7 @@ fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> Access 
             return missing_label(policy, client, &selector, key, why);
         }
     }
-    Access::Blocked { why, place: policy.place_of("/spec/ingress") }
+    PolicyAccess::Blocked { why, place: policy.place_of("/spec/ingress") }
 }
 
 /// Finds the location to fix when the client does not match the label `key` of a selector.
@@ -262,10 +270,10 @@ fn missing_label(
     selector: &PeerSelector<'_>,
     key: &str,
     why: String,
-) -> Access {
+) -> PolicyAccess {
     if let Some(place) = added_by_kustomization(policy, &selector.pointer, key) {
         let why = format!("{why}, which the kustomization adds to its selectors");
-        return Access::Blocked { why, place };
+        return PolicyAccess::Blocked { why, place };
     }
 
     let place = if client.labels().contains_key(key) {
@@ -274,16 +282,20 @@ fn missing_label(
     } else {
         policy.place_of(&selector.peers_pointer)
     };
-    Access::Blocked { why, place }
+    PolicyAccess::Blocked { why, place }
 }
 
 /// Returns, for each pod selector in the policies of the two workloads' namespaces, whether it
 /// selects the client. The policies treat clients with equal results alike.
-pub(super) fn class(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'_>) -> Vec<bool> {
+pub(super) fn selector_matches(
+    set: &ObjectIndex<'_>,
+    client: &Workload<'_>,
+    server: &Workload<'_>,
+) -> Vec<bool> {
     let policies = [client, server]
         .into_iter()
         .flat_map(|workload| set.of_kind("NetworkPolicy", workload.object.namespace()));
-    let pod = Pod::of(set, client);
+    let pod = PolicyPod::for_workload(set, client);
 
     let mut matches = Vec::new();
     for spec in policies.map(|policy| &policy.json["spec"]) {

@@ -3,7 +3,7 @@
 use crate::{
     base::products,
     manifest::{
-        Container, Index, Place, Workload,
+        Container, ObjectIndex, Place, Workload,
         object::json,
         redis::roles::{Redis, Variable, Volume},
     },
@@ -46,9 +46,9 @@ struct RestoreScript {
 
 /// Lists the claims of the workloads that may restore a backup: those that run to completion, and
 /// Compose services. The claim of a StatefulSet's first pod is also listed without its ordinal.
-pub(super) fn by_claim<'s>(set: &Index<'s>) -> ClaimMounts<'s> {
+pub(super) fn claim_mounts<'s>(set: &ObjectIndex<'s>) -> ClaimMounts<'s> {
     let mut mounts: ClaimMounts<'s> = HashMap::new();
-    for workload in set.all.workloads() {
+    for workload in set.manifests.workloads() {
         if workload.lasts() && !workload.object.is_of_compose() {
             continue;
         }
@@ -71,7 +71,11 @@ pub(super) fn by_claim<'s>(set: &Index<'s>) -> ClaimMounts<'s> {
 
 /// Finds the restore of a Redis: in its own init containers, or else in another workload that
 /// mounts its data volume.
-pub(super) fn find(set: &Index<'_>, redis: &Redis, mounts: &ClaimMounts<'_>) -> Option<Restore> {
+pub(super) fn find(
+    set: &ObjectIndex<'_>,
+    redis: &Redis,
+    mounts: &ClaimMounts<'_>,
+) -> Option<Restore> {
     let key = &redis.server.id.workload;
     let workload = Workload::of(set.get(key)?)?;
     let data_volume = workload.object.str_at(&format!("{}/name", redis.data.mount))?;
@@ -108,7 +112,7 @@ pub(super) fn find(set: &Index<'_>, redis: &Redis, mounts: &ClaimMounts<'_>) -> 
 /// Returns a restore if the container writes the snapshot file of `redis` to `volume`. `title`
 /// names the container in reports.
 fn find_in_container(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     redis: &Redis,
     container: &Container<'_>,
     volume: &str,
@@ -143,7 +147,10 @@ fn find_in_container(
 
 /// Returns the mounted files that a container's command line names, and then the command line
 /// itself. Returns `None` if the container has neither `command` nor `args`.
-fn container_scripts(set: &Index<'_>, container: &Container<'_>) -> Option<Vec<RestoreScript>> {
+fn container_scripts(
+    set: &ObjectIndex<'_>,
+    container: &Container<'_>,
+) -> Option<Vec<RestoreScript>> {
     let items: Vec<_> =
         ["command", "args"].into_iter().flat_map(|field| container.items(field)).collect();
     let (last_pointer, _) = items.last()?;

@@ -40,21 +40,21 @@ fn application(name: &str, namespace: &str, variables: &str) -> String {
     )
 }
 
-fn usage(yaml: &str) -> Usage {
+fn usage(yaml: &str) -> RedisUsage {
     let set = ManifestSet::parse(yaml, "all.yaml").expect("manifests");
-    Applications::of_set(&set).usage(&Roles::of(&set).redis[0], None, true)
+    ApplicationAnalysis::from_set(&set).usage(&Roles::of(&set).redis[0], None, true)
 }
 
-fn summary(connection: &Connection) -> String {
+fn summary(connection: &AppConnection) -> String {
     match connection {
-        Connection { fault: Some(fault), sources, .. } => {
+        AppConnection { fault: Some(fault), sources, .. } => {
             format!("{:?}{}", fault.kind, if sources.prove(fault) { "" } else { "?" })
         }
-        Connection { is_external: true, dial: None, .. } => "external".into(),
-        Connection { unknown: Some(_), dial, .. } => {
+        AppConnection { is_external: true, dial: None, .. } => "external".into(),
+        AppConnection { unknown: Some(_), dial, .. } => {
             if dial.is_some() { "partly unknown" } else { "unknown" }.into()
         }
-        Connection { dial, .. } => {
+        AppConnection { dial, .. } => {
             format!("database {}", dial.as_ref().expect("it can be tried").database)
         }
     }
@@ -183,8 +183,11 @@ fn five_thousand_equal_connections_are_one() {
     let clients: String = (0..5000)
         .map(|number| application(&format!("web-{number}"), "shop", "REDIS_HOST=redis"))
         .collect();
-    let clients: Vec<String> =
-        usage(&(redis("") + &clients)).connections.iter().map(Connection::client).collect();
+    let clients: Vec<String> = usage(&(redis("") + &clients))
+        .connections
+        .iter()
+        .map(AppConnection::describe_clients)
+        .collect();
     assert_eq!(clients, ["Deployment shop/web-0 and 4999 more"]);
 }
 
@@ -282,7 +285,7 @@ fn a_client_and_its_config_file_have_to_do_with_redis() {
         "all.yaml",
     )
     .expect("manifests");
-    let sentence = Applications::of_set(&set).unrelated(&set, &Roles::of(&set));
+    let sentence = ApplicationAnalysis::from_set(&set).describe_unrelated(&set, &Roles::of(&set));
     assert_eq!(
         sentence.as_deref(),
         Some("1 object has nothing to do with Redis and was left alone: 1 Deployment")
@@ -319,7 +322,7 @@ fn a_cache_is_evident_if_redis_and_all_clients_agree(
     )
     .expect("manifests");
     assert_eq!(
-        Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
+        ApplicationAnalysis::from_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
         expected
     );
 }
@@ -344,7 +347,7 @@ fn a_bare_address_in_a_command_says_nothing_of_a_cache(
         + &other;
     let set = ManifestSet::parse(&yaml, "all.yaml").expect("manifests");
     assert_eq!(
-        Applications::of_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
+        ApplicationAnalysis::from_set(&set).evident_cache(&Roles::of(&set).redis[0]).is_some(),
         expected
     );
 }
@@ -381,7 +384,7 @@ fn a_container_that_only_forms_the_cluster_is_no_application(
     let connections = usage(&yaml).connections;
     assert!(
         !connections.is_empty()
-            && connections.iter().all(|connection| connection.is_of_setup == is_of_setup),
+            && connections.iter().all(|connection| connection.is_cluster_setup == is_of_setup),
         "{connections:?}"
     );
 }

@@ -3,12 +3,12 @@
 //! A container reads its variables once, so a workload that is not restarted keeps the old values.
 //! An old client may therefore meet the new Redis, and a new client the old Redis.
 
-use super::{Applications, Connection, Dial, Login, connection::Outdated};
+use super::{AppConnection, ApplicationAnalysis, ClientLogin, Dial, connection::Outdated};
 use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey, Roles, Source, Workload,
+    FactSource, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     object::json,
     redis::roles::{Redis, Variable},
-    render::compose::Names,
+    render::compose::ComposeNames,
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -17,26 +17,26 @@ struct RunningWorkload<'n> {
     /// The workload in the new set.
     workload: Workload<'n>,
     /// How it is known that its pods keep their old settings.
-    source: Source,
+    source: FactSource,
 }
 
 /// A connection that works at first, with its dial.
 #[derive(Clone, Copy)]
 struct DialedConnection<'c> {
-    connection: &'c Connection,
+    connection: &'c AppConnection,
     dial: &'c Dial,
 }
 
 /// Returns the names of the ConfigMaps and Secrets that were added, removed or changed.
 pub(crate) fn changed_configuration(old: &ManifestSet, new: &ManifestSet) -> BTreeSet<String> {
-    let mut names = differing_configuration(old, &Index::of(new));
-    names.extend(differing_configuration(new, &Index::of(old)));
+    let mut names = differing_configuration(old, &ObjectIndex::new(new));
+    names.extend(differing_configuration(new, &ObjectIndex::new(old)));
     names
 }
 
 /// Returns the names of the ConfigMaps and Secrets of `set` that `other` lacks, or has with other
 /// content.
-fn differing_configuration(set: &ManifestSet, other: &Index<'_>) -> BTreeSet<String> {
+fn differing_configuration(set: &ManifestSet, other: &ObjectIndex<'_>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for object in set.of_kind("ConfigMap").chain(set.of_kind("Secret")) {
         let counterpart = other.get(&object.key());
@@ -66,12 +66,15 @@ fn annotation_requests_restart(key: &str, value: &str, changed: &BTreeSet<String
     }
 }
 
-fn variables(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Variable> {
+fn variables(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Variable> {
     workload.containers().flat_map(|container| set.environment(&container)).collect()
 }
 
 /// Returns the name and the value of each variable of a workload.
-fn variable_values(set: &Index<'_>, workload: &Workload<'_>) -> Vec<(String, Option<String>)> {
+fn variable_values(
+    set: &ObjectIndex<'_>,
+    workload: &Workload<'_>,
+) -> Vec<(String, Option<String>)> {
     variables(set, workload).into_iter().map(|variable| (variable.name, variable.value)).collect()
 }
 
@@ -81,8 +84,8 @@ fn running_workloads<'n>(
     new: &'n ManifestSet,
 ) -> HashMap<String, RunningWorkload<'n>> {
     let changed = changed_configuration(old, new);
-    let old_index = Index::of(old);
-    let new_index = Index::of(new);
+    let old_index = ObjectIndex::new(old);
+    let new_index = ObjectIndex::new(new);
 
     let mut running = HashMap::new();
     for workload in new.workloads() {
@@ -99,7 +102,7 @@ fn running_workloads<'n>(
         let has_other_variables =
             variable_values(&old_index, &previous) != variable_values(&new_index, &workload);
         let source =
-            Source::written_if(has_other_variables, "it reads its files only at its start");
+            FactSource::written_if(has_other_variables, "it reads its files only at its start");
         running.insert(workload.object.subject(), RunningWorkload { workload, source });
     }
     running
@@ -114,10 +117,10 @@ fn has_unknown_password(redis: &Redis) -> bool {
 /// Returns the connection of the clients that go on using the `old` connection, although the
 /// manifests give them other settings. Returns `None` if there are no such clients.
 fn outdated_client_connection(
-    old: &Connection,
+    old: &AppConnection,
     new_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
     running: &HashMap<String, RunningWorkload<'_>>,
-) -> Option<Connection> {
+) -> Option<AppConnection> {
     let old_dial = old.working_dial()?;
 
     let mut clients = Vec::new();
@@ -147,7 +150,7 @@ fn outdated_client_connection(
         login: old_dial.login_towards(successor.dial),
         ..old_dial.clone()
     };
-    Some(Connection {
+    Some(AppConnection {
         workload: workload.object.key(),
         place: workload.object.place_of(workload.template),
         address: old.address.clone(),
@@ -160,10 +163,11 @@ fn outdated_client_connection(
     })
 }
 
-impl Connection {
+impl AppConnection {
     /// Returns the dial, unless the manifests show that the connection fails from the start.
     fn working_dial(&self) -> Option<&Dial> {
-        let fails_at_once = self.fault.as_ref().is_some_and(|fault| !fault.kind.needs_event());
+        let fails_at_once =
+            self.fault.as_ref().is_some_and(|fault| !fault.kind.needs_restart_or_failover());
         if fails_at_once { None } else { self.dial.as_ref() }
     }
 }
@@ -178,20 +182,22 @@ impl Dial {
 
     /// Returns the login that this old dial sends to the Redis of the `new` dial. A password that
     /// only one version shows is taken to be the same in both.
-    fn login_towards(&self, new: &Self) -> Login {
+    fn login_towards(&self, new: &Self) -> ClientLogin {
         match (&self.login, &new.login) {
-            (Login::Ours, _) | (Login::Given { .. }, Login::Ours) => new.login.clone(),
+            (ClientLogin::Ours, _) | (ClientLogin::Given { .. }, ClientLogin::Ours) => {
+                new.login.clone()
+            }
             _ => self.login.clone(),
         }
     }
 }
 
-impl Applications {
+impl ApplicationAnalysis {
     /// Analyzes the `new` set, and adds a connection wherever one end may still have the settings
     /// of the `old` set.
-    pub(crate) fn of_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
-        let before = Self::of_set(old);
-        let mut after = Self::of_set(new);
+    pub(crate) fn for_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
+        let before = Self::from_set(old);
+        let mut after = Self::from_set(new);
         let running = running_workloads(old, new);
 
         for connection in &mut after.connections {
@@ -210,14 +216,14 @@ impl Applications {
 
         if !before.names.is_empty() {
             let objects = [&old.objects[..], &new.objects[..]].concat();
-            after.names = Names::of(&ManifestSet { objects, remarks: Vec::new() });
+            after.names = ComposeNames::for_set(&ManifestSet { objects, remarks: Vec::new() });
         }
         after.passwords.extend(before.passwords);
         after
     }
 
     /// Returns the logins with which any of these clients reach a Redis.
-    fn working_logins(&self, clients: &[String]) -> Vec<Login> {
+    fn working_logins(&self, clients: &[String]) -> Vec<ClientLogin> {
         let mut logins = Vec::new();
         for connection in &self.connections {
             let is_of_clients = connection.clients.iter().any(|client| clients.contains(client));
@@ -234,7 +240,7 @@ impl Applications {
         &self,
         before: &Self,
         running: &HashMap<String, RunningWorkload<'_>>,
-    ) -> Vec<Connection> {
+    ) -> Vec<AppConnection> {
         let mut new_by_client: HashMap<&String, Vec<DialedConnection<'_>>> = HashMap::new();
         for connection in &self.connections {
             let Some(dial) = connection.working_dial() else { continue };
@@ -261,7 +267,7 @@ impl Applications {
         running: &HashMap<String, RunningWorkload<'_>>,
         old: &ManifestSet,
         new: &ManifestSet,
-    ) -> Vec<Connection> {
+    ) -> Vec<AppConnection> {
         let mut old_logins = HashSet::new();
         for connection in &before.connections {
             if let Some(dial) = &connection.dial {
@@ -281,11 +287,11 @@ impl Applications {
         for connection in &self.connections {
             let Some(dial) = connection.working_dial() else { continue };
             let is_undecidable = match &dial.login {
-                Login::Ours => true,
-                Login::Anonymous => false,
+                ClientLogin::Ours => true,
+                ClientLogin::Anonymous => false,
                 // A Job may create the user in the running Redis.
-                Login::Given { user: Some(_), .. } if has_job => true,
-                Login::Given { .. } => {
+                ClientLogin::Given { user: Some(_), .. } if has_job => true,
+                ClientLogin::Given { .. } => {
                     connection.redis.iter().any(|redis| with_unknown_password.contains(redis))
                 }
             };
@@ -296,7 +302,7 @@ impl Applications {
             let mut clients = connection.clients.clone();
             clients.retain(|client| !running.contains_key(client));
             if !clients.is_empty() {
-                outdated.push(Connection {
+                outdated.push(AppConnection {
                     clients,
                     fault: None,
                     outdated: Some(Outdated::Redis),
@@ -310,7 +316,7 @@ impl Applications {
     /// Returns the workloads that have a connection, the Services that they dial, and the
     /// ConfigMaps and Secrets that hold their variables.
     pub(crate) fn client_objects(&self, set: &ManifestSet) -> BTreeSet<ObjectKey> {
-        let index = Index::of(set);
+        let index = ObjectIndex::new(set);
         let clients: HashSet<&String> =
             self.connections.iter().flat_map(|connection| &connection.clients).collect();
 
@@ -371,7 +377,7 @@ spec:
     ) {
         let [old, new] = [SET, &SET.replace("first", "second").replace(from, to)]
             .map(|text| ManifestSet::parse(text, "a.yaml").unwrap());
-        let found: Vec<_> = Applications::of_upgrade(&old, &new)
+        let found: Vec<_> = ApplicationAnalysis::for_upgrade(&old, &new)
             .connections
             .iter()
             .filter_map(|one| one.outdated)
@@ -397,7 +403,7 @@ spec:
             if is_new_hidden { (written.as_str(), hidden) } else { (hidden, written.as_str()) };
         let [old, new] = [old, &new.replace("web:1", image)]
             .map(|text| ManifestSet::parse(text, "a.yaml").unwrap());
-        let outdated: Vec<_> = Applications::of_upgrade(&old, &new)
+        let outdated: Vec<_> = ApplicationAnalysis::for_upgrade(&old, &new)
             .connections
             .iter()
             .map(|one| (one.dial.is_some(), one.outdated))

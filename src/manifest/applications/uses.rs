@@ -4,18 +4,18 @@
 //! findings matter: a cache may lose its data, for example, and a queue may not.
 
 use super::{
-    client::{Bundled, Client, Evidence},
-    destination::Network,
+    client::{BundledSetting, ClientContainer, ClientEvidence},
+    destination::RedisNetwork,
 };
 use crate::{
     base::products,
     manifest::{
-        ObjectKey, Place, Source,
+        FactSource, ObjectKey, Place,
         redis::{
             job_libraries,
             roles::{
                 Redis,
-                clients::{configured::Configured, settings::Setting},
+                clients::{configured::ConfiguredAddress, settings::ContainerSetting},
             },
         },
         words,
@@ -76,9 +76,9 @@ impl fmt::Display for Use {
 
 /// The use of a Redis, with the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Purpose {
+pub(crate) struct RedisPurpose {
     pub(crate) kind: Use,
-    pub(crate) origin: Origin,
+    pub(crate) origin: UseOrigin,
     /// The evidence as reports show it: `CELERY_BROKER_URL of service web (compose.yaml:6)`.
     pub(crate) evidence: String,
 }
@@ -86,7 +86,7 @@ pub(crate) struct Purpose {
 /// The kind of evidence for a use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Origin {
+pub(crate) enum UseOrigin {
     /// The user states the use in the config file.
     Stated,
     /// A setting or the command of a client.
@@ -99,33 +99,37 @@ pub(crate) enum Origin {
     Name,
 }
 
-impl Purpose {
+impl RedisPurpose {
     /// Whether the user or a setting of a client states this use.
     pub(crate) fn is_written(&self) -> bool {
-        matches!(self.origin, Origin::Stated | Origin::Client)
+        matches!(self.origin, UseOrigin::Stated | UseOrigin::Client)
     }
 
     pub(crate) fn stated(kind: Use) -> Self {
-        Self { kind, origin: Origin::Stated, evidence: "the config file says so".into() }
+        Self { kind, origin: UseOrigin::Stated, evidence: "the config file says so".into() }
     }
 
     /// Returns how certain the use is.
-    pub(crate) fn source(&self) -> Source {
+    pub(crate) fn source(&self) -> FactSource {
         match self.origin {
-            Origin::Name => Source::inferred(format!("Redis is a {}, as its name says", self.kind)),
-            Origin::Dependency => Source::inferred("the application's job library uses this Redis"),
-            Origin::Stated | Origin::Client | Origin::Settings => Source::Written,
+            UseOrigin::Name => {
+                FactSource::inferred(format!("Redis is a {}, as its name says", self.kind))
+            }
+            UseOrigin::Dependency => {
+                FactSource::inferred("the application's job library uses this Redis")
+            }
+            UseOrigin::Stated | UseOrigin::Client | UseOrigin::Settings => FactSource::Written,
         }
     }
 
-    fn inferred(kind: Use, origin: Origin, evidence: &str, place: &Place) -> Self {
+    fn inferred(kind: Use, origin: UseOrigin, evidence: &str, place: &Place) -> Self {
         let line = Place { column: 0, ..place.clone() };
         Self { kind, origin, evidence: format!("{evidence} ({line})") }
     }
 }
 
 /// Prints the use and its evidence: `a queue: the config file says so`.
-impl fmt::Display for Purpose {
+impl fmt::Display for RedisPurpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "a {}: {}", self.kind, self.evidence)
     }
@@ -163,15 +167,15 @@ fn is_meaningful(word: &str) -> bool {
 }
 
 /// Whether the value of a setting is `redis`, the address of a Redis, or a library that needs one.
-fn chooses_redis(setting: &Setting) -> bool {
-    let words = words(setting.known().unwrap_or_default());
+fn chooses_redis(setting: &ContainerSetting) -> bool {
+    let words = words(setting.known_value().unwrap_or_default());
     words.iter().any(|word| word == "sentinel" || products::starts_with_any_server(word))
         || job_libraries::named_by(&words).is_some()
 }
 
 /// Returns the use for which a setting such as `QUEUE_DRIVER` chooses a backend.
-fn backend_use(setting: &Setting) -> Option<Use> {
-    let has_plain_value = setting.known().is_some_and(|value| !value.contains(':'));
+fn backend_use(setting: &ContainerSetting) -> Option<Use> {
+    let has_plain_value = setting.known_value().is_some_and(|value| !value.contains(':'));
     if !setting.has_word(&BACKEND_WORDS) || !has_plain_value {
         return None;
     }
@@ -179,7 +183,7 @@ fn backend_use(setting: &Setting) -> Option<Use> {
 }
 
 /// Whether a setting such as `QUEUE_DRIVER=database` keeps the jobs outside Redis.
-fn chooses_other_queue(setting: &Setting) -> bool {
+fn chooses_other_queue(setting: &ContainerSetting) -> bool {
     let ends_with_backend =
         setting.words.last().is_some_and(|last| BACKEND_WORDS.contains(&last.as_str()));
     let chooses_queue_backend =
@@ -188,10 +192,10 @@ fn chooses_other_queue(setting: &Setting) -> bool {
 }
 
 /// Whether a setting points to a message broker other than Redis.
-fn is_other_broker(setting: &Setting) -> bool {
+fn is_other_broker(setting: &ContainerSetting) -> bool {
     let names_product = setting.has_word(&["amqp", "rabbitmq", "sqs"]);
-    let may_be_broker_url =
-        setting.has_word(&["broker"]) && setting.known().is_none_or(|value| value.contains("://"));
+    let may_be_broker_url = setting.has_word(&["broker"])
+        && setting.known_value().is_none_or(|value| value.contains("://"));
     let has_amqp_url = setting.value.as_ref().is_some_and(|value| value.starts_with("amqp"));
 
     let is_broker = names_product || may_be_broker_url || has_amqp_url;
@@ -199,11 +203,11 @@ fn is_other_broker(setting: &Setting) -> bool {
 }
 
 /// Whether a setting for Redis is written for this container, and is not part of a bundle.
-fn is_own_redis_setting(setting: &Setting) -> bool {
+fn is_own_redis_setting(setting: &ContainerSetting) -> bool {
     !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting))
 }
 
-impl Configured<'_> {
+impl ConfiguredAddress<'_> {
     /// Returns the use that the first host name of the address suggests.
     fn use_of_host(&self) -> Option<Use> {
         if !self.is_redis {
@@ -216,7 +220,7 @@ impl Configured<'_> {
 
     /// Returns the use that this address is dedicated to, as seen from the `current` address. A
     /// host name counts only if it suggests another use than the current host's.
-    fn dedicated_use(&self, current: &Configured<'_>) -> Option<Use> {
+    fn dedicated_use(&self, current: &ConfiguredAddress<'_>) -> Option<Use> {
         use_from_words(&self.setting.words)
             .or(self.use_of_host().filter(|kind| current.use_of_host() != Some(*kind)))
     }
@@ -228,15 +232,21 @@ impl Configured<'_> {
     }
 }
 
-impl Client<'_> {
+impl ClientContainer<'_> {
     /// Builds a purpose whose evidence is a statement about this client, such as "runs Celery".
-    fn purpose(&self, kind: Use, origin: Origin, statement: &str, place: &Place) -> Purpose {
+    fn purpose(
+        &self,
+        kind: Use,
+        origin: UseOrigin,
+        statement: &str,
+        place: &Place,
+    ) -> RedisPurpose {
         let evidence = format!("{} {statement}", self.container.workload.object.subject());
-        Purpose::inferred(kind, origin, &evidence, place)
+        RedisPurpose::inferred(kind, origin, &evidence, place)
     }
 
-    fn purpose_from_setting(&self, kind: Use, setting: &Setting) -> Purpose {
-        self.purpose(kind, Origin::Client, &format!("has {}", setting.name), &setting.place)
+    fn purpose_from_setting(&self, kind: Use, setting: &ContainerSetting) -> RedisPurpose {
+        self.purpose(kind, UseOrigin::Client, &format!("has {}", setting.name), &setting.place)
     }
 
     fn has_other_broker(&self) -> bool {
@@ -245,7 +255,7 @@ impl Client<'_> {
 
     /// Whether nothing shows that the client's job library keeps its jobs outside Redis.
     /// `needs_redis` is set for a library that works with no other broker.
-    fn may_queue_in_redis(&self, network: &Network<'_>, needs_redis: bool) -> bool {
+    fn may_queue_in_redis(&self, network: &RedisNetwork<'_>, needs_redis: bool) -> bool {
         if self.settings.iter().any(chooses_other_queue) {
             return false;
         }
@@ -254,11 +264,15 @@ impl Client<'_> {
         }
 
         let namespace = self.container.workload.object.namespace();
-        !self.has_other_broker() && !network.with_other_broker.contains(namespace)
+        !self.has_other_broker() && !network.namespaces_with_rabbitmq.contains(namespace)
     }
 
     /// Returns a queue if the container's command starts the worker of a job library.
-    fn queue_from_command(&self, network: &Network<'_>, origin: Origin) -> Option<Purpose> {
+    fn queue_from_command(
+        &self,
+        network: &RedisNetwork<'_>,
+        origin: UseOrigin,
+    ) -> Option<RedisPurpose> {
         let items: Vec<_> =
             ["command", "args"].into_iter().flat_map(|field| self.container.items(field)).collect();
         let program_words: Vec<String> = items
@@ -287,7 +301,7 @@ impl Client<'_> {
 
     /// Returns a queue if the client has a name such as `celery_worker` or `queue-worker`. A plain
     /// `worker` may take its work from anywhere.
-    fn queue_from_name(&self, network: &Network<'_>) -> Option<Purpose> {
+    fn queue_from_name(&self, network: &RedisNetwork<'_>) -> Option<RedisPurpose> {
         let name = self.name_words();
         if name.iter().any(|word| OTHER_BROKERS.contains(&word.as_str())) {
             return None;
@@ -303,34 +317,34 @@ impl Client<'_> {
         }
 
         let place = &self.container.workload.object.place;
-        Some(self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", place))
+        Some(self.purpose(Use::Queue, UseOrigin::Dependency, "has the name of a worker", place))
     }
 
     /// Returns a queue if a dependency file of the client's source code lists a job library.
-    fn queue_from_dependencies(&self, network: &Network<'_>) -> Option<Purpose> {
+    fn queue_from_dependencies(&self, network: &RedisNetwork<'_>) -> Option<RedisPurpose> {
         let (library, place) = self.container.workload.object.job_library()?;
         if !self.may_queue_in_redis(network, library.needs_redis) {
             return None;
         }
 
         let statement = format!("is built with {}", library.name);
-        Some(self.purpose(Use::Queue, Origin::Dependency, &statement, place))
+        Some(self.purpose(Use::Queue, UseOrigin::Dependency, &statement, place))
     }
 
     /// Returns how strongly the manifests show that this container uses Redis at all.
-    pub(super) fn evidence(&self, network: &Network<'_>) -> Evidence {
+    pub(super) fn evidence(&self, network: &RedisNetwork<'_>) -> ClientEvidence {
         let object = self.container.workload.object;
         if !network.dependencies(object).is_empty() {
-            return Evidence::Written;
+            return ClientEvidence::Written;
         }
 
         if self.settings.iter().any(is_own_redis_setting) || self.looks_like_worker(network) {
-            return Evidence::Likely;
+            return ClientEvidence::Likely;
         }
-        Evidence::Nothing
+        ClientEvidence::Nothing
     }
 
-    fn looks_like_worker(&self, network: &Network<'_>) -> bool {
+    fn looks_like_worker(&self, network: &RedisNetwork<'_>) -> bool {
         self.container.workload.object.job_library().is_some()
             || has_worker_word(&self.name_words())
             || self.queue_from_name(network).is_some()
@@ -338,7 +352,11 @@ impl Client<'_> {
 
     /// Returns the context of a bundled setting, or `None` if the setting is written for this
     /// container alone.
-    pub(super) fn bundled(&self, network: &Network<'_>, setting: &Setting) -> Option<Bundled> {
+    pub(super) fn bundled(
+        &self,
+        network: &RedisNetwork<'_>,
+        setting: &ContainerSetting,
+    ) -> Option<BundledSetting> {
         if !setting.is_bundled() {
             return None;
         }
@@ -347,7 +365,7 @@ impl Client<'_> {
             Some(dockerfile) => dockerfile.to_string(),
             None => self.container.image().repository,
         };
-        Some(Bundled {
+        Some(BundledSetting {
             bundles: setting.bundles.clone(),
             program,
             evidence: self.evidence(network),
@@ -358,10 +376,10 @@ impl Client<'_> {
     /// `all_addresses`. The result is empty if nothing shows a purpose.
     pub(super) fn uses(
         &self,
-        network: &Network<'_>,
-        configured: &Configured<'_>,
-        all_addresses: &[Configured<'_>],
-    ) -> Vec<Purpose> {
+        network: &RedisNetwork<'_>,
+        configured: &ConfiguredAddress<'_>,
+        all_addresses: &[ConfiguredAddress<'_>],
+    ) -> Vec<RedisPurpose> {
         // A name such as `CACHE_URL` settles the question.
         if let Some(kind) = use_from_words(&configured.setting.words) {
             let holds_only_job_results = kind == Use::Queue
@@ -381,7 +399,7 @@ impl Client<'_> {
         }
 
         let worker_queue = self
-            .queue_from_command(network, Origin::Client)
+            .queue_from_command(network, UseOrigin::Client)
             .or_else(|| self.queue_from_name(network));
         purposes.extend(worker_queue);
         if purposes.is_empty() {
@@ -397,7 +415,7 @@ impl Client<'_> {
 
     /// Returns the use that a setting shows by choosing Redis as a backend, or by being named after
     /// a job library.
-    fn use_shown_by(&self, network: &Network<'_>, setting: &Setting) -> Option<Use> {
+    fn use_shown_by(&self, network: &RedisNetwork<'_>, setting: &ContainerSetting) -> Option<Use> {
         if let Some(kind) = backend_use(setting)
             && chooses_redis(setting)
         {
@@ -410,9 +428,12 @@ impl Client<'_> {
 
     /// Finds the queue of a worker that has the address of Redis in its code. That Redis is the
     /// only one that the worker depends on, or else the only one in its namespace.
-    pub(super) fn implied_queue(&self, network: &Network<'_>) -> Option<(ObjectKey, Purpose)> {
+    pub(super) fn implied_queue(
+        &self,
+        network: &RedisNetwork<'_>,
+    ) -> Option<(ObjectKey, RedisPurpose)> {
         let object = self.container.workload.object;
-        let from_command = self.queue_from_command(network, Origin::Dependency);
+        let from_command = self.queue_from_command(network, UseOrigin::Dependency);
         let dependencies = network.dependencies(object);
 
         match (dependencies.as_slice(), network.redis_in(object.namespace())) {
@@ -437,9 +458,9 @@ impl Client<'_> {
     }
 }
 
-/// Infers the use of a Redis. `hints` has the result of [`Client::uses`] for each address that
+/// Infers the use of a Redis. `hints` has the result of [`ClientContainer::uses`] for each address that
 /// leads to it.
-pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
+pub(super) fn infer(hints: &[Vec<RedisPurpose>], redis: &Redis) -> Option<RedisPurpose> {
     let needs_data = hints
         .iter()
         .flatten()
@@ -462,7 +483,10 @@ pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
 
 /// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use.
 /// A name alone is not enough, because many a Redis called `cache` holds jobs.
-pub(super) fn evident_cache<'h>(hints: &'h [Vec<Purpose>], redis: &Redis) -> Option<&'h Purpose> {
+pub(super) fn evident_cache<'h>(
+    hints: &'h [Vec<RedisPurpose>],
+    redis: &Redis,
+) -> Option<&'h RedisPurpose> {
     let clients_agree =
         hints.iter().all(|purposes| !purposes.is_empty() && purposes.iter().all(is_cache));
     let redis_agrees =
@@ -473,7 +497,7 @@ pub(super) fn evident_cache<'h>(hints: &'h [Vec<Purpose>], redis: &Redis) -> Opt
     hints.iter().flatten().next()
 }
 
-fn is_cache(purpose: &Purpose) -> bool {
+fn is_cache(purpose: &RedisPurpose) -> bool {
     purpose.kind == Use::Cache
 }
 
@@ -483,9 +507,10 @@ fn is_append_only(redis: &Redis) -> bool {
 
 /// Infers the use from the Redis alone. Its settings outweigh its name, unless the name says
 /// "queue": the settings might then lose the jobs.
-fn purpose_from_redis(redis: &Redis) -> Option<Purpose> {
+fn purpose_from_redis(redis: &Redis) -> Option<RedisPurpose> {
     let id = &redis.server.id;
-    let from_name = |kind| Purpose::inferred(kind, Origin::Name, "its name says so", &id.place);
+    let from_name =
+        |kind| RedisPurpose::inferred(kind, UseOrigin::Name, "its name says so", &id.place);
     match use_from_name(&id.workload.name) {
         Some(Use::Queue) => Some(from_name(Use::Queue)),
         Some(Use::Cache) if is_append_only(redis) => purpose_from_config(redis),
@@ -494,7 +519,7 @@ fn purpose_from_redis(redis: &Redis) -> Option<Purpose> {
 }
 
 /// Infers the use from the persistence and eviction settings of a Redis.
-fn purpose_from_config(redis: &Redis) -> Option<Purpose> {
+fn purpose_from_config(redis: &Redis) -> Option<RedisPurpose> {
     let config = &redis.server.config;
     let has_persistent_volume = redis.data.volume.outlives_the_pod();
     if is_append_only(redis) && !has_persistent_volume {
@@ -506,13 +531,13 @@ fn purpose_from_config(redis: &Redis) -> Option<Purpose> {
     {
         let evidence = format!("its maxmemory-policy is {policy}");
         let place = &config.setting("maxmemory-policy")?.place;
-        return Some(Purpose::inferred(Use::Cache, Origin::Settings, &evidence, place));
+        return Some(RedisPurpose::inferred(Use::Cache, UseOrigin::Settings, &evidence, place));
     }
 
     if is_append_only(redis) {
         let evidence = "it has an append-only file on a lasting volume";
         let place = &config.setting("appendonly")?.place;
-        return Some(Purpose::inferred(Use::Store, Origin::Settings, evidence, place));
+        return Some(RedisPurpose::inferred(Use::Store, UseOrigin::Settings, evidence, place));
     }
 
     let place = &config.setting("save")?.place;
@@ -521,5 +546,5 @@ fn purpose_from_config(redis: &Redis) -> Option<Purpose> {
         return None;
     }
     let evidence = "it saves nothing and has no lasting volume";
-    Some(Purpose::inferred(Use::Cache, Origin::Settings, evidence, place))
+    Some(RedisPurpose::inferred(Use::Cache, UseOrigin::Settings, evidence, place))
 }

@@ -1,10 +1,14 @@
 //! Finds the workloads that `--run-applications` starts: the applications that use a Redis, and the
 //! workloads that those need, such as a database and its migration Job.
 
-use super::{Applications, Connection, FaultKind, Use, client::Client, destination::Network};
+use super::{
+    AppConnection, ApplicationAnalysis, ConnectionFaultKind, Use, client::ClientContainer,
+    destination::RedisNetwork,
+};
 use crate::manifest::{
-    Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to,
-    redis::roles::clients::settings, render::compose::Dns, resources::names_kind,
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    object::index::service_selects, redis::roles::clients::settings, render::compose::Dns,
+    resources::names_kind,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +47,7 @@ impl Object {
 
 /// An application that may listen to Redis.
 #[derive(Debug)]
-pub(crate) struct Worker {
+pub(crate) struct WorkerApplication {
     pub(crate) key: ObjectKey,
     /// The Redis workloads that it uses. Empty if the manifests do not say which.
     redis: ObjectKeys,
@@ -56,15 +60,15 @@ pub(crate) struct Worker {
 /// The applications that a run starts.
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
-    all: Vec<Worker>,
+    all: Vec<WorkerApplication>,
     /// The objects that the workers and Redis need.
     pub(crate) set: ManifestSet,
 }
 
 impl Workers {
     pub(crate) fn find(set: &ManifestSet, request: &RunApplications) -> Self {
-        let index = Index::of(set);
-        let roles = Roles::of_index(&index);
+        let index = ObjectIndex::new(set);
+        let roles = Roles::from_index(&index);
         let links = links_by_application(&index, &roles);
         let all = choose_workers(set, request, &links);
 
@@ -74,7 +78,10 @@ impl Workers {
     }
 
     /// Returns the workers that use this Redis, or that may use any.
-    pub(crate) fn of<'w>(&'w self, redis: &'w ObjectKey) -> impl Iterator<Item = &'w Worker> {
+    pub(crate) fn using_redis<'w>(
+        &'w self,
+        redis: &'w ObjectKey,
+    ) -> impl Iterator<Item = &'w WorkerApplication> {
         self.all
             .iter()
             .filter(move |worker| worker.redis.is_empty() || worker.redis.contains(redis))
@@ -111,7 +118,7 @@ fn choose_workers(
     set: &ManifestSet,
     request: &RunApplications,
     links: &BTreeMap<ObjectKey, ApplicationLinks>,
-) -> Vec<Worker> {
+) -> Vec<WorkerApplication> {
     let named: ObjectKeys =
         set.objects.iter().filter(|object| request.includes(object)).map(Object::key).collect();
     let backends_of_named: BTreeSet<&ObjectKey> = named
@@ -140,7 +147,7 @@ fn choose_workers(
         let (mut needs, forbidden): (ObjectKeys, ObjectKeys) =
             needed_workloads(key, links).into_iter().partition(may_start);
         needs.extend(named.iter().filter(|key| key.kind == "Job").cloned());
-        workers.push(Worker {
+        workers.push(WorkerApplication {
             key: key.clone(),
             redis: application.redis.clone(),
             needs,
@@ -154,7 +161,7 @@ fn choose_workers(
 /// that are named like a worker. If there are none, they are the ones whose Redis is a queue.
 pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
     let roles = Roles::of(set);
-    let applications = Applications::of_set(set);
+    let applications = ApplicationAnalysis::from_set(set);
     let queues: ObjectKeys = roles
         .redis
         .iter()
@@ -176,7 +183,7 @@ pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
         .collect()
 }
 
-fn has_worker_name(worker: &Worker) -> bool {
+fn has_worker_name(worker: &WorkerApplication) -> bool {
     WORKER_NAMES.iter().any(|word| worker.key.name.contains(word))
 }
 
@@ -190,10 +197,13 @@ struct ApplicationLinks {
 }
 
 /// Returns the links of each workload that is not part of a Redis deployment, except for CronJobs.
-fn links_by_application(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, ApplicationLinks> {
+fn links_by_application(
+    set: &ObjectIndex<'_>,
+    roles: &Roles,
+) -> BTreeMap<ObjectKey, ApplicationLinks> {
     let proxies = roles.proxies(set);
-    let dns = Dns::of(set.all);
-    let network = Network::of(set, roles, &proxies);
+    let dns = Dns::new(set.manifests);
+    let network = RedisNetwork::new(set, roles, &proxies);
 
     let mut redis_parts: BTreeSet<&ObjectKey> =
         roles.servers().map(|server| &server.id.workload).collect();
@@ -205,7 +215,7 @@ fn links_by_application(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, A
         .collect();
 
     let mut links = BTreeMap::new();
-    for workload in set.all.workloads() {
+    for workload in set.manifests.workloads() {
         let key = workload.object.key();
         let containers: Vec<_> = workload
             .containers()
@@ -227,17 +237,19 @@ fn links_by_application(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, A
 /// Returns the Redis workloads that an application's containers use. If they seem to use a Redis
 /// and nothing shows which, returns every Redis of the application's namespace.
 fn used_redis(
-    network: &Network<'_>,
+    network: &RedisNetwork<'_>,
     containers: &[Container<'_>],
     namespace: &str,
     has_redis_backend: bool,
 ) -> ObjectKeys {
-    let mut applications = Applications::default();
-    let mut connections: Vec<Connection> = Vec::new();
+    let mut applications = ApplicationAnalysis::default();
+    let mut connections: Vec<AppConnection> = Vec::new();
     for container in containers {
-        connections.extend(applications.read(network, &Client::of(network.set, container)));
+        connections.extend(
+            applications.read_container(network, &ClientContainer::new(network.set, container)),
+        );
     }
-    connections.retain(|connection| !connection.has_fault(FaultKind::SwitchedOff));
+    connections.retain(|connection| !connection.has_fault(ConnectionFaultKind::SwitchedOff));
 
     let internal: Vec<_> =
         connections.iter().filter(|connection| !connection.is_external).collect();
@@ -255,10 +267,14 @@ fn used_redis(
 
 /// Returns the other workloads that a workload connects to: those behind the Services that its
 /// settings and commands name, and those that a Compose service depends on.
-fn backends<'s>(set: &Index<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> ObjectKeys {
+fn backends<'s>(set: &ObjectIndex<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> ObjectKeys {
     let mut texts = Vec::new();
     for container in workload.containers() {
-        texts.extend(settings::of(set, &container).into_iter().filter_map(|setting| setting.value));
+        texts.extend(
+            settings::for_container(set, &container)
+                .into_iter()
+                .filter_map(|setting| setting.value),
+        );
         texts.extend(["command", "args"].map(|field| container.json[field].to_string()));
     }
 
@@ -268,7 +284,10 @@ fn backends<'s>(set: &Index<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> Obje
 
     let mut keys = ObjectKeys::new();
     for service in named_services.chain(dns.dependencies(workload.object)) {
-        let selected = set.candidates(service).iter().filter(|other| leads_to(service, other));
+        let selected = set
+            .selectable_workloads(service)
+            .iter()
+            .filter(|other| service_selects(service, other));
         keys.extend(selected.map(|other| other.object.key()));
     }
     keys.remove(&workload.object.key());
@@ -280,7 +299,11 @@ fn is_host_separator(letter: char) -> bool {
 }
 
 /// Finds the Service of a host that is `SERVICE`, `SERVICE.NAMESPACE` or `POD.SERVICE`.
-fn service_of_host<'s>(set: &Index<'s>, host: &str, own_namespace: &str) -> Option<&'s Object> {
+fn service_of_host<'s>(
+    set: &ObjectIndex<'s>,
+    host: &str,
+    own_namespace: &str,
+) -> Option<&'s Object> {
     let labels: Vec<&str> = host.split('.').take(3).collect();
     for pair in labels.windows(2) {
         if let [name, namespace] = *pair
@@ -363,7 +386,7 @@ mod tests {
             &shop(),
             &RunApplications { names: names.iter().map(ToString::to_string).collect(), only_named },
         );
-        let line = |worker: &Worker| {
+        let line = |worker: &WorkerApplication| {
             worker
                 .needs
                 .iter()

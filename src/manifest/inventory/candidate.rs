@@ -1,19 +1,19 @@
 //! A candidate is a group of files that are loaded together and may turn out to deploy a Redis.
 //!
-//! Candidates are found without rendering anything. Loading one gives a [`Deployment`].
+//! Candidates are found without rendering anything. Loading one gives a [`DiscoveredDeployment`].
 
-use super::{Deployment, fingerprint};
+use super::{DiscoveredDeployment, fingerprint};
 use crate::{
-    base::{products::mentions_redis, root::Root},
+    base::{products::mentions_redis, root::BaseFolder},
     manifest::{
-        Index, LoadOptions, ManifestError, ManifestSet, Object, Releases, Roles,
+        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
         object::files,
         redis::{concern::has_redis_below, untested::unknown_servers},
         render::{
             compose,
             kustomization::Kustomization,
             load::blocking,
-            plan::{Plan, is_chart, plain_files},
+            plan::{RenderPlan, is_chart, plain_files},
             release::{Release, chart_of_values},
             sources::{sources, sources_of_plan},
         },
@@ -27,14 +27,14 @@ use std::{
 
 /// The format of a candidate's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CandidateKind {
     Kustomization,
     Chart,
     Compose,
     Manifests,
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for CandidateKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Kustomization => "kustomization",
@@ -47,7 +47,7 @@ impl fmt::Display for Kind {
 
 /// The relation of a candidate to the others, which decides whether it is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum CandidateRole {
     /// It stands alone, and is always loaded.
     Own,
     /// A kustomization above includes it. It is loaded only if that kustomization fails.
@@ -61,53 +61,53 @@ pub(super) enum Role {
 
 /// Files that are loaded together.
 #[derive(Clone, Debug)]
-pub(crate) struct Candidate {
-    pub(crate) kind: Kind,
+pub(crate) struct DeploymentCandidate {
+    pub(crate) kind: CandidateKind,
     /// Usually one path. Compose files and plain manifests can have several, in the order of `-f`.
     pub(crate) paths: Vec<PathBuf>,
     /// Files outside the path that define objects which its Redis needs.
     pub(crate) with: Vec<PathBuf>,
-    pub(super) role: Role,
+    pub(super) role: CandidateRole,
     /// The files to read. `None` stands for everything at the path.
-    pub(super) plan: Option<Plan>,
+    pub(super) plan: Option<RenderPlan>,
     /// Whether there are two paths, and Docker Compose adds the second one by default.
     pub(super) has_default_override: bool,
 }
 
-impl Candidate {
+impl DeploymentCandidate {
     /// Returns the candidate for everything at one path, and detects its kind.
-    pub(crate) fn named(path: &Path, options: &LoadOptions) -> Self {
+    pub(crate) fn from_path(path: &Path, options: &LoadOptions) -> Self {
         let root = options.root();
         let kind = if compose::is_compose_file(path, root) {
-            Kind::Compose
+            CandidateKind::Compose
         } else if files::is_kustomization_file(path)
             || files::kustomization_in(path, root).is_some()
         {
-            Kind::Kustomization
+            CandidateKind::Kustomization
         } else if is_chart(path, root)
             || path.ends_with("Chart.yaml")
-            || Release::named(path, &options.charts, root).is_some()
+            || Release::from_path(path, &options.charts, root).is_some()
         {
-            Kind::Chart
+            CandidateKind::Chart
         } else {
-            Kind::Manifests
+            CandidateKind::Manifests
         };
-        Self::of(kind, path)
+        Self::new(kind, path)
     }
 
     /// Returns the candidate for one path, for the Compose files of one project, or for plain
     /// manifests that are applied together.
-    pub(crate) fn of_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
+    pub(crate) fn from_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
         match paths {
-            [path] => Self::named(path, options),
+            [path] => Self::from_path(path, options),
             _ if paths.iter().any(|path| compose::is_compose_file(path, options.root())) => {
-                Self::of_compose(paths.to_vec(), options.root())
+                Self::from_compose_files(paths.to_vec(), options.root())
             }
             _ => Self::from_plain_manifests(paths, options.root()),
         }
     }
 
-    fn from_plain_manifests(paths: &[PathBuf], root: &Root) -> Self {
+    fn from_plain_manifests(paths: &[PathBuf], root: &BaseFolder) -> Self {
         // A path that cannot be read is kept, so that loading reports it.
         let files = paths
             .iter()
@@ -115,29 +115,29 @@ impl Candidate {
             .collect();
         Self {
             paths: paths.to_vec(),
-            plan: Some(Plan { files, ..Plan::default() }),
-            ..Self::of(Kind::Manifests, Path::new(""))
+            plan: Some(RenderPlan { files, ..RenderPlan::default() }),
+            ..Self::new(CandidateKind::Manifests, Path::new(""))
         }
     }
 
-    pub(super) fn of(kind: Kind, path: &Path) -> Self {
+    pub(super) fn new(kind: CandidateKind, path: &Path) -> Self {
         Self {
             kind,
             paths: vec![path.to_owned()],
             with: Vec::new(),
-            role: Role::Own,
+            role: CandidateRole::Own,
             plan: None,
             has_default_override: false,
         }
     }
 
-    pub(super) fn of_compose(paths: Vec<PathBuf>, root: &Root) -> Self {
+    pub(super) fn from_compose_files(paths: Vec<PathBuf>, root: &BaseFolder) -> Self {
         let has_default_override = match paths.as_slice() {
             [first, last] => compose::override_of(first, root)
-                .is_some_and(|file| files::normal(&file) == files::normal(last)),
+                .is_some_and(|file| files::normalize_path(&file) == files::normalize_path(last)),
             _ => false,
         };
-        Self { paths, has_default_override, ..Self::of(Kind::Compose, Path::new("")) }
+        Self { paths, has_default_override, ..Self::new(CandidateKind::Compose, Path::new("")) }
     }
 
     /// Returns the path that distinguishes this candidate from others. Of several Compose files,
@@ -174,9 +174,9 @@ impl Candidate {
     pub(super) fn folder(&self) -> PathBuf {
         let path = self.path();
         if files::is_kustomization_file(path) || path.ends_with("Chart.yaml") {
-            files::normal(&path.with_file_name(""))
+            files::normalize_path(&path.with_file_name(""))
         } else {
-            files::normal(path)
+            files::normalize_path(path)
         }
     }
 
@@ -185,17 +185,19 @@ impl Candidate {
     }
 
     /// Returns the folder of the chart, if this candidate is one of its values files.
-    pub(super) fn chart_of_values(&self, root: &Root) -> Option<PathBuf> {
-        if self.kind != Kind::Chart {
+    pub(super) fn chart_of_values(&self, root: &BaseFolder) -> Option<PathBuf> {
+        if self.kind != CandidateKind::Chart {
             return None;
         }
-        chart_of_values(self.path(), root).map(files::normal)
+        chart_of_values(self.path(), root).map(files::normalize_path)
     }
 
     /// Returns the folders that a kustomization builds on. Other kinds have none.
-    pub(super) fn parts(&self, root: &Root) -> Vec<PathBuf> {
+    pub(super) fn parts(&self, root: &BaseFolder) -> Vec<PathBuf> {
         match Kustomization::read(&self.folder(), root) {
-            Ok(Some(kustomization)) if self.kind == Kind::Kustomization => kustomization.bases(),
+            Ok(Some(kustomization)) if self.kind == CandidateKind::Kustomization => {
+                kustomization.bases()
+            }
             _ => Vec::new(),
         }
     }
@@ -203,9 +205,9 @@ impl Candidate {
     /// Whether everything that this candidate would read is among these normalized paths.
     pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
         match &self.plan {
-            Some(plan) if self.kind == Kind::Manifests && !plan.files.is_empty() => {
+            Some(plan) if self.kind == CandidateKind::Manifests && !plan.files.is_empty() => {
                 let mut own_files = plan.files.iter().filter(|file| !self.with.contains(file));
-                own_files.all(|file| paths.contains(&files::normal(file)))
+                own_files.all(|file| paths.contains(&files::normalize_path(file)))
             }
             _ => paths.contains(&self.folder()),
         }
@@ -217,7 +219,7 @@ impl Candidate {
             Some(plan) => sources_of_plan(self.path(), plan.clone(), options),
             None if self.paths.len() > 1 => compose::sources(&self.paths, &options.trust)
                 .iter()
-                .map(|path| files::normal(path))
+                .map(|path| files::normalize_path(path))
                 .collect(),
             None => sources(self.path(), options),
         }
@@ -228,13 +230,13 @@ impl Candidate {
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let root = options.root();
         let kustomizations = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
-        if matches!(self.kind, Kind::Manifests | Kind::Compose)
+        if matches!(self.kind, CandidateKind::Manifests | CandidateKind::Compose)
             || kustomizations.iter().any(has_remote_redis)
         {
             return true;
         }
 
-        if self.kind == Kind::Chart {
+        if self.kind == CandidateKind::Chart {
             let chart = self.chart_of_values(root).unwrap_or_else(|| self.folder());
             if has_redis_below(&chart, root) {
                 return true;
@@ -253,7 +255,7 @@ impl Candidate {
     }
 
     /// Loads the candidate from its files as they are now.
-    pub(crate) async fn load(&self, options: &LoadOptions) -> Deployment {
+    pub(crate) async fn load(&self, options: &LoadOptions) -> DiscoveredDeployment {
         self.clone().load_parsed(BTreeMap::new(), false, options).await
     }
 
@@ -264,9 +266,9 @@ impl Candidate {
         parsed: BTreeMap<PathBuf, ManifestSet>,
         is_alone: bool,
         options: &LoadOptions,
-    ) -> Deployment {
+    ) -> DiscoveredDeployment {
         let loaded = Box::pin(self.read(parsed, options)).await;
-        let mut deployment = Deployment {
+        let mut deployment = DiscoveredDeployment {
             name: self.name(),
             candidate: self,
             loaded,
@@ -286,12 +288,13 @@ impl Candidate {
     ) -> Result<(ManifestSet, Releases), ManifestError> {
         match &self.plan {
             Some(plan) => {
-                ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }, options).await
+                ManifestSet::load_plan(self.path(), RenderPlan { parsed, ..plan.clone() }, options)
+                    .await
             }
             None if self.paths.len() > 1 => {
                 let paths = self.paths.clone();
                 let trust = options.trust.clone();
-                let load_compose = move || ManifestSet::of_compose(&paths, String::new(), &trust);
+                let load_compose = move || ManifestSet::load_compose(&paths, String::new(), &trust);
                 blocking(self.path(), load_compose).await
             }
             None => ManifestSet::load_without_roles(self.path(), options).await,
@@ -300,10 +303,10 @@ impl Candidate {
 }
 
 /// Fills in the roles, the Redis workloads and the fingerprint of a deployment that has loaded.
-fn find_redis(deployment: &mut Deployment, is_alone: bool) {
+fn find_redis(deployment: &mut DiscoveredDeployment, is_alone: bool) {
     let Ok((set, releases)) = &mut deployment.loaded else { return };
-    let index = Index::of(set);
-    let roles = Roles::of_index(&index);
+    let index = ObjectIndex::new(set);
+    let roles = Roles::from_index(&index);
     releases.untested.extend(unknown_servers(&index, &roles));
 
     deployment.redis = roles

@@ -3,7 +3,7 @@
 //! Overlays with equal digests give the same Redis, so only one of them needs to be tested.
 
 use crate::manifest::{
-    Index, Object, Roles, Untested, applications::Applications, object::json::map,
+    Object, ObjectIndex, Roles, Untested, applications::ApplicationAnalysis, object::json::map,
 };
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashSet};
 ///
 /// The clients themselves are left out. So are the namespace and the labels that an overlay gives
 /// to all objects.
-pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested]) -> String {
+pub(super) fn fingerprint(index: &ObjectIndex<'_>, roles: &Roles, untested: &[Untested]) -> String {
     let objects = objects_without_clients(index, roles);
     let common_labels = common_labels(&objects);
     let namespace = sole_namespace(roles);
@@ -24,7 +24,7 @@ pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested
     }
     texts.extend(untested.iter().map(|entry| entry.fingerprint.clone()));
 
-    for connection in Applications::of(index, roles).connections {
+    for connection in ApplicationAnalysis::analyze(index, roles).connections {
         if let Some(fault) = &connection.fault {
             texts.insert(format!("{:?}{}", fault.kind, connection.place));
         }
@@ -37,7 +37,7 @@ pub(super) fn fingerprint(index: &Index<'_>, roles: &Roles, untested: &[Untested
 }
 
 /// Returns the objects that Redis needs, without the workloads that are only clients. Jobs stay.
-fn objects_without_clients<'i>(index: &'i Index<'_>, roles: &'i Roles) -> Vec<&'i Object> {
+fn objects_without_clients<'i>(index: &'i ObjectIndex<'_>, roles: &'i Roles) -> Vec<&'i Object> {
     let servers: HashSet<_> = roles.servers().map(|server| &server.id.workload).collect();
     let clients: HashSet<_> = roles
         .clients

@@ -1,13 +1,13 @@
 //! Finds the commands in scripts, CI jobs and instructions that install a Redis for which the
 //! repository has no manifests. Such a command explains a host name that no manifest defines.
 
-use super::is_foreign;
+use super::is_in_excluded_folder;
 use crate::{
-    base::{products::mentions_redis, root::Root},
+    base::{products::mentions_redis, root::BaseFolder},
     manifest::{
         Place,
         object::files,
-        redis::roles::{Command, commands_of},
+        redis::roles::{ScriptCommand, commands_of},
     },
 };
 use std::{
@@ -55,7 +55,7 @@ impl Installer {
 
 /// Finds the installers in all files below these folders, sorted by location. Files and folders
 /// that cannot be read are skipped.
-pub(crate) fn below(paths: &[PathBuf]) -> Vec<Installer> {
+pub(crate) fn find_below(paths: &[PathBuf]) -> Vec<Installer> {
     let mut installers = Vec::new();
     let mut folders = paths.to_vec();
     while let Some(folder) = folders.pop() {
@@ -67,9 +67,9 @@ pub(crate) fn below(paths: &[PathBuf]) -> Vec<Installer> {
             if metadata.is_dir() && is_searched_folder(&entry.file_name()) {
                 folders.push(path);
             } else if may_have_commands(&path, &metadata)
-                && let Ok(text) = files::read_text(&path, Root::CURRENT)
+                && let Ok(text) = files::read_text(&path, BaseFolder::CURRENT)
             {
-                installers.extend(in_text(&text, &files::normal(&path)));
+                installers.extend(in_text(&text, &files::normalize_path(&path)));
             }
         }
     }
@@ -79,7 +79,7 @@ pub(crate) fn below(paths: &[PathBuf]) -> Vec<Installer> {
 }
 
 fn is_searched_folder(name: &OsStr) -> bool {
-    name != ".git" && !is_foreign(Path::new(name))
+    name != ".git" && !is_in_excluded_folder(Path::new(name))
 }
 
 fn may_have_commands(path: &Path, metadata: &Metadata) -> bool {
@@ -122,7 +122,7 @@ fn installed_by_line(line: &str) -> Option<String> {
 }
 
 /// Returns the name under which a command installs a Redis.
-fn installed_by(command: &Command) -> Option<String> {
+fn installed_by(command: &ScriptCommand) -> Option<String> {
     let mut operands = vec![command.program()];
     let mut words = command.arguments().iter().map(String::as_str);
     while let Some(word) = words.next() {

@@ -19,13 +19,13 @@ mod survey;
 mod unused_values;
 mod walk;
 
-use self::{candidate::Role, scan::Scan};
+use self::{candidate::CandidateRole, scan::Scan};
 use super::{
     LoadOptions, ManifestError, ManifestSet, Releases, Roles, Untested, object::files,
-    render::release::Folder,
+    render::release::AppliedFolder,
 };
-use crate::base::root::{Root, Under as _};
-pub(crate) use candidate::{Candidate, Kind};
+use crate::base::root::{BaseFolder, Under as _};
+pub(crate) use candidate::{CandidateKind, DeploymentCandidate};
 use futures::{FutureExt as _, StreamExt as _, stream};
 pub(crate) use plain::is_example;
 pub(crate) use repaired::OnBuildError;
@@ -34,18 +34,18 @@ use std::{
     path::{Path, PathBuf},
 };
 pub(crate) use survey::Survey;
-pub(crate) use walk::{is_foreign, markdown_files};
+pub(crate) use walk::{is_in_excluded_folder, markdown_files};
 
 /// The number of candidates that are rendered at the same time.
 const CONCURRENT_LOADS: usize = 4;
 
 /// Manifests that are applied together and have a Redis, or may have one.
 #[derive(Debug)]
-pub(crate) struct Deployment {
+pub(crate) struct DiscoveredDeployment {
     /// The path that the user gave, if it holds only this deployment. Otherwise the candidate's
     /// name.
     pub(crate) name: String,
-    pub(crate) candidate: Candidate,
+    pub(crate) candidate: DeploymentCandidate,
     /// The result of loading. `Releases::untested` lists everything in it that cannot run.
     pub(crate) loaded: Result<(ManifestSet, Releases), ManifestError>,
     /// The roles in the loaded set.
@@ -54,7 +54,7 @@ pub(crate) struct Deployment {
     /// Compose.
     pub(crate) redis: Vec<String>,
     /// Other overlays that give the same Redis.
-    pub(crate) same: Vec<Candidate>,
+    pub(crate) same: Vec<DeploymentCandidate>,
     /// Equal for overlays that give the same Redis. `None` if no Redis or Sentinel was loaded.
     fingerprint: Option<String>,
 }
@@ -62,7 +62,7 @@ pub(crate) struct Deployment {
 /// The deployments that were found at the user's paths, and notes on everything else.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
-    pub(crate) deployments: Vec<Deployment>,
+    pub(crate) deployments: Vec<DiscoveredDeployment>,
     /// Messages that say which files were skipped, and why.
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, a message that says what was searched.
@@ -79,7 +79,7 @@ impl Inventory {
     ///
     /// # Errors
     /// A path does not exist, or one of its folders cannot be read.
-    pub(crate) async fn of(
+    pub(crate) async fn discover(
         paths: &[PathBuf],
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
@@ -92,11 +92,11 @@ impl Inventory {
         on_error: OnBuildError,
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
-        Self::of_groups(&named::groups(paths, options), on_error, options).await
+        Self::from_groups(&named::groups(paths, options), on_error, options).await
     }
 
     /// Finds and loads the deployments, given groups of paths that are applied together.
-    pub(crate) async fn of_groups(
+    pub(crate) async fn from_groups(
         groups: &[Vec<PathBuf>],
         on_error: OnBuildError,
         options: &LoadOptions,
@@ -106,7 +106,7 @@ impl Inventory {
             ..Self::default()
         };
         for group in groups.iter().filter(|group| !group.is_empty()) {
-            let scan = Scan::of_given(group, options)?;
+            let scan = Scan::for_arguments(group, options)?;
             inventory.add_group(group, scan, on_error, options).await?;
         }
         Ok(inventory)
@@ -126,7 +126,7 @@ impl Inventory {
         let mut deployments = without_redundant_failures(loaded, root);
 
         skip_unrelated_failures(&mut deployments, &mut scan, options);
-        if let Some(index) = deployments.iter().position(Deployment::has_missing_path) {
+        if let Some(index) = deployments.iter().position(DiscoveredDeployment::has_missing_path) {
             return deployments.remove(index).loaded.map(drop);
         }
 
@@ -134,18 +134,18 @@ impl Inventory {
         let turned_off = describe_turned_off_charts(&deployments, options);
         self.move_sets_without_redis(&mut deployments, &mut scan, options);
         let bare_charts = charts_without_values(&deployments, options);
-        scan.remarks.extend(unused_values::remark(&bare_charts, &scan.values, root));
+        scan.remarks.extend(unused_values::remark(&bare_charts, &scan.unused_values, root));
 
         if !scan.is_named {
             mark_failures_untested(&mut deployments);
         }
-        let mut deployments = same::without_copies(deployments);
+        let mut deployments = same::merge_duplicates(deployments);
 
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
         match deployments.as_mut_slice() {
             [] => {
                 scan.skipped.extend(left_out);
-                let mut sentences = vec![scan.without_redis(&name)];
+                let mut sentences = vec![scan.no_redis_message(&name)];
                 sentences.extend(turned_off.first().cloned());
                 self.without_redis.push(sentences.join("; "));
             }
@@ -166,7 +166,7 @@ impl Inventory {
     /// Moves the sets without a Redis from `deployments` and from `scan` to [`Self::others`].
     fn move_sets_without_redis(
         &mut self,
-        deployments: &mut Vec<Deployment>,
+        deployments: &mut Vec<DiscoveredDeployment>,
         scan: &mut Scan,
         options: &LoadOptions,
     ) {
@@ -181,11 +181,12 @@ impl Inventory {
             }
         }
 
-        if deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose) {
+        if deployments.iter().all(|deployment| deployment.candidate.kind == CandidateKind::Compose)
+        {
             let plain_sets = std::mem::take(&mut scan.parsed).into_values();
             let objects = plain_sets.flat_map(|set| set.objects).collect();
             let mut set = ManifestSet { objects, remarks: Vec::new() };
-            set.settle();
+            set.finalize();
             self.others.push(set);
         }
     }
@@ -194,7 +195,7 @@ impl Inventory {
 /// Removes the deployments that failed to load and have nothing to do with Redis. Their errors go
 /// to `scan.skipped`.
 fn skip_unrelated_failures(
-    deployments: &mut Vec<Deployment>,
+    deployments: &mut Vec<DiscoveredDeployment>,
     scan: &mut Scan,
     options: &LoadOptions,
 ) {
@@ -213,10 +214,10 @@ fn skip_unrelated_failures(
 }
 
 /// Returns one message for each release that was left out of a deployment.
-fn describe_left_out(deployments: &[Deployment]) -> Vec<String> {
+fn describe_left_out(deployments: &[DiscoveredDeployment]) -> Vec<String> {
     deployments
         .iter()
-        .filter_map(Deployment::releases)
+        .filter_map(DiscoveredDeployment::releases)
         .flat_map(|releases| &releases.left_out)
         .map(|release| format!("{}: {}: {}", release.place, release.subject, release.reason))
         .collect()
@@ -224,7 +225,10 @@ fn describe_left_out(deployments: &[Deployment]) -> Vec<String> {
 
 /// Returns one message for each chart that mentions a Redis and renders none, unless one of its
 /// values files turns the Redis on.
-fn describe_turned_off_charts(deployments: &[Deployment], options: &LoadOptions) -> Vec<String> {
+fn describe_turned_off_charts(
+    deployments: &[DiscoveredDeployment],
+    options: &LoadOptions,
+) -> Vec<String> {
     let turned_on: BTreeSet<PathBuf> = deployments
         .iter()
         .filter(|deployment| deployment.concerns_redis())
@@ -234,7 +238,7 @@ fn describe_turned_off_charts(deployments: &[Deployment], options: &LoadOptions)
     let mut messages = Vec::new();
     for deployment in deployments {
         let candidate = &deployment.candidate;
-        if deployment.concerns_redis() || candidate.kind != Kind::Chart {
+        if deployment.concerns_redis() || candidate.kind != CandidateKind::Chart {
             continue;
         }
 
@@ -249,21 +253,24 @@ fn describe_turned_off_charts(deployments: &[Deployment], options: &LoadOptions)
 }
 
 /// Returns the charts that were rendered with their default values only.
-fn charts_without_values(deployments: &[Deployment], options: &LoadOptions) -> Vec<PathBuf> {
+fn charts_without_values(
+    deployments: &[DiscoveredDeployment],
+    options: &LoadOptions,
+) -> Vec<PathBuf> {
     if !options.charts.values.is_empty() {
         return Vec::new();
     }
 
     deployments
         .iter()
-        .filter(|deployment| deployment.candidate.kind == Kind::Chart)
+        .filter(|deployment| deployment.candidate.kind == CandidateKind::Chart)
         .filter_map(|deployment| deployment.candidate.bare_chart(options))
         .collect()
 }
 
 /// Turns load errors into "untested" entries. A sole deployment keeps its error, unless the cause
 /// may be this machine.
-fn mark_failures_untested(deployments: &mut [Deployment]) {
+fn mark_failures_untested(deployments: &mut [DiscoveredDeployment]) {
     let is_sole = deployments.len() == 1;
     for deployment in deployments {
         let Err(error) = &deployment.loaded else { continue };
@@ -308,13 +315,13 @@ async fn load_all(
     on_error: OnBuildError,
     takes_declared: bool,
     options: &LoadOptions,
-) -> Vec<Deployment> {
+) -> Vec<DiscoveredDeployment> {
     let mut pending = std::mem::take(&mut scan.candidates);
     let is_alone = pending.len() == 1;
-    let mut wave: Vec<Candidate> =
-        pending.extract_if(.., |candidate| candidate.role == Role::Own).collect();
+    let mut wave: Vec<DeploymentCandidate> =
+        pending.extract_if(.., |candidate| candidate.role == CandidateRole::Own).collect();
 
-    let mut deployments: Vec<Deployment> = Vec::new();
+    let mut deployments: Vec<DiscoveredDeployment> = Vec::new();
     loop {
         let loaded = load_wave(wave, &mut scan.parsed, is_alone, on_error, options).await;
         let parts_of_failed = parts_of_failed(&loaded, options.root());
@@ -326,11 +333,12 @@ async fn load_all(
         // One broken part of a kustomization must not hide the other parts.
         wave = pending
             .extract_if(.., |candidate| {
-                candidate.role != Role::Declared && parts_of_failed.contains(&candidate.folder())
+                candidate.role != CandidateRole::Declared
+                    && parts_of_failed.contains(&candidate.folder())
             })
             .collect();
         if wave.is_empty() && takes_declared {
-            wave = take_next_declared(&mut pending, &scan.declaring);
+            wave = take_next_declared(&mut pending, &scan.declaring_paths);
         }
         if wave.is_empty() {
             return without_applied(deployments);
@@ -340,12 +348,12 @@ async fn load_all(
 
 /// Loads several candidates concurrently, and keeps their order.
 async fn load_wave(
-    candidates: Vec<Candidate>,
+    candidates: Vec<DeploymentCandidate>,
     parsed_files: &mut BTreeMap<PathBuf, ManifestSet>,
     is_alone: bool,
     on_error: OnBuildError,
     options: &LoadOptions,
-) -> Vec<Deployment> {
+) -> Vec<DiscoveredDeployment> {
     let with_parsed: Vec<_> = candidates
         .into_iter()
         .map(|candidate| (candidate.take_parsed(parsed_files), candidate))
@@ -360,7 +368,7 @@ async fn load_wave(
 }
 
 /// Returns the folders that the kustomizations which failed to load build on.
-fn parts_of_failed(deployments: &[Deployment], root: &Root) -> BTreeSet<PathBuf> {
+fn parts_of_failed(deployments: &[DiscoveredDeployment], root: &BaseFolder) -> BTreeSet<PathBuf> {
     deployments
         .iter()
         .filter(|deployment| deployment.loaded.is_err())
@@ -371,26 +379,30 @@ fn parts_of_failed(deployments: &[Deployment], root: &Root) -> BTreeSet<PathBuf>
 /// Takes the declared candidates to load next out of `pending`. A folder comes before those that it
 /// may lead to, so folders that are `declaring` releases go first, and then the shallowest.
 fn take_next_declared(
-    pending: &mut Vec<Candidate>,
+    pending: &mut Vec<DeploymentCandidate>,
     declaring: &BTreeSet<PathBuf>,
-) -> Vec<Candidate> {
-    let rank =
-        |candidate: &Candidate| (!declaring.contains(&candidate.folder()), candidate.depth());
-    let best_rank =
-        pending.iter().filter(|candidate| candidate.role == Role::Declared).map(rank).min();
+) -> Vec<DeploymentCandidate> {
+    let rank = |candidate: &DeploymentCandidate| {
+        (!declaring.contains(&candidate.folder()), candidate.depth())
+    };
+    let best_rank = pending
+        .iter()
+        .filter(|candidate| candidate.role == CandidateRole::Declared)
+        .map(rank)
+        .min();
 
     pending
         .extract_if(.., |candidate| {
-            candidate.role == Role::Declared && Some(rank(candidate)) == best_rank
+            candidate.role == CandidateRole::Declared && Some(rank(candidate)) == best_rank
         })
         .collect()
 }
 
 /// Returns the kustomizations, charts and files that were read for a declared release.
-fn applied_paths(deployments: &[Deployment]) -> BTreeSet<PathBuf> {
+fn applied_paths(deployments: &[DiscoveredDeployment]) -> BTreeSet<PathBuf> {
     deployments
         .iter()
-        .filter_map(Deployment::releases)
+        .filter_map(DiscoveredDeployment::releases)
         .flat_map(|releases| releases.followed.iter().chain(&releases.used))
         .cloned()
         .collect()
@@ -398,7 +410,7 @@ fn applied_paths(deployments: &[Deployment]) -> BTreeSet<PathBuf> {
 
 /// Drops the deployments that another deployment applies. Of two that apply each other, the first
 /// stays.
-fn without_applied(mut deployments: Vec<Deployment>) -> Vec<Deployment> {
+fn without_applied(mut deployments: Vec<DiscoveredDeployment>) -> Vec<DiscoveredDeployment> {
     let applied_by_any = applied_paths(&deployments);
     for index in (0..deployments.len()).rev() {
         if !deployments[index].candidate.is_among(&applied_by_any) {
@@ -416,7 +428,10 @@ fn without_applied(mut deployments: Vec<Deployment>) -> Vec<Deployment> {
 
 /// Drops each chart that does not render completely with its default values, if it was also loaded
 /// with a values file. A chart may need the values of one of its environments.
-fn without_bare_charts(mut deployments: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
+fn without_bare_charts(
+    mut deployments: Vec<DiscoveredDeployment>,
+    root: &BaseFolder,
+) -> Vec<DiscoveredDeployment> {
     let charts_with_values: BTreeSet<PathBuf> = deployments
         .iter()
         .filter_map(|deployment| deployment.candidate.chart_of_values(root))
@@ -430,7 +445,10 @@ fn without_bare_charts(mut deployments: Vec<Deployment>, root: &Root) -> Vec<Dep
 
 /// Drops each failure that another deployment resolves or reports as well. Sorts the deployments by
 /// their paths.
-fn without_redundant_failures(deployments: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
+fn without_redundant_failures(
+    deployments: Vec<DiscoveredDeployment>,
+    root: &BaseFolder,
+) -> Vec<DiscoveredDeployment> {
     let failed_by_folder: BTreeMap<PathBuf, bool> = deployments
         .iter()
         .map(|deployment| (deployment.candidate.folder(), deployment.loaded.is_err()))
@@ -452,14 +470,17 @@ fn without_redundant_failures(deployments: Vec<Deployment>, root: &Root) -> Vec<
 
 /// Whether a folder that a release could not read was loaded by itself, with a result that stands
 /// for the release too.
-fn is_covered_by_own_load(folder: &Folder, failed_by_folder: &BTreeMap<PathBuf, bool>) -> bool {
+fn is_covered_by_own_load(
+    folder: &AppliedFolder,
+    failed_by_folder: &BTreeMap<PathBuf, bool>,
+) -> bool {
     let Some(&has_failed) = failed_by_folder.get(&folder.path) else { return false };
 
     // The folder alone says nothing about the patches and variables of its declaration.
     has_failed || !folder.changes_objects()
 }
 
-impl Deployment {
+impl DiscoveredDeployment {
     /// Returns `None` if loading failed.
     fn releases(&self) -> Option<&Releases> {
         let (_, releases) = self.loaded.as_ref().ok()?;
@@ -519,20 +540,23 @@ impl Deployment {
 pub(crate) fn in_repository(
     top: &Path,
     options: &LoadOptions,
-) -> Result<Vec<Candidate>, ManifestError> {
-    let mut candidates = Scan::of(top, false, options)?.candidates;
-    candidates.retain(|candidate| candidate.role != Role::Base);
+) -> Result<Vec<DeploymentCandidate>, ManifestError> {
+    let mut candidates = Scan::for_path(top, false, options)?.candidates;
+    candidates.retain(|candidate| candidate.role != CandidateRole::Base);
     Ok(candidates)
 }
 
 /// A set that `ManifestSet::load` can read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Found {
+pub struct FoundSet {
     /// A file, a folder, a kustomization or a chart.
     pub path: PathBuf,
     /// The folder or file that holds everything that the set is made from.
     pub home: PathBuf,
 }
+
+/// The released name.
+pub use self::FoundSet as Found;
 
 /// Lists the sets below `top` that may deploy a Redis, sorted by path.
 ///
@@ -542,16 +566,19 @@ pub struct Found {
 ///
 /// # Errors
 /// A folder cannot be read.
-pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
-    let candidates = in_repository(top, &LoadOptions::of_library())?;
+pub fn find(top: &Path) -> Result<Vec<FoundSet>, ManifestError> {
+    let candidates = in_repository(top, &LoadOptions::for_library())?;
 
     let mut sets = Vec::new();
     for candidate in candidates {
         let path = PathBuf::from(candidate.name());
-        let home =
-            if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
+        let home = if candidate.kind == CandidateKind::Manifests {
+            top.to_owned()
+        } else {
+            super::home(&path)
+        };
         let path = if files::is_kustomization_file(&path) { top.to_owned() } else { path };
-        sets.push(Found { path, home });
+        sets.push(FoundSet { path, home });
     }
 
     sets.sort();
@@ -560,7 +587,7 @@ pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
 
 /// Whether a path is exactly one deployment, so that nothing below it is searched. That holds for a
 /// file, and for a kustomization or a chart that is not the top of the repository.
-fn is_one_deployment(path: &Path, root: &Root) -> bool {
+fn is_one_deployment(path: &Path, root: &BaseFolder) -> bool {
     if !path.under(root).is_dir() {
         return true;
     }
@@ -609,8 +636,8 @@ mod tests {
                 fs::create_dir_all(path.with_file_name(""))?;
                 fs::write(path, format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec: {{containers: [{{name: a, {rest}}}]}}\n"))?;
             }
-            let options = LoadOptions::of_library();
-            let read: BTreeSet<PathBuf> = Scan::of(top.path(), is_whole, &options)?.candidates.iter().flat_map(|one| one.sources(&options)).collect();
+            let options = LoadOptions::for_library();
+            let read: BTreeSet<PathBuf> = Scan::for_path(top.path(), is_whole, &options)?.candidates.iter().flat_map(|one| one.sources(&options)).collect();
             for (path, _) in tree.iter().filter(|(_, (name, _))| *name != "web") {
                 prop_assert!(read.contains(&top.path().join(path)), "{path} is not in {read:?}");
             }

@@ -1,14 +1,14 @@
 //! Groups the paths of a command line. Plain manifests that need each other are one deployment, as
 //! with `kubectl apply -f A -f B`.
 
-use super::{Candidate, Kind, projects};
+use super::{CandidateKind, DeploymentCandidate, projects};
 use crate::{
     base::root::Under as _,
     manifest::{
-        Index, LoadOptions, ManifestSet, Object, ObjectKey, Roles,
+        LoadOptions, ManifestSet, Object, ObjectIndex, ObjectKey, Roles,
         object::{files, json::every_text},
         redis::untested,
-        render::{plan::plain_files, release::may_declare},
+        render::{plan::plain_files, release::may_declare_release},
         roles::has_words,
     },
 };
@@ -32,22 +32,24 @@ impl NamedPath {
     /// cannot be read: it is then loaded alone, which reports the error.
     fn read(path: &Path, options: &LoadOptions) -> Option<Self> {
         let root = options.root();
-        if Candidate::named(path, options).kind != Kind::Manifests {
+        if DeploymentCandidate::from_path(path, options).kind != CandidateKind::Manifests {
             return None;
         }
 
         let mut set = ManifestSet::default();
         for file in plain_files(path, root)? {
-            let text = files::read_text(&file, root).ok().filter(|text| !may_declare(text))?;
-            set.read_in(&text, &files::normal(&file)).ok()?;
+            let text =
+                files::read_text(&file, root).ok().filter(|text| !may_declare_release(text))?;
+            set.read_in(&text, &files::normalize_path(&file)).ok()?;
         }
         let written_count = set.objects.len();
-        set.settle();
+        set.finalize();
 
         // Settling removes duplicates, so a folder whose count shrinks may hold alternatives.
         let is_folder = path.under(root).is_dir();
         let has_alternatives = is_folder && set.objects.len() < written_count;
-        if written_count == 0 || has_alternatives || !untested::of_operators(&set).is_empty() {
+        if written_count == 0 || has_alternatives || !untested::needing_controllers(&set).is_empty()
+        {
             return None;
         }
 
@@ -104,7 +106,7 @@ impl NamedPath {
 
 /// Groups the paths, so that each group is one deployment.
 pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBuf>> {
-    let mut groups = projects::merged(paths, options.root());
+    let mut groups = projects::group_arguments(paths, options.root());
     if groups.len() < 2 {
         return groups;
     }
@@ -171,9 +173,9 @@ fn any_overlap(paths: &[&NamedPath]) -> bool {
 fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
     let objects = paths.iter().flat_map(|named| named.set.objects.clone()).collect();
     let mut set = ManifestSet { objects, remarks: Vec::new() };
-    set.settle();
-    let index = Index::of(&set);
-    let roles = Roles::of_index(&index);
+    set.finalize();
+    let index = ObjectIndex::new(&set);
+    let roles = Roles::from_index(&index);
     if roles.redis.is_empty() {
         return Vec::new();
     }
@@ -192,9 +194,13 @@ fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
 }
 
 /// Returns the groups of Redis workloads that belong together, such as a master and its replicas.
-fn replication_sets(index: &Index<'_>, roles: &Roles) -> Vec<BTreeSet<ObjectKey>> {
+fn replication_sets(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<BTreeSet<ObjectKey>> {
     let workload = |position: usize| roles.redis[position].server.id.workload.clone();
-    roles.sets(index).into_iter().map(|set| set.into_iter().map(workload).collect()).collect()
+    roles
+        .replication_sets(index)
+        .into_iter()
+        .map(|set| set.into_iter().map(workload).collect())
+        .collect()
 }
 
 /// Whether a path has a Redis that needs nothing from the other paths.
@@ -210,7 +216,7 @@ fn is_complete(
         return false;
     }
 
-    let missing = Index::of(&named.set).missing(&named.roles);
+    let missing = ObjectIndex::new(&named.set).missing(&named.roles);
     all_paths
         .iter()
         .filter(|other| other.path != named.path)

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, path::Path};
 
 /// Loads the charts, kustomizations and folders below `top` that define the API group `group`, or
 /// that grant RBAC permissions for it. Returns all their objects.
-pub(crate) async fn around_group(
+pub(crate) async fn load_for_api_group(
     top: &Path,
     group: &str,
     options: &LoadOptions,

@@ -4,16 +4,16 @@
 //! becomes one candidate if its files can be applied together. Otherwise each file with a Redis
 //! becomes a candidate, together with the other files that this Redis needs.
 
-use super::{Candidate, Kind, rendered::Rendered};
+use super::{CandidateKind, DeploymentCandidate, rendered::RenderedPaths};
 use crate::{
     base::{products::mentions_redis, root::Under as _},
     manifest::{
-        Index, LoadOptions, ManifestError, ManifestSet, Object, ObjectKey, Roles, Workload,
+        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         object::files,
         redis::{concern::is_about_redis, untested},
         render::{
-            plan::{Plan, hints_at_redis},
-            sources::declared,
+            plan::{RenderPlan, hints_at_redis},
+            sources::find_releases,
         },
     },
 };
@@ -46,7 +46,7 @@ enum FileContent {
 }
 
 /// A file of plain manifests.
-pub(super) struct File {
+pub(super) struct PlainFile {
     pub(super) path: PathBuf,
     /// The objects as they are written.
     objects: Result<ManifestSet, BrokenFile>,
@@ -76,9 +76,9 @@ impl FileAnalysis {
     }
 }
 
-impl File {
+impl PlainFile {
     /// Parses a file, given the result of reading it. Returns `None` if it is not a manifest.
-    pub(super) fn of(
+    pub(super) fn parse(
         path: &Path,
         text: Result<String, ManifestError>,
         options: &LoadOptions,
@@ -99,7 +99,7 @@ impl File {
         }
 
         let mut set = ManifestSet::default();
-        if let Err(error) = set.read_in(&text, &files::normal(path)) {
+        if let Err(error) = set.read_in(&text, &files::normalize_path(path)) {
             return Some(Self::broken(path, text, &error, options));
         }
 
@@ -128,7 +128,7 @@ impl File {
         }
     }
 
-    pub(super) fn of_helmfile(path: &Path, options: &LoadOptions) -> Self {
+    pub(super) fn for_helmfile(path: &Path, options: &LoadOptions) -> Self {
         Self {
             path: path.to_owned(),
             objects: Ok(ManifestSet::default()),
@@ -146,11 +146,13 @@ impl File {
     }
 
     fn analyze(&self) -> FileAnalysis {
-        let has_operator =
-            self.objects.as_ref().is_ok_and(|written| !untested::of_operators(written).is_empty());
+        let has_operator = self
+            .objects
+            .as_ref()
+            .is_ok_and(|written| !untested::needing_controllers(written).is_empty());
         let set = combined_set([self]);
-        let index = Index::of(&set);
-        let roles = Roles::of_index(&index);
+        let index = ObjectIndex::new(&set);
+        let roles = Roles::from_index(&index);
 
         let has_master = roles.redis.iter().any(|redis| !redis.replicates);
         let content = if has_operator
@@ -160,7 +162,7 @@ impl File {
             FileContent::Redis
         } else if roles.servers().next().is_some() {
             FileContent::Followers
-        } else if declared(&set.objects, &[], &self.options).is_empty() {
+        } else if find_releases(&set.objects, &[], &self.options).is_empty() {
             FileContent::Other
         } else {
             FileContent::Releases
@@ -178,7 +180,7 @@ impl File {
         let Ok(set) = &self.objects else { return false };
         set.workloads().next().is_some()
             && set.workloads().all(is_incomplete)
-            && untested::of_operators(set).is_empty()
+            && untested::needing_controllers(set).is_empty()
     }
 
     pub(super) fn has_redis(&self) -> bool {
@@ -186,7 +188,7 @@ impl File {
     }
 
     /// Whether the file only adds objects to the deployment of another file.
-    pub(super) fn is_bystander(&self) -> bool {
+    pub(super) fn is_supporting(&self) -> bool {
         self.content() == FileContent::Other
     }
 
@@ -244,15 +246,15 @@ fn key_with_namespace(object: &Object) -> ObjectKey {
 
 /// Returns one settled set with copies of the files' objects, without the locations of their
 /// fields.
-fn combined_set<'f>(files: impl IntoIterator<Item = &'f File>) -> ManifestSet {
+fn combined_set<'f>(files: impl IntoIterator<Item = &'f PlainFile>) -> ManifestSet {
     let objects = files
         .into_iter()
-        .flat_map(File::written_objects)
+        .flat_map(PlainFile::written_objects)
         .map(|object| Object::made(object.json.clone(), object.place.clone()))
         .collect();
 
     let mut set = ManifestSet { objects, remarks: Vec::new() };
-    set.settle();
+    set.finalize();
     set
 }
 
@@ -264,12 +266,12 @@ pub(crate) fn is_example(top: &Path, file: &Path) -> bool {
 
 /// Removes the broken files that define nothing that a Redis needs, and returns why each cannot be
 /// read.
-pub(super) fn remove_unrelated(files: &mut Vec<File>) -> Vec<String> {
-    if !files.iter().any(|file| file.objects.is_err() && file.is_bystander()) {
+pub(super) fn remove_unrelated(files: &mut Vec<PlainFile>) -> Vec<String> {
+    if !files.iter().any(|file| file.objects.is_err() && file.is_supporting()) {
         return Vec::new();
     }
 
-    let needed: BTreeSet<ObjectKey> = files::on_all_cores(files, File::analysis)
+    let needed: BTreeSet<ObjectKey> = files::parallel_map(files, PlainFile::analysis)
         .into_iter()
         .flat_map(|analysis| &analysis.missing)
         .cloned()
@@ -281,9 +283,9 @@ pub(super) fn remove_unrelated(files: &mut Vec<File>) -> Vec<String> {
         .collect()
 }
 
-fn is_broken_and_unneeded(file: &File, needed: &BTreeSet<ObjectKey>) -> bool {
+fn is_broken_and_unneeded(file: &PlainFile, needed: &BTreeSet<ObjectKey>) -> bool {
     let Err(broken) = &file.objects else { return false };
-    file.is_bystander() && !needed.iter().any(|key| seems_to_define(&broken.text, key))
+    file.is_supporting() && !needed.iter().any(|key| seems_to_define(&broken.text, key))
 }
 
 /// Whether a text that cannot be parsed has the kind and the name of an object.
@@ -294,10 +296,10 @@ fn seems_to_define(text: &str, key: &ObjectKey) -> bool {
 }
 
 /// Whether one file or subfolder of `top` has every Redis and release.
-pub(super) fn is_in_one_part(top: &Path, files: &[File]) -> bool {
+pub(super) fn is_in_one_part(top: &Path, files: &[PlainFile]) -> bool {
     let entries: BTreeSet<PathBuf> = files
         .iter()
-        .filter(|file| !file.is_bystander())
+        .filter(|file| !file.is_supporting())
         .filter_map(|file| entry_containing(top, file))
         .collect();
     entries.len() == 1
@@ -305,7 +307,7 @@ pub(super) fn is_in_one_part(top: &Path, files: &[File]) -> bool {
 
 /// Returns the entry of `folder` that is the file or contains it. Returns `None` if the file is not
 /// below the folder.
-fn entry_containing(folder: &Path, file: &File) -> Option<PathBuf> {
+fn entry_containing(folder: &Path, file: &PlainFile) -> Option<PathBuf> {
     let name = file.path.strip_prefix(folder).ok()?.iter().next()?;
     Some(folder.join(name))
 }
@@ -314,10 +316,10 @@ fn entry_containing(folder: &Path, file: &File) -> Option<PathBuf> {
 /// itself to be one candidate.
 pub(super) fn candidates(
     top: &Path,
-    files: &[File],
-    rendered: &Rendered<'_>,
+    files: &[PlainFile],
+    rendered: &RenderedPaths<'_>,
     may_be_whole: bool,
-) -> Vec<Candidate> {
+) -> Vec<DeploymentCandidate> {
     let mut grouping = Grouping {
         top,
         rendered,
@@ -333,30 +335,30 @@ pub(super) fn candidates(
 /// The state of [`candidates`] while it descends into the tree.
 struct Grouping<'a> {
     top: &'a Path,
-    rendered: &'a Rendered<'a>,
+    rendered: &'a RenderedPaths<'a>,
     may_be_whole: bool,
-    all_files: &'a [File],
+    all_files: &'a [PlainFile],
     /// The cache of [`Self::files_defining`].
-    definitions: OnceCell<HashMap<ObjectKey, Vec<&'a File>>>,
-    candidates: Vec<Candidate>,
+    definitions: OnceCell<HashMap<ObjectKey, Vec<&'a PlainFile>>>,
+    candidates: Vec<DeploymentCandidate>,
 }
 
 impl<'a> Grouping<'a> {
     /// Returns the files without a Redis or a release that define an object.
-    fn files_defining(&self, key: &ObjectKey) -> &[&'a File] {
+    fn files_defining(&self, key: &ObjectKey) -> &[&'a PlainFile] {
         let definitions = self.definitions.get_or_init(|| definitions_by_key(self.all_files));
         definitions.get(key).map_or(&[], Vec::as_slice)
     }
 
     /// Makes one candidate of a folder if its files belong together. Otherwise groups its own files
     /// and each subfolder separately. `files` are all files below the folder.
-    fn group_folder(&mut self, folder: &Path, files: &'a [File]) {
-        if files.iter().all(File::is_bystander) {
+    fn group_folder(&mut self, folder: &Path, files: &'a [PlainFile]) {
+        if files.iter().all(PlainFile::is_supporting) {
             return;
         }
 
-        let mut direct_files: Vec<&'a File> = Vec::new();
-        let mut subfolders: Vec<&'a [File]> = Vec::new();
+        let mut direct_files: Vec<&'a PlainFile> = Vec::new();
+        let mut subfolders: Vec<&'a [PlainFile]> = Vec::new();
         let entries = files.chunk_by(|left, right| {
             entry_containing(folder, left) == entry_containing(folder, right)
         });
@@ -383,7 +385,7 @@ impl<'a> Grouping<'a> {
 
         if folder == self.top {
             // Every file will be analyzed now, so do that in parallel.
-            files::on_all_cores(files, File::analysis);
+            files::parallel_map(files, PlainFile::analysis);
         }
         self.group_files(&direct_files);
         for subfolder_files in subfolders {
@@ -394,10 +396,10 @@ impl<'a> Grouping<'a> {
 
     /// Makes a candidate of each file of one folder that has a Redis or a release, together with
     /// the files beside it that it needs.
-    fn group_files(&mut self, files: &[&'a File]) {
-        let (main_files, mut others): (Vec<&File>, Vec<&File>) =
+    fn group_files(&mut self, files: &[&'a PlainFile]) {
+        let (main_files, mut others): (Vec<&PlainFile>, Vec<&PlainFile>) =
             files.iter().copied().partition(|file| file.is_main());
-        let lone_followers: Vec<&File> =
+        let lone_followers: Vec<&PlainFile> =
             others.extract_if(.., |file| is_lone_follower(file, &main_files)).collect();
 
         let mut taken: BTreeSet<&Path> = BTreeSet::new();
@@ -406,7 +408,7 @@ impl<'a> Grouping<'a> {
                 continue;
             }
 
-            let mut neighbors: Vec<&File> = Vec::new();
+            let mut neighbors: Vec<&PlainFile> = Vec::new();
             if file.content() == FileContent::Followers {
                 let followers = lone_followers.iter().copied();
                 neighbors.extend(followers.filter(|other| !taken.contains(other.path.as_path())));
@@ -433,7 +435,7 @@ impl<'a> Grouping<'a> {
     ///
     /// Each environment may have its own version of such an object. Then there is one candidate for
     /// each version.
-    fn add_candidates(&mut self, path: &Path, own: &[&File], beside: &[&File]) {
+    fn add_candidates(&mut self, path: &Path, own: &[&PlainFile], beside: &[&PlainFile]) {
         let providers = self.providers_of_missing(path, own, beside);
         let Some(versions) = providers.iter().find(|files| files.len() > 1) else {
             self.candidates.push(build_candidate(path, own, beside, &providers, None));
@@ -449,9 +451,9 @@ impl<'a> Grouping<'a> {
     fn providers_of_missing(
         &self,
         path: &Path,
-        own: &[&File],
-        beside: &[&File],
-    ) -> Vec<Vec<&'a File>> {
+        own: &[&PlainFile],
+        beside: &[&PlainFile],
+    ) -> Vec<Vec<&'a PlainFile>> {
         // Only a file that is not among them can add an object.
         if own.len() >= self.all_files.len() {
             return Vec::new();
@@ -474,7 +476,7 @@ impl<'a> Grouping<'a> {
         key: &ObjectKey,
         path: &Path,
         defined: &BTreeSet<ObjectKey>,
-    ) -> Vec<&'a File> {
+    ) -> Vec<&'a PlainFile> {
         let mut providers = self.files_defining(key).to_vec();
         providers.retain(|file| !is_example(self.top, &file.path) && !file.defines_any(defined));
 
@@ -485,9 +487,9 @@ impl<'a> Grouping<'a> {
 }
 
 /// Indexes the files without a Redis or a release by the objects that they define.
-fn definitions_by_key(files: &[File]) -> HashMap<ObjectKey, Vec<&File>> {
-    let mut definitions: HashMap<ObjectKey, Vec<&File>> = HashMap::new();
-    for file in files.iter().filter(|file| file.is_bystander()) {
+fn definitions_by_key(files: &[PlainFile]) -> HashMap<ObjectKey, Vec<&PlainFile>> {
+    let mut definitions: HashMap<ObjectKey, Vec<&PlainFile>> = HashMap::new();
+    for file in files.iter().filter(|file| file.is_supporting()) {
         for key in file.keys() {
             definitions.entry(key).or_default().push(file);
         }
@@ -501,7 +503,7 @@ fn common_prefix_len(left: &Path, right: &Path) -> usize {
 }
 
 /// Whether a folder has a main file of its own, or at most one subfolder with main files.
-fn looks_like_one_deployment(direct_files: &[&File], subfolders: &[&[File]]) -> bool {
+fn looks_like_one_deployment(direct_files: &[&PlainFile], subfolders: &[&[PlainFile]]) -> bool {
     // If all files are in one subfolder, that subfolder is the better name.
     if direct_files.is_empty() && subfolders.len() == 1 {
         return false;
@@ -509,11 +511,11 @@ fn looks_like_one_deployment(direct_files: &[&File], subfolders: &[&[File]]) -> 
     if direct_files.iter().any(|file| file.is_main()) {
         return true;
     }
-    subfolders.iter().filter(|files| files.iter().any(File::is_main)).count() <= 1
+    subfolders.iter().filter(|files| files.iter().any(PlainFile::is_main)).count() <= 1
 }
 
 /// Whether the name of a folder between `folder` and the file starts with a dot.
-fn is_in_hidden_folder(folder: &Path, file: &File) -> bool {
+fn is_in_hidden_folder(folder: &Path, file: &PlainFile) -> bool {
     let Some(parent) = file.path.parent() else { return false };
     let Ok(below) = parent.strip_prefix(folder) else { return false };
     below.iter().any(|name| name.to_string_lossy().starts_with('.'))
@@ -521,9 +523,9 @@ fn is_in_hidden_folder(folder: &Path, file: &File) -> bool {
 
 /// Returns the files that are applied if `folder` is one deployment. Examples in its subfolders are
 /// left out, unless an example has a Redis or a release.
-fn applied_files<'f>(folder: &Path, files: &'f [File]) -> Vec<&'f File> {
+fn applied_files<'f>(folder: &Path, files: &'f [PlainFile]) -> Vec<&'f PlainFile> {
     let has_redis_in_examples =
-        files.iter().any(|file| is_example(folder, &file.path) && !file.is_bystander());
+        files.iter().any(|file| is_example(folder, &file.path) && !file.is_supporting());
     if has_redis_in_examples {
         return files.iter().collect();
     }
@@ -536,7 +538,7 @@ fn applied_files<'f>(folder: &Path, files: &'f [File]) -> Vec<&'f File> {
 
 /// Whether a file has replicas or Sentinels that cannot join the main files of its folder: there is
 /// no master, or the file is an alternative to a main file.
-fn is_lone_follower(file: &File, main_files: &[&File]) -> bool {
+fn is_lone_follower(file: &PlainFile, main_files: &[&PlainFile]) -> bool {
     if file.content() != FileContent::Followers {
         return false;
     }
@@ -547,7 +549,10 @@ fn is_lone_follower(file: &File, main_files: &[&File]) -> bool {
 }
 
 /// Keeps the neighbors that redefine no object of `file`, and none of an earlier neighbor.
-fn without_redefinitions<'f>(file: &File, neighbors: Vec<&'f File>) -> Vec<&'f File> {
+fn without_redefinitions<'f>(
+    file: &PlainFile,
+    neighbors: Vec<&'f PlainFile>,
+) -> Vec<&'f PlainFile> {
     let mut defined: BTreeSet<ObjectKey> = file.keys().collect();
     let mut kept = Vec::new();
     for neighbor in neighbors {
@@ -560,17 +565,17 @@ fn without_redefinitions<'f>(file: &File, neighbors: Vec<&'f File>) -> Vec<&'f F
 }
 
 /// Keeps the neighbors that define an object which the Redis of `file` needs.
-fn needed_files<'f>(file: &File, mut neighbors: Vec<&'f File>) -> Vec<&'f File> {
+fn needed_files<'f>(file: &PlainFile, mut neighbors: Vec<&'f PlainFile>) -> Vec<&'f PlainFile> {
     let set = combined_set(neighbors.iter().copied().chain([file]));
-    let index = Index::of(&set);
-    let roles = Roles::of_index(&index);
+    let index = ObjectIndex::new(&set);
+    let roles = Roles::from_index(&index);
     if roles.servers().next().is_none() {
         return Vec::new();
     }
 
     let used: BTreeSet<&Path> =
         index.relevant(&roles).map(|object| object.place.file.as_path()).collect();
-    neighbors.retain(|neighbor| used.contains(files::normal(&neighbor.path).as_path()));
+    neighbors.retain(|neighbor| used.contains(files::normalize_path(&neighbor.path).as_path()));
     neighbors
 }
 
@@ -578,11 +583,11 @@ fn needed_files<'f>(file: &File, mut neighbors: Vec<&'f File>) -> Vec<&'f File> 
 /// among several which define one object. That file then names the candidate.
 fn build_candidate(
     path: &Path,
-    own: &[&File],
-    beside: &[&File],
-    providers: &[Vec<&File>],
-    version: Option<&File>,
-) -> Candidate {
+    own: &[&PlainFile],
+    beside: &[&PlainFile],
+    providers: &[Vec<&PlainFile>],
+    version: Option<&PlainFile>,
+) -> DeploymentCandidate {
     let mut with: BTreeSet<PathBuf> = beside.iter().map(|file| file.path.clone()).collect();
     for files in providers {
         if let Some(provider) = pick_provider(files, version) {
@@ -591,7 +596,7 @@ fn build_candidate(
     }
 
     let files = own.iter().map(|file| file.path.clone()).chain(with.iter().cloned()).collect();
-    let plan = Plan { files, ..Plan::default() };
+    let plan = RenderPlan { files, ..RenderPlan::default() };
 
     let mut name = path;
     if let Some(version) = version {
@@ -599,16 +604,19 @@ fn build_candidate(
         with.insert(path.to_owned());
         name = &version.path;
     }
-    Candidate {
+    DeploymentCandidate {
         with: with.into_iter().collect(),
         plan: Some(plan),
-        ..Candidate::of(Kind::Manifests, name)
+        ..DeploymentCandidate::new(CandidateKind::Manifests, name)
     }
 }
 
 /// Picks one of the files that define an object: the chosen `version`, or else a file in the folder
 /// of that version, or else the first.
-fn pick_provider<'f>(providers: &[&'f File], version: Option<&File>) -> Option<&'f File> {
+fn pick_provider<'f>(
+    providers: &[&'f PlainFile],
+    version: Option<&PlainFile>,
+) -> Option<&'f PlainFile> {
     let Some(version) = version else { return providers.first().copied() };
     let itself = providers.iter().find(|file| file.path == version.path);
     let sibling = providers.iter().find(|file| file.is_in_same_folder(version));
@@ -617,12 +625,12 @@ fn pick_provider<'f>(providers: &[&'f File], version: Option<&File>) -> Option<&
 
 /// Whether the files cannot be applied together: two of them define the same Redis or release, or
 /// two folders define the same object of one.
-fn are_alternatives(files: &[&File]) -> bool {
+fn are_alternatives(files: &[&PlainFile]) -> bool {
     let needed = LazyCell::new(|| {
         files.iter().flat_map(|file| &file.analysis().missing).collect::<BTreeSet<_>>()
     });
 
-    let mut first_definitions: HashMap<ObjectKey, &File> = HashMap::new();
+    let mut first_definitions: HashMap<ObjectKey, &PlainFile> = HashMap::new();
     for &file in files {
         for key in file.keys() {
             let Some(&first) = first_definitions.get(&key) else {
@@ -633,7 +641,7 @@ fn are_alternatives(files: &[&File]) -> bool {
                 continue;
             }
 
-            let with_redis = [first, file].iter().filter(|file| !file.is_bystander()).count();
+            let with_redis = [first, file].iter().filter(|file| !file.is_supporting()).count();
             let is_conflict = if first.is_in_same_folder(file) {
                 with_redis == 2 && !SHAREABLE_KINDS.contains(&key.kind.as_str())
             } else {

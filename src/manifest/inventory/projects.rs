@@ -4,9 +4,9 @@
 //! default name, such as `compose.yaml`, starts a project. Any other file may be a *fragment* that
 //! only changes the services of a *base* file, so its bases are guessed from the service names.
 
-use super::Candidate;
+use super::DeploymentCandidate;
 use crate::{
-    base::{products::mentions_any_server, root::Root, trust::Trust},
+    base::{products::mentions_any_server, root::BaseFolder, trust::Trust},
     manifest::{
         object::files,
         render::{compose, compose::ServiceNames},
@@ -20,7 +20,7 @@ use std::{
 };
 
 /// Returns a candidate for each project among these Compose files that may have a Redis.
-pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<Candidate> {
+pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<DeploymentCandidate> {
     let root = trust.root();
     let mut projects = find_projects(compose_files, trust);
     // The largest project comes first, so that a file that `COMPOSE_FILE` names does not also run
@@ -34,7 +34,7 @@ pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<Candid
         if !project.may_have_redis(trust) {
             continue;
         }
-        let candidate = Candidate::of_compose(project.paths, root);
+        let candidate = DeploymentCandidate::from_compose_files(project.paths, root);
         let is_new = seen.insert(candidate.folder());
         let runs_by_itself =
             compose::has_default_name(candidate.path()) || !included.contains(&candidate.folder());
@@ -54,7 +54,7 @@ fn find_projects(compose_files: &[PathBuf], trust: &Trust) -> Vec<ComposeProject
         compose_files.iter().filter(|file| !overrides.contains(*file)).cloned().collect();
 
     let tree = ComposeTree::new(compose_files, root);
-    files::on_all_cores(&main_files, |file| tree.project_for(file, trust))
+    files::parallel_map(&main_files, |file| tree.project_for(file, trust))
 }
 
 /// Returns the normalized paths that a project reads in addition to its own Compose files.
@@ -62,8 +62,8 @@ fn included_files(projects: &[ComposeProject]) -> BTreeSet<PathBuf> {
     let mut included = BTreeSet::new();
     for project in projects {
         let own_files: Vec<PathBuf> =
-            project.paths.iter().map(|path| files::normal(path)).collect();
-        let sources = project.sources.iter().map(|source| files::normal(source));
+            project.paths.iter().map(|path| files::normalize_path(path)).collect();
+        let sources = project.sources.iter().map(|source| files::normalize_path(source));
         included.extend(sources.filter(|source| !own_files.contains(source)));
     }
     included
@@ -83,7 +83,7 @@ impl ComposeProject {
     }
 }
 
-fn file_mentions_redis(file: &Path, root: &Root) -> bool {
+fn file_mentions_redis(file: &Path, root: &BaseFolder) -> bool {
     files::is_manifest_name(file)
         && files::read_text(file, root)
             .is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
@@ -95,11 +95,11 @@ struct ComposeTree<'f> {
     services: BTreeMap<&'f Path, OnceLock<ServiceNames>>,
     /// The files with a default name.
     default_files: BTreeSet<&'f Path>,
-    root: &'f Root,
+    root: &'f BaseFolder,
 }
 
 impl<'f> ComposeTree<'f> {
-    fn new(compose_files: &'f [PathBuf], root: &'f Root) -> Self {
+    fn new(compose_files: &'f [PathBuf], root: &'f BaseFolder) -> Self {
         let paths = compose_files.iter().map(PathBuf::as_path);
         Self {
             services: paths.clone().map(|file| (file, OnceLock::new())).collect(),
@@ -114,7 +114,7 @@ impl<'f> ComposeTree<'f> {
         own_files.extend(compose::override_of(file, self.root));
 
         let paths: Vec<PathBuf> = if self.default_files.contains(file) {
-            compose::chosen_by_env(file, trust).unwrap_or(own_files)
+            compose::files_named_in_env(file, trust).unwrap_or(own_files)
         } else {
             self.bases(file).into_iter().map(Path::to_owned).chain(own_files).collect()
         };
@@ -199,7 +199,7 @@ impl<'f> ComposeTree<'f> {
     }
 
     fn services_in(&self, file: &Path) -> &ServiceNames {
-        self.services[file].get_or_init(|| ServiceNames::of(file, self.root))
+        self.services[file].get_or_init(|| ServiceNames::read(file, self.root))
     }
 }
 
@@ -214,7 +214,7 @@ fn overridden_sibling<'f>(fragment: &Path, siblings: &[&'f Path]) -> Option<&'f 
 ///
 /// Compose files are merged as by `-f A -f B`, except that a file with a default name in another
 /// folder starts a new project. Any other path is a group of its own.
-pub(super) fn merged(paths: &[PathBuf], root: &Root) -> Vec<Vec<PathBuf>> {
+pub(super) fn group_arguments(paths: &[PathBuf], root: &BaseFolder) -> Vec<Vec<PathBuf>> {
     let mut groups: Vec<Vec<PathBuf>> = Vec::new();
     // The index in `groups` of the latest Compose project.
     let mut current_project: Option<usize> = None;
@@ -237,5 +237,5 @@ pub(super) fn merged(paths: &[PathBuf], root: &Root) -> Vec<Vec<PathBuf>> {
 /// Whether a Compose file on the command line belongs to the project that `first_file` starts.
 fn joins_project(file: &Path, first_file: &Path) -> bool {
     !compose::has_default_name(file)
-        || files::normal(first_file).parent() == files::normal(file).parent()
+        || files::normalize_path(first_file).parent() == files::normalize_path(file).parent()
 }

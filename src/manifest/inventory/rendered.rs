@@ -2,19 +2,19 @@
 //!
 //! kustomize or Helm reads those files, so the scan must not also treat them as plain manifests.
 
-use super::{Candidate, Kind, candidate::Role};
+use super::{CandidateKind, DeploymentCandidate, candidate::CandidateRole};
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
         ChartOptions,
-        object::{files, files::Tree},
+        object::{files, files::FolderListing},
         render::{
             kustomization::Kustomization,
             plan::{hints_at_redis, is_chart, may_lead_to_redis},
-            release::{Declared, chart_of_values, of_kustomization},
+            release::{ReleaseDeclaration, chart_of_values, of_kustomization},
         },
     },
 };
@@ -29,8 +29,8 @@ const BASE_FOLDERS: [&str; 4] = ["base", "bases", "common", "components"];
 const CHART_SUBFOLDERS: [&str; 6] = ["templates", "charts", "crds", "files", "ci", "tests"];
 
 /// The paths of a directory tree that kustomize and Helm read.
-pub(super) struct Rendered<'t> {
-    tree: &'t Tree,
+pub(super) struct RenderedPaths<'t> {
+    tree: &'t FolderListing,
     /// The charts that are not part of another chart or of a kustomization.
     pub(super) charts: Vec<&'t PathBuf>,
     /// The normalized folders of all charts.
@@ -57,7 +57,7 @@ struct KustomizeReferences {
 impl KustomizeReferences {
     /// Reads the kustomizations in these folders. One that cannot be read is skipped.
     fn read(folders: &[PathBuf], trust: &Trust) -> Self {
-        let kustomizations = files::on_all_cores(folders, |folder| {
+        let kustomizations = files::parallel_map(folders, |folder| {
             Kustomization::read(folder, trust.root()).ok().flatten()
         });
 
@@ -69,11 +69,11 @@ impl KustomizeReferences {
     }
 
     fn add(&mut self, kustomization: &Kustomization, trust: &Trust) {
-        let folder = files::normal(&kustomization.folder);
+        let folder = files::normalize_path(&kustomization.folder);
         self.referenced.extend(kustomization.references());
 
         let releases = of_kustomization(kustomization, trust);
-        self.helm_inputs.extend(releases.iter().flat_map(Declared::paths));
+        self.helm_inputs.extend(releases.iter().flat_map(ReleaseDeclaration::paths));
 
         for base in kustomization.bases() {
             if base.starts_with(&folder) && !base.starts_with("..") {
@@ -86,18 +86,18 @@ impl KustomizeReferences {
     }
 }
 
-impl<'t> Rendered<'t> {
+impl<'t> RenderedPaths<'t> {
     /// Reads the kustomizations and charts of `tree`, which lists the folder `top`.
-    pub(super) fn of(top: &Path, tree: &'t Tree, trust: &Trust) -> Self {
+    pub(super) fn read(top: &Path, tree: &'t FolderListing, trust: &Trust) -> Self {
         let kustomize = KustomizeReferences::read(&tree.kustomizations, trust);
         let mut charts: Vec<&PathBuf> =
             tree.charts.iter().filter(|chart| is_chart(chart, trust.root())).collect();
         let all_charts: BTreeSet<PathBuf> =
-            charts.iter().map(|chart| files::normal(chart)).collect();
+            charts.iter().map(|chart| files::normalize_path(chart)).collect();
 
-        let normal_top = files::normal(top);
+        let normal_top = files::normalize_path(top);
         let kustomizations: Vec<PathBuf> =
-            tree.kustomizations.iter().map(|folder| files::normal(folder)).collect();
+            tree.kustomizations.iter().map(|folder| files::normalize_path(folder)).collect();
         let mut paths_with_inputs = BTreeSet::new();
         for input in all_charts.iter().chain(&kustomize.referenced).chain(&kustomizations) {
             if input.starts_with(&normal_top) {
@@ -107,7 +107,7 @@ impl<'t> Rendered<'t> {
 
         charts.retain(|chart| {
             !is_in_chart_subfolder(chart, &all_charts)
-                && !kustomize.helm_inputs.contains(&files::normal(chart))
+                && !kustomize.helm_inputs.contains(&files::normalize_path(chart))
         });
         Self { tree, charts, all_charts, kustomize, paths_with_inputs }
     }
@@ -120,21 +120,22 @@ impl<'t> Rendered<'t> {
     /// Whether kustomize or Helm reads the file, so that it is not applied by itself.
     pub(super) fn owns(&self, file: &Path) -> bool {
         files::is_kustomization_file(file)
-            || self.kustomize.referenced.contains(&files::normal(file))
+            || self.kustomize.referenced.contains(&files::normalize_path(file))
             || self.is_chart_metadata_or_values(file)
             || self.is_template(file)
     }
 
     fn is_chart_metadata_or_values(&self, file: &Path) -> bool {
-        let is_in_chart =
-            files::normal(file).parent().is_some_and(|folder| self.all_charts.contains(folder));
+        let is_in_chart = files::normalize_path(file)
+            .parent()
+            .is_some_and(|folder| self.all_charts.contains(folder));
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         is_in_chart && (name.contains("values") || name.starts_with("Chart."))
     }
 
     /// Whether a folder contains nothing that kustomize or Helm reads.
     pub(super) fn is_plain(&self, folder: &Path) -> bool {
-        !self.paths_with_inputs.contains(&files::normal(folder))
+        !self.paths_with_inputs.contains(&files::normalize_path(folder))
     }
 
     /// Returns the kustomizations, charts and values files of environments that may have a Redis.
@@ -145,12 +146,13 @@ impl<'t> Rendered<'t> {
         &self,
         top: &Path,
         options: &ChartOptions,
-        root: &Root,
-    ) -> Vec<Candidate> {
-        let kustomizations = files::on_all_cores(&self.tree.kustomizations, |folder| {
+        root: &BaseFolder,
+    ) -> Vec<DeploymentCandidate> {
+        let kustomizations = files::parallel_map(&self.tree.kustomizations, |folder| {
             self.kustomization_candidate(folder, top, root)
         });
-        let mut candidates: Vec<Candidate> = kustomizations.into_iter().flatten().collect();
+        let mut candidates: Vec<DeploymentCandidate> =
+            kustomizations.into_iter().flatten().collect();
 
         for chart in self.charts.iter().copied() {
             if !self.chart_may_have_redis(chart, root) {
@@ -158,7 +160,7 @@ impl<'t> Rendered<'t> {
             }
             let is_named_by_file = chart == top || files::kustomization_in(chart, root).is_some();
             let path = if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() };
-            candidates.push(Candidate::of(Kind::Chart, &path));
+            candidates.push(DeploymentCandidate::new(CandidateKind::Chart, &path));
 
             if options.values.is_empty() {
                 candidates.extend(self.environment_candidates(chart, root));
@@ -168,40 +170,48 @@ impl<'t> Rendered<'t> {
     }
 
     /// Returns `None` for a component, for a part of a chart, and if it cannot have a Redis.
-    fn kustomization_candidate(&self, folder: &Path, top: &Path, root: &Root) -> Option<Candidate> {
+    fn kustomization_candidate(
+        &self,
+        folder: &Path,
+        top: &Path,
+        root: &BaseFolder,
+    ) -> Option<DeploymentCandidate> {
         let path = if folder == top {
             files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned())
         } else {
             folder.to_owned()
         };
 
-        let is_component = self.kustomize.components.contains(&files::normal(folder));
+        let is_component = self.kustomize.components.contains(&files::normalize_path(folder));
         if is_component || self.is_template(&path) || !may_lead_to_redis(folder, root) {
             return None;
         }
 
         let role = self.kustomization_role(folder, top);
-        Some(Candidate { role, ..Candidate::of(Kind::Kustomization, &path) })
+        Some(DeploymentCandidate {
+            role,
+            ..DeploymentCandidate::new(CandidateKind::Kustomization, &path)
+        })
     }
 
-    fn kustomization_role(&self, folder: &Path, top: &Path) -> Role {
-        let normal_folder = files::normal(folder);
+    fn kustomization_role(&self, folder: &Path, top: &Path) -> CandidateRole {
+        let normal_folder = files::normalize_path(folder);
         if !self.kustomize.referenced.contains(&normal_folder) {
-            return Role::Own;
+            return CandidateRole::Own;
         }
 
         let below_top = folder.strip_prefix(top).unwrap_or(folder);
         if below_top.iter().any(|name| BASE_FOLDERS.iter().any(|base| name == *base)) {
-            Role::Base
+            CandidateRole::Base
         } else if self.kustomize.included_subfolders.contains(&normal_folder) {
-            Role::Part
+            CandidateRole::Part
         } else {
-            Role::Own
+            CandidateRole::Own
         }
     }
 
     /// Whether the chart hints at a Redis, or has subcharts or dependencies, which may bring one.
-    fn chart_may_have_redis(&self, chart: &Path, root: &Root) -> bool {
+    fn chart_may_have_redis(&self, chart: &Path, root: &BaseFolder) -> bool {
         if chart.join("charts").under(root).is_dir() {
             return true;
         }
@@ -212,11 +222,11 @@ impl<'t> Rendered<'t> {
     }
 
     /// Returns a candidate for each values file of an environment, such as `values-prod.yaml`.
-    fn environment_candidates(&self, chart: &Path, root: &Root) -> Vec<Candidate> {
+    fn environment_candidates(&self, chart: &Path, root: &BaseFolder) -> Vec<DeploymentCandidate> {
         self.files_below(chart)
             .iter()
             .filter(|file| chart_of_values(file, root) == Some(chart))
-            .map(|file| Candidate::of(Kind::Chart, file))
+            .map(|file| DeploymentCandidate::new(CandidateKind::Chart, file))
             .collect()
     }
 
@@ -231,7 +241,7 @@ impl<'t> Rendered<'t> {
 
 /// Whether the path is below one of the [`CHART_SUBFOLDERS`] of any of these charts.
 fn is_in_chart_subfolder(path: &Path, charts: &BTreeSet<PathBuf>) -> bool {
-    files::normal(path).ancestors().skip(1).any(|folder| is_chart_subfolder(folder, charts))
+    files::normalize_path(path).ancestors().skip(1).any(|folder| is_chart_subfolder(folder, charts))
 }
 
 fn is_chart_subfolder(folder: &Path, charts: &BTreeSet<PathBuf>) -> bool {

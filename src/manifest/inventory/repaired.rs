@@ -4,7 +4,7 @@
 //! The files are copied to a temporary folder and repaired there; the user's files never change.
 //! Afterwards every location is mapped back, so that findings point at the original files.
 
-use super::{Candidate, Deployment, Kind};
+use super::{CandidateKind, DeploymentCandidate, DiscoveredDeployment};
 use crate::{
     base::root::Under as _,
     manifest::{
@@ -33,7 +33,7 @@ pub(crate) enum OnBuildError {
     RepairCopy,
 }
 
-impl Deployment {
+impl DiscoveredDeployment {
     /// Loads the deployment again from a repaired copy, if known repairs make it build. Otherwise
     /// returns it unchanged, with its error.
     pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
@@ -55,17 +55,17 @@ impl Deployment {
 
     fn has_repairable_error(&self, options: &LoadOptions) -> bool {
         let Err(error) = &self.loaded else { return false };
-        matches!(self.candidate.kind, Kind::Kustomization | Kind::Manifests)
-            && BuildRepair::of(error, options.root()).is_some()
+        matches!(self.candidate.kind, CandidateKind::Kustomization | CandidateKind::Manifests)
+            && BuildRepair::for_error(error, options.root()).is_some()
     }
 }
 
 /// Builds a copy of the candidate, and repairs one error after each failed build. Returns `None`
 /// if that does not lead to a usable deployment.
 async fn load_repaired(
-    original: &Candidate,
+    original: &DeploymentCandidate,
     options: &LoadOptions,
-) -> io::Result<Option<Deployment>> {
+) -> io::Result<Option<DiscoveredDeployment>> {
     let mut copy = ScratchCopy::create(original, options)?;
     let candidate = copy.copied_candidate(original);
     let mut repairs = Vec::new();
@@ -84,7 +84,9 @@ async fn load_repaired(
                 return Ok(Some(deployment));
             }
             Err(error) => {
-                let Some(repair) = BuildRepair::of(error, options.root()) else { return Ok(None) };
+                let Some(repair) = BuildRepair::for_error(error, options.root()) else {
+                    return Ok(None);
+                };
                 let error = copy.with_original_paths(&repair.error);
                 let place = copy.original_place(&repair.place);
                 if !copy.apply(&repair)? {
@@ -129,7 +131,7 @@ impl LineInsertion {
 }
 
 impl ScratchCopy {
-    fn create(candidate: &Candidate, options: &LoadOptions) -> io::Result<Self> {
+    fn create(candidate: &DeploymentCandidate, options: &LoadOptions) -> io::Result<Self> {
         let temp_dir = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
         // The copies contain Secrets.
         fs::set_permissions(&temp_dir, Permissions::from_mode(0o700))?;
@@ -152,13 +154,13 @@ impl ScratchCopy {
     }
 
     fn copied_path(&self, original: &Path) -> PathBuf {
-        let absolute = files::normal(&self.working_dir.join(original));
+        let absolute = files::normalize_path(&self.working_dir.join(original));
         // The first component is the leading `/`.
         self.temp_dir.path().iter().chain(absolute.iter().skip(1)).collect()
     }
 
     /// Returns the same candidate, with all of its paths pointing into the copy.
-    fn copied_candidate(&self, original: &Candidate) -> Candidate {
+    fn copied_candidate(&self, original: &DeploymentCandidate) -> DeploymentCandidate {
         let mut candidate = original.clone();
         if let Some(plan) = &mut candidate.plan {
             self.redirect(&mut plan.kustomizations);

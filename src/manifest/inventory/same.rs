@@ -1,9 +1,9 @@
 //! Merges deployments, such as two overlays, that give the same Redis, so that it is tested once.
 
-use super::{Deployment, Kind};
+use super::{CandidateKind, DiscoveredDeployment};
 use crate::manifest::{
-    Index, Roles,
-    applications::{Applications, Use},
+    ObjectIndex, Roles,
+    applications::{ApplicationAnalysis, Use},
     render::compose::Development,
 };
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
@@ -11,8 +11,10 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 /// Keeps the first of the deployments that give the same Redis, and lists the others in it.
 ///
 /// Copies whose Redis is defined in another file stay, because each has its own lines to correct.
-pub(super) fn without_copies(deployments: Vec<Deployment>) -> Vec<Deployment> {
-    let mut kept: Vec<Deployment> = Vec::new();
+pub(super) fn merge_duplicates(
+    deployments: Vec<DiscoveredDeployment>,
+) -> Vec<DiscoveredDeployment> {
+    let mut kept: Vec<DiscoveredDeployment> = Vec::new();
     // The indices in `kept`, by fingerprint and defining file.
     let mut indices_by_redis: BTreeMap<_, Vec<usize>> = BTreeMap::new();
 
@@ -37,7 +39,7 @@ pub(super) fn without_copies(deployments: Vec<Deployment>) -> Vec<Deployment> {
 }
 
 /// Whether `first` has every finding of `variant`, given that both have the same Redis.
-fn covers_findings(first: &Deployment, variant: &Deployment) -> bool {
+fn covers_findings(first: &DiscoveredDeployment, variant: &DiscoveredDeployment) -> bool {
     let variant_inputs = finding_inputs(variant);
     variant_inputs.is_empty() || variant_inputs == finding_inputs(first)
 }
@@ -55,11 +57,11 @@ struct FindingInputs {
 
 /// Returns the inputs for each Redis of the deployment. A Redis that is named for development gets
 /// only hints, and is left out.
-fn finding_inputs(deployment: &Deployment) -> Vec<FindingInputs> {
+fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
     let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
-    let index = Index::of(set);
-    let roles = Roles::of_index(&index);
-    let applications = Applications::of(&index, &roles);
+    let index = ObjectIndex::new(set);
+    let roles = Roles::from_index(&index);
+    let applications = ApplicationAnalysis::analyze(&index, &roles);
 
     let mut inputs = Vec::new();
     for redis in &roles.redis {
@@ -83,8 +85,8 @@ fn finding_inputs(deployment: &Deployment) -> Vec<FindingInputs> {
 
 /// Returns the file that defines the deployment's first Redis. For Compose, that is taken to be
 /// the first file of the project.
-fn defining_file(deployment: &Deployment) -> Option<Arc<PathBuf>> {
-    if deployment.candidate.kind == Kind::Compose {
+fn defining_file(deployment: &DiscoveredDeployment) -> Option<Arc<PathBuf>> {
+    if deployment.candidate.kind == CandidateKind::Compose {
         return deployment.candidate.paths.first().cloned().map(Arc::new);
     }
     let (set, _) = deployment.loaded.as_ref().ok()?;

@@ -4,26 +4,28 @@
 //! or a group of plain manifests. Nothing is rendered here.
 
 use super::{
-    Candidate, Kind,
-    candidate::Role,
+    CandidateKind, DeploymentCandidate,
+    candidate::CandidateRole,
     is_one_deployment,
-    plain::{self, File},
+    plain::{self, PlainFile},
     projects,
-    rendered::Rendered,
+    rendered::RenderedPaths,
     unused_values,
     walk::walk,
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object,
-        object::{files, files::Tree, yaml},
+        object::{files, files::FolderListing, yaml},
         redis::concern::is_compose,
         render::{
             compose,
-            plan::{Plan, of_chart},
-            release::{Declared, helmfiles_in, is_helmfile, is_values_file, may_declare},
-            sources::declared,
+            plan::{RenderPlan, plan_for_chart},
+            release::{
+                ReleaseDeclaration, helmfiles_in, is_helmfile, is_values_file, may_declare_release,
+            },
+            sources::find_releases,
         },
     },
 };
@@ -35,17 +37,17 @@ use std::{
 /// The candidates below one path, and notes on the files that are not part of any.
 #[derive(Default)]
 pub(super) struct Scan {
-    pub(super) candidates: Vec<Candidate>,
+    pub(super) candidates: Vec<DeploymentCandidate>,
     /// The objects of the plain files, kept so that no file is parsed twice.
     pub(super) parsed: BTreeMap<PathBuf, ManifestSet>,
     /// The files that declare a release from another path of the tree, and the folders above them.
-    pub(super) declaring: BTreeSet<PathBuf>,
+    pub(super) declaring_paths: BTreeSet<PathBuf>,
     /// The errors of files that cannot be read but have nothing to do with Redis.
     pub(super) skipped: Vec<String>,
     /// Messages about anything else that was skipped.
     pub(super) remarks: Vec<String>,
     /// The files that seem to hold Helm values, but that no release, kustomization or chart reads.
-    pub(super) values: Vec<PathBuf>,
+    pub(super) unused_values: Vec<PathBuf>,
     /// Whether the user named the only candidate. Its errors are then always reported.
     pub(super) is_named: bool,
     counts: FileCounts,
@@ -53,13 +55,13 @@ pub(super) struct Scan {
 
 impl Scan {
     /// Scans one path of a command line, or several paths that form one deployment.
-    pub(super) fn of_given(
+    pub(super) fn for_arguments(
         paths: &[PathBuf],
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
         match paths {
-            [path] => Self::of(path, true, options),
-            _ => Ok(Self::with_named_candidate(Candidate::of_paths(paths, options))),
+            [path] => Self::for_path(path, true, options),
+            _ => Ok(Self::with_named_candidate(DeploymentCandidate::from_paths(paths, options))),
         }
     }
 
@@ -67,7 +69,7 @@ impl Scan {
     ///
     /// With `allow_whole_folder`, the folder itself becomes a candidate if all of its objects can
     /// be applied together.
-    pub(super) fn of(
+    pub(super) fn for_path(
         top: &Path,
         allow_whole_folder: bool,
         options: &LoadOptions,
@@ -80,7 +82,7 @@ impl Scan {
         let is_repository_root = !allow_whole_folder || top.join(".git").under(root).exists();
         let walked = walk(top, is_repository_root, root)?;
         let tree = &walked.tree;
-        let rendered = Rendered::of(top, tree, &options.trust);
+        let rendered = RenderedPaths::read(top, tree, &options.trust);
         let SortedFiles { compose_files, mut plain_files, releases, release_inputs } =
             SortedFiles::read(top, tree, &walked.ignored, &rendered, options);
 
@@ -91,7 +93,8 @@ impl Scan {
             compose_files: compose_files.len(),
         };
         let mut scan = Self { counts, ..Self::default() };
-        scan.values = unused_values::among(&tree.files, &rendered, &release_inputs, root);
+        scan.unused_values =
+            unused_values::find_unused(&tree.files, &rendered, &release_inputs, root);
         scan.skip_unlisted_patches(&mut plain_files);
         scan.skipped = plain::remove_unrelated(&mut plain_files);
 
@@ -106,44 +109,45 @@ impl Scan {
         }
         scan.mark_declared_candidates(&releases);
         scan.candidates.extend(projects::candidates(&compose_files, &options.trust));
-        scan.add_unreadable_folders(&walked.closed, &compose_files, options);
+        scan.add_unreadable_folders(&walked.unreadable_folders, &compose_files, options);
 
         // The files of `--with` may have the Redis that the plain files lack.
         let may_get_redis = !options.charts.with.is_empty() && !plain_files.is_empty();
         if allow_whole_folder && scan.candidates.is_empty() && may_get_redis {
-            return Ok(Self::with_named_candidate(Candidate::named(top, options)));
+            return Ok(Self::with_named_candidate(DeploymentCandidate::from_path(top, options)));
         }
 
-        scan.parsed = plain_files.into_iter().filter_map(File::into_parsed).collect();
+        scan.parsed = plain_files.into_iter().filter_map(PlainFile::into_parsed).collect();
         Ok(scan)
     }
 
-    fn with_named_candidate(candidate: Candidate) -> Self {
+    fn with_named_candidate(candidate: DeploymentCandidate) -> Self {
         Self { candidates: vec![candidate], is_named: true, ..Self::default() }
     }
 
     /// Scans a path that is one deployment. Only a chart is searched, for unused values files.
     fn for_single_deployment(path: &Path, options: &LoadOptions) -> Self {
         let root = options.root();
-        let mut scan = Self::with_named_candidate(Candidate::named(path, options));
+        let mut scan = Self::with_named_candidate(DeploymentCandidate::from_path(path, options));
 
         // Errors are ignored here: loading the chart reports the files that it cannot read.
         if path.join("Chart.yaml").under(root).is_file()
             && let Ok(walked) = walk(path, false, root)
         {
             let tree = &walked.tree;
-            let rendered = Rendered::of(path, tree, &options.trust);
-            scan.values = unused_values::among(&tree.files, &rendered, &BTreeSet::new(), root);
+            let rendered = RenderedPaths::read(path, tree, &options.trust);
+            scan.unused_values =
+                unused_values::find_unused(&tree.files, &rendered, &BTreeSet::new(), root);
         }
         scan
     }
 
     /// Removes the files that only patch a Redis, and adds a remark for each.
-    fn skip_unlisted_patches(&mut self, plain_files: &mut Vec<File>) {
+    fn skip_unlisted_patches(&mut self, plain_files: &mut Vec<PlainFile>) {
         for patch in plain_files.extract_if(.., |file| file.is_patch() && file.has_redis()) {
             self.remarks.push(format!(
                 "skipped {}: without a selector it is a patch, and no kustomization lists it",
-                files::normal(&patch.path).display()
+                files::normalize_path(&patch.path).display()
             ));
         }
     }
@@ -154,11 +158,11 @@ impl Scan {
     fn merge_plain_files(
         &mut self,
         top: &Path,
-        plain_files: &[File],
-        root: &Root,
+        plain_files: &[PlainFile],
+        root: &BaseFolder,
     ) -> Result<bool, ManifestError> {
         let mut standalone =
-            self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
+            self.candidates.iter_mut().filter(|candidate| candidate.role == CandidateRole::Own);
         let (Some(candidate), None) = (standalone.next(), standalone.next()) else {
             return Ok(false);
         };
@@ -173,38 +177,42 @@ impl Scan {
             return Ok(false);
         }
 
-        let would_be_lost =
-            |file: &File| !file.is_bystander() && extra_files.binary_search(&file.path).is_err();
+        let would_be_lost = |file: &PlainFile| {
+            !file.is_supporting() && extra_files.binary_search(&file.path).is_err()
+        };
         if plain_files.iter().any(|file| file.has_redis() || would_be_lost(file)) {
             return Ok(false);
         }
 
-        let mut plan = if candidate.kind == Kind::Chart {
-            of_chart(&folder, root)?
+        let mut plan = if candidate.kind == CandidateKind::Chart {
+            plan_for_chart(&folder, root)?
         } else {
-            Plan { kustomizations: vec![folder], ..Plan::default() }
+            RenderPlan { kustomizations: vec![folder], ..RenderPlan::default() }
         };
         plan.files.extend(extra_files);
-        *candidate = Candidate { plan: Some(plan), ..Candidate::of(candidate.kind, top) };
+        *candidate = DeploymentCandidate {
+            plan: Some(plan),
+            ..DeploymentCandidate::new(candidate.kind, top)
+        };
         Ok(true)
     }
 
     /// Marks the candidates that are installed by a release which is declared outside of them.
-    fn mark_declared_candidates(&mut self, releases: &[Declared]) {
+    fn mark_declared_candidates(&mut self, releases: &[ReleaseDeclaration]) {
         let mut installed_paths = BTreeSet::new();
         for release in releases {
             let declaring_file = &release.place.file;
             for path in release.paths() {
                 if !declaring_file.starts_with(&path) {
                     installed_paths.insert(path);
-                    self.declaring.extend(declaring_file.ancestors().map(Path::to_owned));
+                    self.declaring_paths.extend(declaring_file.ancestors().map(Path::to_owned));
                 }
             }
         }
 
         for candidate in &mut self.candidates {
-            if candidate.role != Role::Base && is_installed(candidate, &installed_paths) {
-                candidate.role = Role::Declared;
+            if candidate.role != CandidateRole::Base && is_installed(candidate, &installed_paths) {
+                candidate.role = CandidateRole::Declared;
             }
         }
     }
@@ -228,20 +236,20 @@ impl Scan {
             .collect();
 
         for folder in folders {
-            let path = files::normal(folder);
+            let path = files::normalize_path(folder);
             if mounts.iter().any(|mount| path.starts_with(mount) || mount.starts_with(&path)) {
                 self.remarks.push(format!(
                     "skipped {}: it cannot be read, and a Compose service mounts it",
                     path.display()
                 ));
             } else {
-                self.candidates.push(Candidate::of(Kind::Manifests, folder));
+                self.candidates.push(DeploymentCandidate::new(CandidateKind::Manifests, folder));
             }
         }
     }
 
     /// Returns the message for a path that has no Redis: what was searched and what was skipped.
-    pub(super) fn without_redis(&self, name: &str) -> String {
+    pub(super) fn no_redis_message(&self, name: &str) -> String {
         let searched = if self.is_named {
             "none of its containers runs one".to_owned()
         } else {
@@ -262,11 +270,11 @@ impl Scan {
 
 /// Whether a release installs the candidate itself or, for a standalone candidate that is not a
 /// chart, a folder above it.
-fn is_installed(candidate: &Candidate, installed_paths: &BTreeSet<PathBuf>) -> bool {
+fn is_installed(candidate: &DeploymentCandidate, installed_paths: &BTreeSet<PathBuf>) -> bool {
     let is_listed = |path: &Path| !path.as_os_str().is_empty() && installed_paths.contains(path);
     let folder = candidate.folder();
 
-    if candidate.role == Role::Own && candidate.kind != Kind::Chart {
+    if candidate.role == CandidateRole::Own && candidate.kind != CandidateKind::Chart {
         folder.ancestors().any(is_listed)
     } else {
         is_listed(&folder)
@@ -307,9 +315,9 @@ fn count_with_noun(count: usize, noun: &str) -> String {
 struct SortedFiles {
     compose_files: Vec<PathBuf>,
     /// The plain manifests and the helmfiles, sorted by path.
-    plain_files: Vec<File>,
+    plain_files: Vec<PlainFile>,
     /// The releases that any of the files declares.
-    releases: Vec<Declared>,
+    releases: Vec<ReleaseDeclaration>,
     /// The normalized paths that those releases read, and the files of `--values`.
     release_inputs: BTreeSet<PathBuf>,
 }
@@ -318,12 +326,12 @@ impl SortedFiles {
     /// Reads all files of `tree`. `ignored` has the files that git ignores.
     fn read(
         top: &Path,
-        tree: &Tree,
+        tree: &FolderListing,
         ignored: &HashSet<PathBuf>,
-        rendered: &Rendered<'_>,
+        rendered: &RenderedPaths<'_>,
         options: &LoadOptions,
     ) -> Self {
-        let scanned_files = files::on_all_cores(&tree.files, |path| {
+        let scanned_files = files::parallel_map(&tree.files, |path| {
             ScannedFile::read(path, ignored, rendered, options)
         });
         let helmfiles = helmfiles_in(top, &tree.files, options.root());
@@ -332,25 +340,25 @@ impl SortedFiles {
         let mut plain_files = Vec::new();
         let mut releases = Vec::new();
         for scanned in scanned_files {
-            releases.extend(declared(&scanned.declarations, &[], options));
+            releases.extend(find_releases(&scanned.declarations, &[], options));
             match scanned.class {
                 FileClass::Compose(path) => compose_files.push(path),
                 FileClass::Plain(file) => plain_files.push(file),
                 FileClass::Other => {}
             }
         }
-        releases.extend(declared(&[], &helmfiles, options));
+        releases.extend(find_releases(&[], &helmfiles, options));
 
         // A values file may have any name and a key `services`, so it can look like a Compose file.
         let release_inputs: BTreeSet<PathBuf> = releases
             .iter()
-            .flat_map(Declared::paths)
+            .flat_map(ReleaseDeclaration::paths)
             .chain(options.charts.values.iter().cloned())
-            .map(|path| files::normal(&path))
+            .map(|path| files::normalize_path(&path))
             .collect();
-        compose_files.retain(|path| !release_inputs.contains(&files::normal(path)));
+        compose_files.retain(|path| !release_inputs.contains(&files::normalize_path(path)));
 
-        plain_files.extend(helmfiles.iter().map(|path| File::of_helmfile(path, options)));
+        plain_files.extend(helmfiles.iter().map(|path| PlainFile::for_helmfile(path, options)));
         plain_files.sort_by(|left, right| left.path.cmp(&right.path));
         Self { compose_files, plain_files, releases, release_inputs }
     }
@@ -366,12 +374,14 @@ impl ScannedFile {
     fn read(
         path: &Path,
         ignored: &HashSet<PathBuf>,
-        rendered: &Rendered<'_>,
+        rendered: &RenderedPaths<'_>,
         options: &LoadOptions,
     ) -> Self {
         let text = files::read_text(path, options.root());
         let declarations = match &text {
-            Ok(text) if may_declare(text) => yaml::documents(text, &files::normal(path).into()),
+            Ok(text) if may_declare_release(text) => {
+                yaml::documents(text, &files::normalize_path(path).into())
+            }
             _ => Vec::new(),
         };
         let class = classify(path, text, ignored.contains(path), rendered, options);
@@ -381,7 +391,7 @@ impl ScannedFile {
 
 enum FileClass {
     Compose(PathBuf),
-    Plain(File),
+    Plain(PlainFile),
     /// Not a manifest, ignored by git, or read by kustomize, Helm or helmfile.
     Other,
 }
@@ -390,7 +400,7 @@ fn classify(
     path: &Path,
     text: Result<String, ManifestError>,
     is_ignored: bool,
-    rendered: &Rendered<'_>,
+    rendered: &RenderedPaths<'_>,
     options: &LoadOptions,
 ) -> FileClass {
     if let Ok(text) = &text
@@ -403,13 +413,18 @@ fn classify(
     }
 
     // An ignored file is no deployment itself, but it may add objects to one.
-    match File::of(path, text, options) {
-        Some(file) if !is_ignored || file.is_bystander() => FileClass::Plain(file),
+    match PlainFile::parse(path, text, options) {
+        Some(file) if !is_ignored || file.is_supporting() => FileClass::Plain(file),
         _ => FileClass::Other,
     }
 }
 
-fn is_compose_file(path: &Path, text: &str, rendered: &Rendered<'_>, root: &Root) -> bool {
+fn is_compose_file(
+    path: &Path,
+    text: &str,
+    rendered: &RenderedPaths<'_>,
+    root: &BaseFolder,
+) -> bool {
     let is_compose_by_content =
         is_compose(text) && !rendered.owns(path) && !is_values_file(path, root);
     is_compose_by_content || compose::is_named_for_compose(path, text)

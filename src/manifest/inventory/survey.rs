@@ -3,11 +3,11 @@
 //! `gate` uses the list to load only the candidates that a change can affect.
 
 use super::{
-    Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, named, scan::Scan,
-    walk::walk, without_bare_charts,
+    CandidateKind, DeploymentCandidate, DiscoveredDeployment, OnBuildError,
+    candidate::CandidateRole, load_all, named, scan::Scan, walk::walk, without_bare_charts,
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         LoadOptions, ManifestError,
         object::{
@@ -28,7 +28,7 @@ use std::{
 pub(crate) struct Survey {
     /// The candidates by name. The name is the candidate's path, or the path that the user gave if
     /// that has only one candidate.
-    pub(crate) candidates: BTreeMap<String, Candidate>,
+    pub(crate) candidates: BTreeMap<String, DeploymentCandidate>,
     /// The files that declare a release from another path, and the folders above them.
     declaring_paths: BTreeSet<PathBuf>,
 }
@@ -38,9 +38,9 @@ impl Survey {
     pub(crate) fn add_repository(
         &mut self,
         options: &LoadOptions,
-        is_wanted: impl Fn(&Candidate) -> bool,
+        is_wanted: impl Fn(&DeploymentCandidate) -> bool,
     ) -> Result<(), ManifestError> {
-        let mut scan = Scan::of(Path::new("."), false, options)?;
+        let mut scan = Scan::for_path(Path::new("."), false, options)?;
         scan.candidates.retain(is_wanted);
         self.add_scan(scan);
         Ok(())
@@ -54,9 +54,10 @@ impl Survey {
         options: &LoadOptions,
     ) -> Result<(), ManifestError> {
         for group in named::groups(paths, options) {
-            let mut scan = Scan::of_given(&group, options)?;
-            scan.candidates
-                .retain(|candidate| matches!(candidate.role, Role::Own | Role::Declared));
+            let mut scan = Scan::for_arguments(&group, options)?;
+            scan.candidates.retain(|candidate| {
+                matches!(candidate.role, CandidateRole::Own | CandidateRole::Declared)
+            });
 
             if let [candidate] = scan.candidates.as_slice()
                 && let Some(path) = group.last()
@@ -71,7 +72,12 @@ impl Survey {
 
     /// Adds the only candidate at `path` under that name. A single Compose file gets the override
     /// file that Docker Compose would add by default.
-    fn add_only_candidate(&mut self, path: &Path, mut candidate: Candidate, root: &Root) {
+    fn add_only_candidate(
+        &mut self,
+        path: &Path,
+        mut candidate: DeploymentCandidate,
+        root: &BaseFolder,
+    ) {
         if let Some(override_file) = compose::override_of(path, root)
             && candidate.paths.len() == 1
         {
@@ -82,7 +88,7 @@ impl Survey {
     }
 
     fn add_scan(&mut self, scan: Scan) {
-        self.declaring_paths.extend(scan.declaring);
+        self.declaring_paths.extend(scan.declaring_paths);
         for candidate in scan.candidates {
             self.candidates.insert(candidate.path().display().to_string(), candidate);
         }
@@ -93,7 +99,7 @@ impl Survey {
         &self,
         names: &BTreeSet<String>,
         options: &LoadOptions,
-    ) -> Vec<Deployment> {
+    ) -> Vec<DiscoveredDeployment> {
         let mut scan = Scan::default();
         let mut names_by_path: BTreeMap<&Path, &String> = BTreeMap::new();
         for (name, candidate) in &self.candidates {
@@ -102,7 +108,7 @@ impl Survey {
                 names_by_path.insert(candidate.path(), name);
             }
         }
-        scan.declaring.clone_from(&self.declaring_paths);
+        scan.declaring_paths.clone_from(&self.declaring_paths);
 
         let loaded = load_all(&mut scan, OnBuildError::Stop, true, options).await;
         let mut deployments = without_bare_charts(loaded, options.root());
@@ -114,16 +120,16 @@ impl Survey {
     }
 
     /// Returns every chart of the repository, with or without a Redis.
-    pub(crate) fn charts(root: &Root) -> Result<Vec<PathBuf>, ManifestError> {
+    pub(crate) fn charts(root: &BaseFolder) -> Result<Vec<PathBuf>, ManifestError> {
         let tree = walk(Path::new("."), true, root)?.tree;
-        Ok(tree.charts.iter().map(|chart| files::normal(chart)).collect())
+        Ok(tree.charts.iter().map(|chart| files::normalize_path(chart)).collect())
     }
 }
 
-impl Candidate {
+impl DeploymentCandidate {
     /// Whether nothing else in the tree applies this candidate.
     pub(crate) fn stands_alone(&self) -> bool {
-        self.role == Role::Own
+        self.role == CandidateRole::Own
     }
 
     /// Returns the paths at which loading begins.
@@ -131,7 +137,7 @@ impl Candidate {
         if let Some(plan) = &self.plan {
             return [&plan.files[..], &plan.kustomizations, &plan.charts].concat();
         }
-        if self.kind == Kind::Compose {
+        if self.kind == CandidateKind::Compose {
             return self.sources(options).into_iter().collect();
         }
         match self.chart_of_values(options.root()) {
@@ -143,7 +149,7 @@ impl Candidate {
     /// Returns the chart's folder, if this candidate is a chart with its default values.
     pub(crate) fn bare_chart(&self, options: &LoadOptions) -> Option<PathBuf> {
         let root = options.root();
-        if self.kind != Kind::Chart || self.chart_of_values(root).is_some() {
+        if self.kind != CandidateKind::Chart || self.chart_of_values(root).is_some() {
             return None;
         }
         self.roots(options).into_iter().find(|path| path.join("Chart.yaml").under(root).is_file())
@@ -159,7 +165,7 @@ impl Candidate {
     }
 }
 
-fn chart_has_remote_dependency(folder: &Path, root: &Root) -> bool {
+fn chart_has_remote_dependency(folder: &Path, root: &BaseFolder) -> bool {
     let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), root) else { return false };
     let metadata = yaml::embedded(&chart_yaml).unwrap_or_default();
     list(&metadata, "/dependencies")
@@ -169,7 +175,7 @@ fn chart_has_remote_dependency(folder: &Path, root: &Root) -> bool {
 }
 
 /// Whether the kustomization, or one that it builds on, has a remote base or `helmCharts`.
-fn kustomization_has_remote_part(folder: &Path, root: &Root) -> bool {
+fn kustomization_has_remote_part(folder: &Path, root: &BaseFolder) -> bool {
     let Ok(kustomizations) = Kustomization::read_all(folder, root) else { return false };
     kustomizations.iter().any(|kustomization| {
         kustomization.remote_base().is_some() || kustomization.object.at("/helmCharts").is_some()

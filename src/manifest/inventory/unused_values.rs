@@ -2,9 +2,9 @@
 //!
 //! Such a file is only tested if the user passes it with `--values`, so a remark points that out.
 
-use super::rendered::Rendered;
+use super::rendered::RenderedPaths;
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         object::{files, json::map, yaml},
         render::release::{chart_of_values, is_values_file},
@@ -18,11 +18,11 @@ use std::{
 
 /// Returns the normalized paths of the files that look like values, but that nothing reads.
 /// `release_inputs` has the files that declared releases read.
-pub(super) fn among(
+pub(super) fn find_unused(
     paths: &[PathBuf],
-    rendered: &Rendered<'_>,
+    rendered: &RenderedPaths<'_>,
     release_inputs: &BTreeSet<PathBuf>,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Vec<PathBuf> {
     if rendered.charts.is_empty() {
         return Vec::new();
@@ -31,19 +31,19 @@ pub(super) fn among(
         .iter()
         .filter(|file| looks_like_values(file, root))
         .filter(|file| !rendered.owns(file) && chart_of_values(file, root).is_none())
-        .map(|file| files::normal(file))
+        .map(|file| files::normalize_path(file))
         .filter(|file| !release_inputs.contains(file))
         .collect()
 }
 
-fn looks_like_values(file: &Path, root: &Root) -> bool {
+fn looks_like_values(file: &Path, root: &BaseFolder) -> bool {
     let is_example = file.ancestors().skip(1).take(2).any(|folder| folder.ends_with("examples"));
     (is_example || is_values_file(file, root)) && files::is_manifest_name(file)
 }
 
 /// Returns one remark about the unused files that fit any of these charts, or `None` if none fits.
 /// The remark names a file for production, if there is one.
-pub(super) fn remark(charts: &[PathBuf], unused: &[PathBuf], root: &Root) -> Option<String> {
+pub(super) fn remark(charts: &[PathBuf], unused: &[PathBuf], root: &BaseFolder) -> Option<String> {
     if charts.is_empty() || unused.is_empty() {
         return None;
     }
@@ -78,6 +78,6 @@ fn fits_chart(values: &Value, chart_defaults: &Value) -> bool {
 }
 
 /// Returns null if the file cannot be read or is not YAML.
-fn read_values(file: &Path, root: &Root) -> Value {
+fn read_values(file: &Path, root: &BaseFolder) -> Value {
     files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default()
 }

@@ -3,12 +3,12 @@
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         ManifestError,
-        object::{files, files::Tree, git},
-        redis::concern::is_of_tools,
+        object::{files, files::FolderListing, git},
+        redis::concern::is_tool_file,
     },
 };
 use std::{
@@ -33,23 +33,23 @@ const EXCLUDED_FOLDERS: [&str; 11] = [
 ];
 
 /// Whether a file is below one of the [`EXCLUDED_FOLDERS`].
-pub(crate) fn is_foreign(file: &Path) -> bool {
+pub(crate) fn is_in_excluded_folder(file: &Path) -> bool {
     file.iter().any(|name| EXCLUDED_FOLDERS.iter().any(|excluded| name == *excluded))
 }
 
 /// Returns the Markdown files of a repository, except those that git ignores.
 pub(crate) fn markdown_files(top: &Path) -> Result<Vec<PathBuf>, ManifestError> {
-    let Walk { tree, ignored, .. } = walk(top, true, Root::CURRENT)?;
-    Ok(tree.documents.into_iter().filter(|file| !ignored.contains(file)).collect())
+    let WalkResult { tree, ignored, .. } = walk(top, true, BaseFolder::CURRENT)?;
+    Ok(tree.markdown_files.into_iter().filter(|file| !ignored.contains(file)).collect())
 }
 
 /// The result of [`walk`].
-pub(super) struct Walk {
-    pub(super) tree: Tree,
+pub(super) struct WalkResult {
+    pub(super) tree: FolderListing,
     /// The paths that git ignores. Ignored files are still listed in `tree`.
     pub(super) ignored: HashSet<PathBuf>,
     /// The folders that the current user cannot read.
-    pub(super) closed: Vec<PathBuf>,
+    pub(super) unreadable_folders: Vec<PathBuf>,
 }
 
 /// Lists the files below `top`. Folders that git ignores are not entered, and hidden folders only
@@ -57,12 +57,12 @@ pub(super) struct Walk {
 pub(super) fn walk(
     top: &Path,
     is_repository_root: bool,
-    root: &Root,
-) -> Result<Walk, ManifestError> {
+    root: &BaseFolder,
+) -> Result<WalkResult, ManifestError> {
     let ignored = git::ignored_below(top, root);
     let unreadable = RefCell::new(Vec::new());
 
-    let tree = files::walk_into(top, root, |path, is_folder| {
+    let tree = files::walk_filtered(top, root, |path, is_folder| {
         if !is_folder {
             return is_wanted_file(path, root);
         }
@@ -76,12 +76,12 @@ pub(super) fn walk(
         is_readable
     })?;
 
-    Ok(Walk { tree, ignored, closed: unreadable.into_inner() })
+    Ok(WalkResult { tree, ignored, unreadable_folders: unreadable.into_inner() })
 }
 
-fn is_wanted_file(file: &Path, root: &Root) -> bool {
+fn is_wanted_file(file: &Path, root: &BaseFolder) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    if is_of_tools(&name) {
+    if is_tool_file(&name) {
         return false;
     }
     // A broken link is skipped, unless its name mentions Redis. Then it must be an error.
@@ -93,5 +93,5 @@ fn is_skipped_folder(folder: &Path, enter_hidden: bool) -> bool {
     if name.starts_with('.') && !enter_hidden {
         return true;
     }
-    is_of_tools(&name) || EXCLUDED_FOLDERS.contains(&&*name)
+    is_tool_file(&name) || EXCLUDED_FOLDERS.contains(&&*name)
 }

@@ -4,7 +4,7 @@
 
 use super::{
     json::{has, list, map, number, text},
-    setters::{complete, default, entry, map_mut, set},
+    setters::{entry, fill_missing, map_mut, set, set_default},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -22,20 +22,20 @@ pub(crate) fn fill(object: &mut Value) {
         "Service" => fill_service(object),
         "PersistentVolumeClaim" => {
             fill_claim_or_volume(object);
-            default(object, "/metadata/finalizers", json!(["kubernetes.io/pvc-protection"]));
+            set_default(object, "/metadata/finalizers", json!(["kubernetes.io/pvc-protection"]));
         }
         "PersistentVolume" => {
-            default(object, "/spec/persistentVolumeReclaimPolicy", json!("Retain"));
+            set_default(object, "/spec/persistentVolumeReclaimPolicy", json!("Retain"));
             fill_claim_or_volume(object);
         }
         "StorageClass" => {
             let defaults = json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" });
-            complete(object, defaults);
+            fill_missing(object, defaults);
         }
         "Secret" => fill_secret(object),
         "NetworkPolicy" => fill_network_policy(object),
         "Namespace" => {
-            default(object, "/status/phase", json!("Active"));
+            set_default(object, "/status/phase", json!("Active"));
             let name = object["metadata"]["name"].clone();
             set(object, "/metadata/labels/kubernetes.io~1metadata.name", name);
         }
@@ -49,12 +49,12 @@ fn fill_network_policy(policy: &mut Value) {
     } else {
         json!(["Ingress", "Egress"])
     };
-    default(policy, "/spec/policyTypes", policy_types);
+    set_default(policy, "/spec/policyTypes", policy_types);
 
     for rules in ["/spec/ingress", "/spec/egress"] {
         for rule in items_mut(policy.pointer_mut(rules)) {
             for port in items_mut(rule.get_mut("ports")) {
-                default(port, "/protocol", json!("TCP"));
+                set_default(port, "/protocol", json!("TCP"));
             }
         }
     }
@@ -62,15 +62,18 @@ fn fill_network_policy(policy: &mut Value) {
 
 /// Fills in `spec_defaults` in the workload's own spec, and the defaults of its pod template.
 fn fill_workload(workload: &mut Value, spec_defaults: Value) {
-    complete(entry(workload, "spec"), spec_defaults);
+    fill_missing(entry(workload, "spec"), spec_defaults);
     fill_pod_spec(workload, "/spec/template/spec");
 }
 
 fn fill_deployment(object: &mut Value) {
-    complete(object, json!({ "spec": { "replicas": 1, "strategy": { "type": "RollingUpdate" } } }));
+    fill_missing(
+        object,
+        json!({ "spec": { "replicas": 1, "strategy": { "type": "RollingUpdate" } } }),
+    );
     if object["spec"]["strategy"]["type"] == "RollingUpdate" {
         let limits = json!({ "maxSurge": "25%", "maxUnavailable": "25%" });
-        complete(object, json!({ "spec": { "strategy": { "rollingUpdate": limits } } }));
+        fill_missing(object, json!({ "spec": { "strategy": { "rollingUpdate": limits } } }));
     }
     fill_workload(object, json!({ "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600 }));
 }
@@ -81,16 +84,16 @@ fn fill_daemon_set(object: &mut Value) {
 
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" {
         let strategy = json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } });
-        complete(&mut object["spec"]["updateStrategy"], strategy);
+        fill_missing(&mut object["spec"]["updateStrategy"], strategy);
     }
 }
 
 fn fill_job(job: &mut Value) {
     if !has(job, "/spec/parallelism") {
-        default(job, "/spec/completions", json!(1));
+        set_default(job, "/spec/completions", json!(1));
     }
     if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
-        default(job, "/metadata/labels", labels);
+        set_default(job, "/metadata/labels", labels);
     }
     fill_workload(job, json!({ "parallelism": 1, "backoffLimit": 6 }));
 }
@@ -99,12 +102,12 @@ fn fill_stateful_set(object: &mut Value) {
     // A strategy with an explicit type gets no `rollingUpdate`, so it can later become `OnDelete`.
     if text(object, "/spec/updateStrategy/type").is_empty() {
         let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": {} });
-        complete(object, json!({ "spec": { "updateStrategy": strategy } }));
+        fill_missing(object, json!({ "spec": { "updateStrategy": strategy } }));
     }
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate"
         && has(object, "/spec/updateStrategy/rollingUpdate")
     {
-        default(object, "/spec/updateStrategy/rollingUpdate/partition", json!(0));
+        set_default(object, "/spec/updateStrategy/rollingUpdate/partition", json!(0));
     }
 
     let spec = json!({
@@ -124,12 +127,12 @@ fn fill_stateful_set(object: &mut Value) {
 fn fill_claim_or_volume(object: &mut Value) {
     let defaults =
         json!({ "spec": { "volumeMode": "Filesystem" }, "status": { "phase": "Pending" } });
-    complete(object, defaults);
+    fill_missing(object, defaults);
 }
 
 /// Also moves the entries of `stringData` to `data`, encoded as base64.
 fn fill_secret(secret: &mut Value) {
-    default(secret, "/type", json!("Opaque"));
+    set_default(secret, "/type", json!("Opaque"));
 
     let Some(Value::Object(string_data)) = map_mut(secret).remove("stringData") else { return };
     for (name, value) in string_data {
@@ -139,9 +142,9 @@ fn fill_secret(secret: &mut Value) {
 }
 
 fn fill_service(service: &mut Value) {
-    complete(service, json!({ "spec": { "type": "ClusterIP", "sessionAffinity": "None" } }));
+    fill_missing(service, json!({ "spec": { "type": "ClusterIP", "sessionAffinity": "None" } }));
     if service["spec"]["sessionAffinity"] == "ClientIP" {
-        default(service, "/spec/sessionAffinityConfig/clientIP/timeoutSeconds", json!(10_800));
+        set_default(service, "/spec/sessionAffinityConfig/clientIP/timeoutSeconds", json!(10_800));
     } else {
         map_mut(entry(service, "spec")).shift_remove("sessionAffinityConfig");
     }
@@ -152,29 +155,29 @@ fn fill_service(service: &mut Value) {
             "ipFamilies": ["IPv4"],
             "ipFamilyPolicy": "SingleStack",
         });
-        complete(entry(service, "spec"), networking);
+        fill_missing(entry(service, "spec"), networking);
     }
 
     for port in items_mut(service.pointer_mut("/spec/ports")) {
         fill_service_port(port);
     }
-    default(service, "/status/loadBalancer", json!({}));
+    set_default(service, "/status/loadBalancer", json!({}));
 }
 
 fn fill_service_port(port: &mut Value) {
-    default(port, "/protocol", json!("TCP"));
+    set_default(port, "/protocol", json!("TCP"));
 
     // A target port of 0 counts as unset.
     if port["targetPort"] == 0 {
         port["targetPort"] = Value::Null;
     }
     let port_number = port["port"].clone();
-    default(port, "/targetPort", port_number);
+    set_default(port, "/targetPort", port_number);
 }
 
 fn fill_pod(pod: &mut Value) {
     fill_pod_spec(pod, "/spec");
-    default(pod, "/spec/enableServiceLinks", json!(true));
+    set_default(pod, "/spec/enableServiceLinks", json!(true));
     default_requests_to_limits(pod);
 
     let grace_period = "/spec/terminationGracePeriodSeconds";
@@ -193,7 +196,7 @@ fn fill_pod_spec(object: &mut Value, pointer: &str) {
         "securityContext": {},
         "schedulerName": "default-scheduler",
     });
-    complete(spec, defaults);
+    fill_missing(spec, defaults);
 
     // `serviceAccount` is a deprecated alias of `serviceAccountName`.
     if !text(spec, "/serviceAccountName").is_empty() {
@@ -220,7 +223,7 @@ fn default_requests_to_limits(pod: &mut Value) {
         for container in items_mut(pod.pointer_mut(containers)) {
             for (resource, limit) in map(container, "/resources/limits").clone() {
                 let request = format!("/resources/requests/{}", resource.replace('/', "~1"));
-                default(container, &request, limit);
+                set_default(container, &request, limit);
             }
         }
     }
@@ -229,17 +232,17 @@ fn default_requests_to_limits(pod: &mut Value) {
 fn fill_container(container: &mut Value) {
     let is_latest = is_latest_image(text(container, "/image"));
     let pull_policy = if is_latest { "Always" } else { "IfNotPresent" };
-    default(container, "/imagePullPolicy", json!(pull_policy));
+    set_default(container, "/imagePullPolicy", json!(pull_policy));
 
     let defaults = json!({
         "terminationMessagePath": "/dev/termination-log",
         "terminationMessagePolicy": "File",
         "resources": {},
     });
-    complete(container, defaults);
+    fill_missing(container, defaults);
 
     for port in items_mut(container.get_mut("ports")) {
-        default(port, "/protocol", json!("TCP"));
+        set_default(port, "/protocol", json!("TCP"));
     }
     for field in ["livenessProbe", "readinessProbe", "startupProbe"] {
         if let Some(probe) = container.get_mut(field).filter(|probe| probe.is_object()) {
@@ -248,7 +251,7 @@ fn fill_container(container: &mut Value) {
     }
     for variable in items_mut(container.get_mut("env")) {
         if has(variable, "/valueFrom/fieldRef") {
-            default(variable, "/valueFrom/fieldRef/apiVersion", json!("v1"));
+            set_default(variable, "/valueFrom/fieldRef/apiVersion", json!("v1"));
         }
     }
 }
@@ -269,20 +272,20 @@ fn fill_probe(probe: &mut Value) {
         "successThreshold": 1,
         "failureThreshold": 3,
     });
-    complete(probe, defaults);
+    fill_missing(probe, defaults);
     if has(probe, "/httpGet") {
-        complete(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
+        fill_missing(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
     }
 }
 
 fn fill_volume(volume: &mut Value) {
     for source in ["configMap", "secret", "downwardAPI", "projected"] {
         if has(volume, &format!("/{source}")) {
-            default(volume, &format!("/{source}/defaultMode"), json!(0o644));
+            set_default(volume, &format!("/{source}/defaultMode"), json!(0o644));
         }
     }
     if has(volume, "/hostPath") {
-        default(volume, "/hostPath/type", json!(""));
+        set_default(volume, "/hostPath/type", json!(""));
     }
 
     // A volume with nothing but a name is an `emptyDir`.

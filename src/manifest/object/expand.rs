@@ -1,13 +1,13 @@
 //! Expands `$(NAME)` in a container's command, arguments and variables, as Kubernetes does.
 
-use super::guard::{Cost, Guard, Refused};
+use super::guard::{Cost, Guard, GuardError};
 
 /// Like [`expand`], but fails if the inserted values exceed the size budget of `guard`.
-pub(crate) fn expand_within(
+pub(crate) fn expand_within_budget(
     guard: &Guard,
     text: &str,
     lookup: &dyn Fn(&str) -> Option<String>,
-) -> Result<String, Refused> {
+) -> Result<String, GuardError> {
     let expanded = expand(text, &|name: &str| lookup_within(guard, name, lookup));
     guard.check()?;
     Ok(expanded)

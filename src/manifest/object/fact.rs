@@ -2,11 +2,11 @@
 //!
 //! A finding rests on facts. The least certain of them limits the finding's severity.
 
-use crate::base::assumption::{Assumption, Kind};
+use crate::base::assumption::{Assumption, AssumptionKind};
 
 /// How a fact is known. The variants are ordered from the most certain to the least certain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Source {
+pub(crate) enum FactSource {
     /// Seen in a run of the real image, or in a way that no stand-in can have caused.
     Observed,
     /// Written in the files. If the fact relates two things, both of them are.
@@ -18,7 +18,7 @@ pub(crate) enum Source {
     Assumed { record: Box<Assumption>, remedy: String },
 }
 
-impl Source {
+impl FactSource {
     pub(crate) fn assumed(record: Assumption, remedy: impl Into<String>) -> Self {
         Self::Assumed { record: Box::new(record), remedy: remedy.into() }
     }
@@ -27,7 +27,7 @@ impl Source {
     /// enforces such a policy.
     pub(crate) fn left_to_plugin(policy: &str, remedy: &str) -> Self {
         let reason = "only its network plugin enforces that policy";
-        Self::assumed(Assumption::hindering(Kind::Ignored, policy, reason), remedy)
+        Self::assumed(Assumption::hindering(AssumptionKind::Ignored, policy, reason), remedy)
     }
 
     pub(crate) fn inferred(assumption: impl Into<String>) -> Self {

@@ -3,7 +3,7 @@
 
 use super::encoding;
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{ManifestError, Place, STANDARD_INPUT},
 };
 use std::{
@@ -41,7 +41,10 @@ pub fn standard_input() -> io::Result<Vec<u8>> {
 }
 
 /// Returns the text of a file or of standard input. Fails if it is larger than [`MAX_MIB`].
-pub(in crate::manifest) fn read_text(path: &Path, root: &Root) -> Result<String, ManifestError> {
+pub(in crate::manifest) fn read_text(
+    path: &Path,
+    root: &BaseFolder,
+) -> Result<String, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
 
@@ -74,7 +77,7 @@ fn read_limited(reader: impl Read) -> io::Result<Vec<u8>> {
 
 /// The relevant paths in a folder and its subfolders. Each list is sorted.
 #[derive(Debug, Default)]
-pub(in crate::manifest) struct Tree {
+pub(in crate::manifest) struct FolderListing {
     /// The `.yaml`, `.yml` and `.json` files.
     pub(in crate::manifest) files: Vec<PathBuf>,
     /// The folders with a kustomization file.
@@ -82,22 +85,25 @@ pub(in crate::manifest) struct Tree {
     /// The folders with a `Chart.yaml`.
     pub(in crate::manifest) charts: Vec<PathBuf>,
     /// The Markdown files.
-    pub(in crate::manifest) documents: Vec<PathBuf>,
+    pub(in crate::manifest) markdown_files: Vec<PathBuf>,
 }
 
 /// Lists a folder recursively. Hidden folders and links to folders are not entered.
-pub(in crate::manifest) fn walk(top: &Path, root: &Root) -> Result<Tree, ManifestError> {
-    walk_into(top, root, |path, is_folder| !is_folder || !is_hidden(path))
+pub(in crate::manifest) fn walk(
+    top: &Path,
+    root: &BaseFolder,
+) -> Result<FolderListing, ManifestError> {
+    walk_filtered(top, root, |path, is_folder| !is_folder || !is_hidden(path))
 }
 
 /// Lists a folder recursively, with only the subfolders and manifest files for which
 /// `is_wanted(path, is_folder)` is true. Links to folders are not entered.
-pub(in crate::manifest) fn walk_into(
+pub(in crate::manifest) fn walk_filtered(
     top: &Path,
-    root: &Root,
+    root: &BaseFolder,
     is_wanted: impl Fn(&Path, bool) -> bool,
-) -> Result<Tree, ManifestError> {
-    let mut tree = Tree::default();
+) -> Result<FolderListing, ManifestError> {
+    let mut tree = FolderListing::default();
     let mut pending_folders = vec![top.to_owned()];
 
     while let Some(folder) = pending_folders.pop() {
@@ -116,7 +122,7 @@ pub(in crate::manifest) fn walk_into(
                     tree.files.push(path);
                 }
             } else if has_extension(&path, &["md", "markdown"]) {
-                tree.documents.push(path);
+                tree.markdown_files.push(path);
             }
         }
 
@@ -131,13 +137,13 @@ pub(in crate::manifest) fn walk_into(
     tree.files.sort();
     tree.kustomizations.sort();
     tree.charts.sort();
-    tree.documents.sort();
+    tree.markdown_files.sort();
     Ok(tree)
 }
 
 /// Whether the path is a regular file or a link to one. A broken link is an error, unless it is
 /// hidden: the lock files of editors are such links.
-fn resolves_to_file(path: &Path, root: &Root) -> Result<bool, ManifestError> {
+fn resolves_to_file(path: &Path, root: &BaseFolder) -> Result<bool, ManifestError> {
     match fs::metadata(path.under(root)) {
         Ok(metadata) => Ok(metadata.is_file()),
         Err(_) if is_hidden(path) => Ok(false),
@@ -160,7 +166,7 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 /// Returns the kustomization file of a folder, if it has one.
-pub(crate) fn kustomization_in(folder: &Path, root: &Root) -> Option<PathBuf> {
+pub(crate) fn kustomization_in(folder: &Path, root: &BaseFolder) -> Option<PathBuf> {
     KUSTOMIZATION_NAMES.iter().map(|name| folder.join(name)).find(|path| path.under(root).is_file())
 }
 
@@ -170,7 +176,7 @@ pub(crate) fn is_kustomization_file(path: &Path) -> bool {
 }
 
 /// Resolves `.` and `..` in a path without looking at the file system. A leading `..` stays.
-pub(crate) fn normal(path: &Path) -> PathBuf {
+pub(crate) fn normalize_path(path: &Path) -> PathBuf {
     let mut normalized = PathBuf::new();
     for component in path.components() {
         match component {
@@ -199,7 +205,7 @@ pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
 }
 
 /// Calls `work` for each item in parallel, and returns the results in the order of the items.
-pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(
+pub(crate) fn parallel_map<'i, T: Sync, R: Send>(
     items: &'i [T],
     work: impl Fn(&'i T) -> R + Sync,
 ) -> Vec<R> {
@@ -257,7 +263,7 @@ mod tests {
 
     #[test]
     fn dots_are_taken_out_of_a_path() {
-        assert_eq!(normal(Path::new("./a/../b/./c")), Path::new("b/c"));
-        assert_eq!(normal(Path::new("../a/../../b")), Path::new("../../b"));
+        assert_eq!(normalize_path(Path::new("./a/../b/./c")), Path::new("b/c"));
+        assert_eq!(normalize_path(Path::new("../a/../../b")), Path::new("../../b"));
     }
 }

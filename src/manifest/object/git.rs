@@ -2,8 +2,8 @@
 //!
 //! Outside a repository, or if git is not installed, nothing is ignored and there is no commit.
 
-use super::{files::is_manifest_name, guard::real};
-use crate::base::root::{Root, Under as _};
+use super::{files::is_manifest_name, guard::canonical_path};
+use crate::base::root::{BaseFolder, Under as _};
 use std::{
     collections::{BTreeSet, HashSet},
     ffi::OsStr,
@@ -17,22 +17,22 @@ const STATUS_PREFIX_LENGTH: usize = 3;
 
 /// The commit that some files come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Revision {
+pub(crate) struct GitRevision {
     pub(crate) commit: String,
     /// Whether a file differs from the commit or is not in it, or a manifest beside the files was
     /// deleted.
     pub(crate) has_changes: bool,
 }
 
-impl Revision {
+impl GitRevision {
     /// Returns the revision of `files` in the repository that contains `path`. Files outside that
     /// repository do not count. Returns `None` if it tracks none of the files, or git fails.
-    pub(crate) fn of(path: &Path, files: &BTreeSet<PathBuf>) -> Option<Self> {
-        let path = real(path);
+    pub(crate) fn for_files(path: &Path, files: &BTreeSet<PathBuf>) -> Option<Self> {
+        let path = canonical_path(path);
         let repository = repository_root(&path)?;
         let files: BTreeSet<PathBuf> = files
             .iter()
-            .map(|file| real(file))
+            .map(|file| canonical_path(file))
             .filter(|file| file.starts_with(repository) && file.is_file())
             .collect();
         let query = GitQuery {
@@ -116,7 +116,7 @@ fn affects_files(entry: &[u8], repository: &Path, files: &BTreeSet<PathBuf>) -> 
 }
 
 /// Returns the files and folders below `top` that git ignores; none if `top` itself is ignored.
-pub(in crate::manifest) fn ignored_below(top: &Path, root: &Root) -> HashSet<PathBuf> {
+pub(in crate::manifest) fn ignored_below(top: &Path, root: &BaseFolder) -> HashSet<PathBuf> {
     let arguments =
         ["ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z"];
     let output = run_git(&top.under(root), &arguments.map(OsStr::new));
@@ -129,7 +129,7 @@ pub(in crate::manifest) fn ignored_below(top: &Path, root: &Root) -> HashSet<Pat
 /// Whether git would ignore a file, which need not exist. Always false if `folder` itself is
 /// ignored.
 pub(in crate::manifest) fn ignores(folder: &Path, file: &Path) -> bool {
-    check_ignore(folder, file) && !check_ignore(folder, &real(folder))
+    check_ignore(folder, file) && !check_ignore(folder, &canonical_path(folder))
 }
 
 fn check_ignore(folder: &Path, path: &Path) -> bool {
@@ -149,7 +149,7 @@ fn split_at_nul(output: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Runs git in `folder` and returns its standard output. That is empty outside a repository, or if
 /// git cannot be started.
 fn run_git(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
-    if repository_root(&real(folder)).is_none() {
+    if repository_root(&canonical_path(folder)).is_none() {
         return Vec::new();
     }
 

@@ -12,7 +12,7 @@ const SERVER_ROLES: [&str; 13] = [
 
 /// Whether a name suggests a Redis server, as `redis` and `valkey-primary-1` do, but not
 /// `redis-backup`.
-pub(in crate::manifest) fn is_name_of_a_server(name: &str) -> bool {
+pub(in crate::manifest) fn is_server_name(name: &str) -> bool {
     let name = name.to_lowercase();
     let words = name.split(|character: char| !character.is_ascii_alphabetic());
     let (product_words, other_words): (Vec<&str>, Vec<&str>) =
@@ -59,7 +59,7 @@ pub struct ImageRef {
 
 /// The images whose entry point and defaults are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Family {
+pub(crate) enum ImageFamily {
     Redis,
     Valkey,
     /// `redis/redis-stack` and its server.
@@ -80,19 +80,21 @@ const RELAYS: [&str; 9] =
 impl ImageRef {
     /// Returns the family of the image, even if it comes from a mirror. Returns `None` for an image
     /// of any other vendor.
-    pub(crate) fn family(&self) -> Option<Family> {
+    pub(crate) fn family(&self) -> Option<ImageFamily> {
         let owner = self.repository_owner();
         let is_bitnami = owner.is_some_and(|owner| owner.starts_with("bitnami"));
 
         match self.base() {
-            "redis" if self.is_published_by(&OFFICIAL_OWNERS) => Some(Family::Redis),
-            "valkey" if self.is_published_by(&["valkey", "valkey-io"]) => Some(Family::Valkey),
-            "redis-stack" | "redis-stack-server" if owner == Some("redis") => Some(Family::Stack),
+            "redis" if self.is_published_by(&OFFICIAL_OWNERS) => Some(ImageFamily::Redis),
+            "valkey" if self.is_published_by(&["valkey", "valkey-io"]) => Some(ImageFamily::Valkey),
+            "redis-stack" | "redis-stack-server" if owner == Some("redis") => {
+                Some(ImageFamily::Stack)
+            }
             "redis" | "redis-cluster" | "redis-sentinel" | "valkey" | "valkey-cluster"
             | "valkey-sentinel"
                 if is_bitnami =>
             {
-                Some(Family::Bitnami)
+                Some(ImageFamily::Bitnami)
             }
             _ => None,
         }
@@ -113,7 +115,7 @@ impl ImageRef {
 
     /// Whether this is the official image of Redis or of Valkey. The two are built alike.
     pub(crate) fn is_official(&self) -> bool {
-        matches!(self.family(), Some(Family::Redis | Family::Valkey))
+        matches!(self.family(), Some(ImageFamily::Redis | ImageFamily::Valkey))
     }
 
     /// Returns the number with which the tag begins.
@@ -235,19 +237,19 @@ mod tests {
     }
 
     #[rstest]
-    #[case("mirror.example/redis:7.2-alpine", Some(Family::Redis))]
+    #[case("mirror.example/redis:7.2-alpine", Some(ImageFamily::Redis))]
     #[case("registry.example/redis:v1", None)]
     #[case("registry.example/redis", None)]
     #[case("quay.io/opstree/redis:7.0", None)]
-    #[case("mirror.example/hub/valkey/valkey:8", Some(Family::Valkey))]
-    #[case("ghcr.io/valkey-io/valkey:8.1", Some(Family::Valkey))]
-    #[case("mirror.example/valkey:8-alpine", Some(Family::Valkey))]
+    #[case("mirror.example/hub/valkey/valkey:8", Some(ImageFamily::Valkey))]
+    #[case("ghcr.io/valkey-io/valkey:8.1", Some(ImageFamily::Valkey))]
+    #[case("mirror.example/valkey:8-alpine", Some(ImageFamily::Valkey))]
     #[case("registry.example/shop/valkey:8", None)]
-    #[case("arm64v8/redis:7", Some(Family::Redis))]
-    #[case("bitnamilegacy/redis:7.4", Some(Family::Bitnami))]
+    #[case("arm64v8/redis:7", Some(ImageFamily::Redis))]
+    #[case("bitnamilegacy/redis:7.4", Some(ImageFamily::Bitnami))]
     #[case("bitnami/redis-exporter:1", None)]
-    #[case("redis/redis-stack-server", Some(Family::Stack))]
-    fn only_a_known_image_has_a_family(#[case] image: &str, #[case] family: Option<Family>) {
+    #[case("redis/redis-stack-server", Some(ImageFamily::Stack))]
+    fn only_a_known_image_has_a_family(#[case] image: &str, #[case] family: Option<ImageFamily>) {
         assert_eq!(ImageRef::parse(image).family(), family);
     }
 

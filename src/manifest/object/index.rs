@@ -6,7 +6,7 @@ use super::{
     workload::{POD_INDEX, POD_NAME},
 };
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{ManifestSet, Object, ObjectKey, Workload, object::selector},
 };
 use serde_json::{Map, Value};
@@ -27,11 +27,11 @@ struct LabelKey<'s> {
 }
 
 /// Lookup tables for a manifest set. Every list is in the order of the set.
-pub(crate) struct Index<'s> {
+pub(crate) struct ObjectIndex<'s> {
     /// The set that is indexed.
-    pub(crate) all: &'s ManifestSet,
+    pub(crate) manifests: &'s ManifestSet,
     /// The folder that the set's file paths are relative to, for a repair that reads a file.
-    pub(crate) root: &'s Root,
+    pub(crate) root: &'s BaseFolder,
     /// The policies that only a network plugin enforces, such as those of Cilium or Calico.
     pub(in crate::manifest) plugin_policies: Vec<&'s Object>,
     /// The names of the environment variables that pods get for Services, by namespace. Computed on
@@ -45,19 +45,19 @@ pub(crate) struct Index<'s> {
     selectors_by_workload: HashMap<BorrowedKey<'s>, Vec<&'s Object>>,
 }
 
-impl<'s> Index<'s> {
+impl<'s> ObjectIndex<'s> {
     /// Indexes a set whose file paths are relative to the current directory.
-    pub(crate) fn of(set: &'s ManifestSet) -> Self {
-        Self::under(set, Root::CURRENT)
+    pub(crate) fn new(set: &'s ManifestSet) -> Self {
+        Self::with_root(set, BaseFolder::CURRENT)
     }
 
     /// Indexes a set whose file paths are relative to `root`.
-    pub(crate) fn under(set: &'s ManifestSet, root: &'s Root) -> Self {
+    pub(crate) fn with_root(set: &'s ManifestSet, root: &'s BaseFolder) -> Self {
         let count = set.objects.len();
         let plugin_policies =
             set.objects.iter().filter(|object| object.is_plugin_policy()).collect();
         let mut index = Self {
-            all: set,
+            manifests: set,
             root,
             plugin_policies,
             service_variables: OnceLock::new(),
@@ -95,7 +95,7 @@ impl<'s> Index<'s> {
     }
 
     fn insert_selector(&mut self, selector: &'s Object) {
-        let workloads = self.candidates(selector);
+        let workloads = self.selectable_workloads(selector);
         let mut keys: Vec<BorrowedKey<'s>> =
             workloads.iter().map(|workload| workload.object.borrowed_key()).collect();
         keys.dedup();
@@ -116,7 +116,7 @@ impl<'s> Index<'s> {
     }
 
     pub(crate) fn named(&self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
-        self.all.objects.get(self.position(kind, namespace, name)?)
+        self.manifests.objects.get(self.position(kind, namespace, name)?)
     }
 
     pub(crate) fn get(&self, key: &ObjectKey) -> Option<&'s Object> {
@@ -146,7 +146,7 @@ impl<'s> Index<'s> {
     ///
     /// These are the workloads with the rarest label of its selector, so the caller must still
     /// check the whole selector.
-    pub(crate) fn candidates(&self, selector: &'s Object) -> &[Workload<'s>] {
+    pub(crate) fn selectable_workloads(&self, selector: &'s Object) -> &[Workload<'s>] {
         let labels_pointer = match selector.kind() {
             "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],
             "Service" => "/spec/selector",
@@ -169,7 +169,7 @@ impl<'s> Index<'s> {
         self.workloads_by_label.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the objects of a kind that have the workload among their [`Self::candidates`].
+    /// Returns the objects of a kind that have the workload among their [`Self::selectable_workloads`].
     pub(crate) fn selectors<'i>(
         &'i self,
         kind: &'i str,
@@ -182,14 +182,14 @@ impl<'s> Index<'s> {
 }
 
 /// Whether a Service selects the pods of the workload, or one of them by its name or index.
-pub(crate) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
+pub(crate) fn service_selects(service: &Object, workload: &Workload<'_>) -> bool {
     selector::selects(&service.json["spec"]["selector"], workload.labels())
-        || single_pod(service, workload).is_some()
+        || selected_pod_labels(service, workload).is_some()
 }
 
 /// Returns the labels of the one pod of a StatefulSet that a Service selects by its name or index.
 /// Returns `None` for any other Service or workload.
-pub(in crate::manifest) fn single_pod(
+pub(in crate::manifest) fn selected_pod_labels(
     service: &Object,
     workload: &Workload<'_>,
 ) -> Option<Map<String, Value>> {
@@ -227,7 +227,7 @@ mod tests {
                 let metadata = json!({ "name": number.to_string(), "namespace": namespace, "labels": labels });
                 set.add(json!({ "kind": if number % 2 == 0 { "Pod" } else { "Service" }, "metadata": metadata, "spec": { "selector": labels } }));
             }
-            let index = Index::of(&set);
+            let index = ObjectIndex::new(&set);
             for pod in set.workloads() {
                 let selects = |service: &&Object| selector::selects(&service.json["spec"]["selector"], pod.labels());
                 let near = set.of_kind("Service").filter(|service| service.namespace() == pod.object.namespace());

@@ -2,7 +2,7 @@
 //! only in comments or layout.
 
 use super::{files, yaml};
-use crate::base::root::Root;
+use crate::base::root::BaseFolder;
 use std::{fs, path::Path, sync::Arc};
 
 /// The extensions of languages in which `//` starts a comment.
@@ -12,12 +12,14 @@ const SLASH_COMMENT_EXTENSIONS: [&str; 5] = ["tf", "tfvars", "jsonnet", "libsonn
 ///
 /// A file that cannot be read as text is returned as it is. Returns `None` if there is no such
 /// file.
-pub(crate) fn meaning(file: &Path) -> Option<Vec<u8>> {
-    let Ok(mut text) = files::read_text(file, Root::CURRENT) else { return fs::read(file).ok() };
+pub(crate) fn significant_content(file: &Path) -> Option<Vec<u8>> {
+    let Ok(mut text) = files::read_text(file, BaseFolder::CURRENT) else {
+        return fs::read(file).ok();
+    };
     if has_slash_comments(file) {
         text = without_lines(&text, |line| line.trim_start().starts_with("//"));
     }
-    Some(meaning_of_text(&text, files::is_manifest_name(file)).into_bytes())
+    Some(significant_text(&text, files::is_manifest_name(file)).into_bytes())
 }
 
 fn has_slash_comments(file: &Path) -> bool {
@@ -25,7 +27,7 @@ fn has_slash_comments(file: &Path) -> bool {
     SLASH_COMMENT_EXTENSIONS.iter().any(|known| extension == *known)
 }
 
-fn meaning_of_text(text: &str, is_yaml: bool) -> String {
+fn significant_text(text: &str, is_yaml: bool) -> String {
     // A template is not parsed, because its actions also run inside YAML comments.
     if is_yaml
         && !text.contains("{{")
@@ -71,7 +73,7 @@ mod tests {
             lines in subsequence(&["a: 1", "b: [", "c: {{ .c }}", "d:", "  e: '#'", "F=1"][..], 0..6),
             is_yaml: bool,
         ) {
-            let of = |first: &str| meaning_of_text(&format!("{first}\n{}\n", lines.join("\n")), is_yaml);
+            let of = |first: &str| significant_text(&format!("{first}\n{}\n", lines.join("\n")), is_yaml);
             prop_assert_eq!(of("x: 1"), of("# note\n\nx: 1"));
             prop_assert_ne!(of("x: 1"), of("x: 2"));
             prop_assert_ne!(of("x: 1"), of("x: 1\n# {{ if .x }}"));

@@ -4,7 +4,7 @@
 //! module. A *plugin policy* is one that Kubernetes does not define, such as one of Cilium or
 //! Calico. No run enforces those, so they can leave a connection undecided.
 
-pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, Pod};
+pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, PolicyPod};
 pub use super::plugin_policy::traffic::Direction;
 use super::{
     files,
@@ -12,12 +12,12 @@ use super::{
     plugin_policy::{
         self,
         labels::{Match, is_added_later},
-        traffic::{Effect, Traffic},
+        traffic::{PolicyEffect, Traffic},
     },
     pointer, selector,
     workload::number,
 };
-use crate::manifest::{Index, Object, Place, Workload};
+use crate::manifest::{Object, ObjectIndex, Place, Workload};
 use serde_json::{Map, Value, json};
 use std::{ops::RangeInclusive, sync::LazyLock};
 
@@ -39,7 +39,7 @@ impl Direction {
     pub(crate) const BOTH: [Self; 2] = [Self::Ingress, Self::Egress];
 
     /// Returns the JSON pointer to a policy's rules for this direction.
-    pub(crate) fn rules(self) -> &'static str {
+    pub(crate) fn rules_pointer(self) -> &'static str {
         match self {
             Self::Ingress => "/spec/ingress",
             Self::Egress => "/spec/egress",
@@ -59,7 +59,7 @@ impl Direction {
     pub(crate) fn is_limited_by(self, policy: &Value) -> bool {
         let policy_types = list(policy, "/spec/policyTypes");
         if policy_types.is_empty() {
-            return self == Self::Ingress || !list(policy, self.rules()).is_empty();
+            return self == Self::Ingress || !list(policy, self.rules_pointer()).is_empty();
         }
 
         let name = if self == Self::Ingress { "Ingress" } else { "Egress" };
@@ -68,35 +68,35 @@ impl Direction {
 }
 
 /// A reason why a pod does not match the peer of a rule.
-pub(crate) enum Unmet {
+pub(crate) enum PeerMismatch {
     /// The peer has no `namespaceSelector`, and the pod is not in the policy's namespace.
     OwnNamespace,
     /// The pod's labels do not meet this term of the `podSelector`.
-    PodLabel(Term),
+    PodLabel(SelectorTerm),
     /// The labels of the pod's namespace do not meet this term of the `namespaceSelector`.
-    NamespaceLabel(Term),
+    NamespaceLabel(SelectorTerm),
 }
 
 /// One requirement of a label selector.
-pub(crate) struct Term {
+pub(crate) struct SelectorTerm {
     /// The name of the label.
     pub(crate) key: String,
     /// The requirement as it appears in messages: `app: web`, or `tier Exists`.
     pub(crate) text: String,
     /// The value that the label actually has; `None` if it is not set.
-    pub(crate) found: Option<String>,
+    pub(crate) actual_value: Option<String>,
 }
 
-impl Term {
+impl SelectorTerm {
     fn new(key: &str, text: String, labels: &Map<String, Value>) -> Self {
         let found = labels.get(key).and_then(Value::as_str).map(str::to_owned);
-        Self { key: key.to_owned(), text, found }
+        Self { key: key.to_owned(), text, actual_value: found }
     }
 }
 
-impl<'a> Pod<'a> {
+impl<'a> PolicyPod<'a> {
     /// Describes the pods that the workload would create.
-    pub(crate) fn of(set: &Index<'a>, workload: &Workload<'a>) -> Self {
+    pub(crate) fn for_workload(set: &ObjectIndex<'a>, workload: &Workload<'a>) -> Self {
         let namespace = workload.object.namespace();
         let namespace_object = set.named("Namespace", "", namespace);
         Self {
@@ -120,7 +120,11 @@ impl<'a> Pod<'a> {
     }
 
     /// Returns the standard NetworkPolicies of a set that isolate this pod.
-    pub(crate) fn policies(&self, set: &'a Index<'_>, direction: Direction) -> Vec<&'a Object> {
+    pub(crate) fn policies(
+        &self,
+        set: &'a ObjectIndex<'_>,
+        direction: Direction,
+    ) -> Vec<&'a Object> {
         set.of_kind("NetworkPolicy", self.namespace)
             .iter()
             .copied()
@@ -132,7 +136,7 @@ impl<'a> Pod<'a> {
     /// Returns the first of [`Self::plugin_policies`].
     pub(crate) fn plugin_policy<'s>(
         &self,
-        set: &Index<'s>,
+        set: &ObjectIndex<'s>,
         direction: Direction,
     ) -> Option<&'s Object> {
         self.plugin_policies(set, direction).first().copied()
@@ -142,7 +146,7 @@ impl<'a> Pod<'a> {
     /// the pod's connections in this direction.
     pub(crate) fn plugin_policies<'s>(
         &self,
-        set: &Index<'s>,
+        set: &ObjectIndex<'s>,
         direction: Direction,
     ) -> Vec<&'s Object> {
         set.plugin_policies
@@ -153,19 +157,19 @@ impl<'a> Pod<'a> {
     }
 
     /// Whether an egress rule of a plugin policy may allow this pod's DNS queries.
-    pub(crate) fn may_get_dns_from_plugin(&self, set: &Index<'_>) -> bool {
+    pub(crate) fn may_get_dns_from_plugin(&self, set: &ObjectIndex<'_>) -> bool {
         self.plugin_effect_on_dns(set).allows != Match::No
     }
 
     /// Whether a plugin policy may isolate this pod's egress, while no policy allows DNS.
-    fn may_lose_dns_by_plugin(&self, set: &'a Index<'_>) -> bool {
+    fn may_lose_dns_by_plugin(&self, set: &'a ObjectIndex<'_>) -> bool {
         let effect = self.plugin_effect_on_dns(set);
         effect.isolates != Match::No
             && effect.allows == Match::No
             && !may_allow_dns(&self.policies(set, Direction::Egress))
     }
 
-    fn plugin_effect_on_dns(&self, set: &Index<'_>) -> Effect {
+    fn plugin_effect_on_dns(&self, set: &ObjectIndex<'_>) -> PolicyEffect {
         let dns_query = Traffic {
             direction: Direction::Egress,
             own: self,
@@ -177,22 +181,26 @@ impl<'a> Pod<'a> {
     }
 
     /// Returns the reasons why the selectors of a peer do not match this pod; none if they match.
-    pub(crate) fn unmet(&self, peer: &Value, policy_namespace: &str) -> Vec<Unmet> {
+    pub(crate) fn peer_mismatches(
+        &self,
+        peer: &Value,
+        policy_namespace: &str,
+    ) -> Vec<PeerMismatch> {
         let namespace_selector = &peer["namespaceSelector"];
         let mut reasons = Vec::new();
         if namespace_selector.is_null() && self.namespace != policy_namespace {
-            reasons.push(Unmet::OwnNamespace);
+            reasons.push(PeerMismatch::OwnNamespace);
         }
 
         let pod_terms = unmet_terms(&peer["podSelector"], self.labels);
-        reasons.extend(pod_terms.into_iter().map(Unmet::PodLabel));
+        reasons.extend(pod_terms.into_iter().map(PeerMismatch::PodLabel));
 
         if !namespace_selector.is_null() {
             // The API server labels every namespace with its name.
             let mut labels = self.namespace_labels.cloned().unwrap_or_default();
             labels.insert(NAMESPACE_NAME.into(), self.namespace.into());
             let namespace_terms = unmet_terms(namespace_selector, &labels);
-            reasons.extend(namespace_terms.into_iter().map(Unmet::NamespaceLabel));
+            reasons.extend(namespace_terms.into_iter().map(PeerMismatch::NamespaceLabel));
         }
         reasons
     }
@@ -203,7 +211,7 @@ impl<'a> Pod<'a> {
             return Match::Maybe;
         }
 
-        let reasons = self.unmet(peer, policy_namespace);
+        let reasons = self.peer_mismatches(peer, policy_namespace);
         if reasons.is_empty() {
             Match::Yes
         } else if reasons.iter().any(|reason| self.holds_in_any_cluster(reason)) {
@@ -213,11 +221,11 @@ impl<'a> Pod<'a> {
         }
     }
 
-    fn holds_in_any_cluster(&self, reason: &Unmet) -> bool {
+    fn holds_in_any_cluster(&self, reason: &PeerMismatch) -> bool {
         match reason {
             // If no file defines the namespace, only its name is known. Even that is uncertain for
             // `default`, because manifests without a namespace may be applied to any.
-            Unmet::NamespaceLabel(term) if self.namespace_labels.is_none() => {
+            PeerMismatch::NamespaceLabel(term) if self.namespace_labels.is_none() => {
                 term.key == NAMESPACE_NAME && self.namespace != "default"
             }
             _ => true,
@@ -231,18 +239,18 @@ impl<'a> Pod<'a> {
 }
 
 /// Returns the terms of a label selector that the labels do not meet.
-fn unmet_terms(label_selector: &Value, labels: &Map<String, Value>) -> Vec<Term> {
+fn unmet_terms(label_selector: &Value, labels: &Map<String, Value>) -> Vec<SelectorTerm> {
     let mut terms = Vec::new();
     for (key, value) in map(label_selector, "/matchLabels") {
         if labels.get(key) != Some(value) {
             let description = format!("{key}: {}", value.as_str().unwrap_or_default());
-            terms.push(Term::new(key, description, labels));
+            terms.push(SelectorTerm::new(key, description, labels));
         }
     }
     for expression in list(label_selector, "/matchExpressions") {
         if !selector::meets(expression, labels) {
             let description = describe_expression(expression);
-            terms.push(Term::new(text(expression, "/key"), description, labels));
+            terms.push(SelectorTerm::new(text(expression, "/key"), description, labels));
         }
     }
     terms
@@ -314,7 +322,7 @@ fn rule_covers_port(rule: &Value, pod_spec: &Value, wanted_protocol: &str, port:
 pub(crate) fn may_allow_dns(policies: &[&Object]) -> bool {
     policies
         .iter()
-        .flat_map(|policy| list(&policy.json, Direction::Egress.rules()))
+        .flat_map(|policy| list(&policy.json, Direction::Egress.rules_pointer()))
         .any(rule_covers_dns)
 }
 
@@ -324,7 +332,7 @@ fn rule_covers_dns(rule: &Value) -> bool {
 }
 
 /// The effect on a connection of the policies at one of its ends.
-pub(crate) enum Decision<'a> {
+pub(crate) enum PolicyDecision<'a> {
     /// No policy isolates that end.
     Open,
     /// A rule allows the connection.
@@ -340,12 +348,12 @@ pub(crate) enum Decision<'a> {
 /// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, and by the
 /// client's for `Egress`.
 pub(crate) fn decide<'a>(
-    set: &'a Index<'_>,
+    set: &'a ObjectIndex<'_>,
     direction: Direction,
-    client: &Pod<'a>,
-    server: &Pod<'a>,
+    client: &PolicyPod<'a>,
+    server: &PolicyPod<'a>,
     port: u16,
-) -> Decision<'a> {
+) -> PolicyDecision<'a> {
     let (own, other) = match direction {
         Direction::Ingress => (server, client),
         Direction::Egress => (client, server),
@@ -358,23 +366,23 @@ pub(crate) fn decide<'a>(
     let traffic = Traffic { direction, own, peer: Some(other), protocol: "TCP", port };
     let plugin_effect = plugin_policy::effect(&set.plugin_policies, &traffic);
     let seems_allowed = match standard_decision {
-        Decision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
-        Decision::Allowed => true,
-        Decision::Open if plugin_effect.isolates == Match::No => true,
+        PolicyDecision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
+        PolicyDecision::Allowed => true,
+        PolicyDecision::Open if plugin_effect.isolates == Match::No => true,
         _ => plugin_effect.allows == Match::Yes,
     };
 
     for policy in set.plugin_policies.iter().copied() {
         if plugin_policy::effect(&[policy], &traffic).denies != Match::No {
-            return Decision::LeftToPlugin(policy);
+            return PolicyDecision::LeftToPlugin(policy);
         }
     }
 
     let may_lose_dns = direction == Direction::Egress && own.may_lose_dns_by_plugin(set);
     if !seems_allowed || may_lose_dns {
-        return Decision::LeftToPlugin(first_plugin_policy);
+        return PolicyDecision::LeftToPlugin(first_plugin_policy);
     }
-    Decision::Unknown(format!(
+    PolicyDecision::Unknown(format!(
         "{} {} does not seem to block it, but only its network plugin enforces that policy",
         first_plugin_policy.kind(),
         first_plugin_policy.name()
@@ -383,27 +391,27 @@ pub(crate) fn decide<'a>(
 
 /// Decides by the NetworkPolicies that select `own`. `other` is the other end of the connection.
 fn decide_by_standard_policies<'a>(
-    set: &'a Index<'_>,
+    set: &'a ObjectIndex<'_>,
     direction: Direction,
-    own: &Pod<'a>,
-    other: &Pod<'a>,
+    own: &PolicyPod<'a>,
+    other: &PolicyPod<'a>,
     port: u16,
-) -> Decision<'a> {
+) -> PolicyDecision<'a> {
     let server = if direction == Direction::Ingress { own } else { other };
     let policies = own.policies(set, direction);
-    let Some(&first_policy) = policies.first() else { return Decision::Open };
+    let Some(&first_policy) = policies.first() else { return PolicyDecision::Open };
 
-    let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules()));
-    let mut decision = Decision::Denied(first_policy);
+    let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules_pointer()));
+    let mut decision = PolicyDecision::Denied(first_policy);
     for rule in rules.filter(|rule| server.has_port_in(rule, port)) {
         let peers = direction.peers(rule);
         let best_match = peers.iter().map(|peer| other.matches_peer(peer, own.namespace)).max();
         match best_match {
             // A rule without peers allows all of them.
-            None | Some(Match::Yes) => return Decision::Allowed,
+            None | Some(Match::Yes) => return PolicyDecision::Allowed,
             Some(Match::Maybe) => {
                 let reason = "they depend on the cluster's addresses or labels";
-                decision = Decision::Unknown(reason.into());
+                decision = PolicyDecision::Unknown(reason.into());
             }
             Some(Match::No) => {}
         }
@@ -413,17 +421,17 @@ fn decide_by_standard_policies<'a>(
 
 /// Returns a plugin policy, at either end, that may drop a connection between the pods of two
 /// workloads.
-pub(crate) fn left_to_plugin<'a>(
-    set: &'a Index<'a>,
+pub(crate) fn blocking_plugin_policy<'a>(
+    set: &'a ObjectIndex<'a>,
     client: &Workload<'a>,
     server: &Workload<'a>,
     port: u16,
 ) -> Option<&'a Object> {
-    let client_pod = Pod::of(set, client);
-    let server_pod = Pod::of(set, server);
+    let client_pod = PolicyPod::for_workload(set, client);
+    let server_pod = PolicyPod::for_workload(set, server);
     for direction in Direction::BOTH {
         let decision = decide(set, direction, &client_pod, &server_pod, port);
-        if let Decision::LeftToPlugin(policy) = decision {
+        if let PolicyDecision::LeftToPlugin(policy) = decision {
             return Some(policy);
         }
     }
@@ -431,7 +439,7 @@ pub(crate) fn left_to_plugin<'a>(
 }
 
 /// Returns the message that explains why a plugin policy leaves a connection undecided.
-pub(crate) fn not_evaluated(policy: &Object) -> String {
+pub(crate) fn plugin_policy_message(policy: &Object) -> String {
     format!(
         "the effect of {} {} is unknown, because only its network plugin evaluates it",
         policy.kind(),
@@ -492,14 +500,15 @@ mod tests {
 
     fn decision(policies: &str, direction: Direction) -> &'static str {
         let set = ManifestSet::parse(&format!("{PODS}{policies}"), "a.yaml").expect("manifests");
-        let index = Index::of(&set);
-        let pods: Vec<_> = set.workloads().map(|workload| Pod::of(&index, &workload)).collect();
+        let index = ObjectIndex::new(&set);
+        let pods: Vec<_> =
+            set.workloads().map(|workload| PolicyPod::for_workload(&index, &workload)).collect();
         match decide(&index, direction, &pods[0], &pods[1], 6379) {
-            Decision::Open => "open",
-            Decision::Allowed => "allowed",
-            Decision::Denied(_) => "denied",
-            Decision::LeftToPlugin(_) => "plugin",
-            Decision::Unknown(_) => "unknown",
+            PolicyDecision::Open => "open",
+            PolicyDecision::Allowed => "allowed",
+            PolicyDecision::Denied(_) => "denied",
+            PolicyDecision::LeftToPlugin(_) => "plugin",
+            PolicyDecision::Unknown(_) => "unknown",
         }
     }
 

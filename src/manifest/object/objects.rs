@@ -30,12 +30,15 @@ const OWNERS_FIELD: &str = "/metadata/ownerReferences";
 impl ManifestSet {
     /// Adds a document to the set, or each of its items if it is a list. A document that is not a
     /// Kubernetes object is left out with a remark.
-    pub(in crate::manifest) fn take_in(&mut self, document: Object) -> Result<(), ManifestError> {
+    pub(in crate::manifest) fn add_document(
+        &mut self,
+        document: Object,
+    ) -> Result<(), ManifestError> {
         let is_list =
             document.kind().ends_with("List") && document.at("/items").is_some_and(Value::is_array);
         if is_list {
             for (item_pointer, item) in document.items_at("/items") {
-                self.take_in(list_item(&document, &item_pointer, item))?;
+                self.add_document(list_item(&document, &item_pointer, item))?;
             }
             return Ok(());
         }
@@ -49,7 +52,7 @@ impl ManifestSet {
 
     /// Finishes the set after its last document: fills in namespaces, and removes duplicates and
     /// the objects that controllers create.
-    pub(in crate::manifest) fn settle(&mut self) {
+    pub(in crate::manifest) fn finalize(&mut self) {
         self.apply_default_namespaces();
         self.remove_controlled_objects();
         self.remove_replaced_definitions();
@@ -159,7 +162,7 @@ fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
 fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestError> {
     let version = document.api_version();
     let kind = document.kind();
-    if let Some(meant) = schema::meant_kind(version, kind) {
+    if let Some(meant) = schema::correct_kind_spelling(version, kind) {
         let words = format!("{version} has no kind {kind}: write {meant}");
         return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
     }

@@ -39,7 +39,7 @@ impl Quantity {
 
     /// Parses a resource limit. Returns `None` if it is missing, invalid or not positive: for the
     /// kubelet and Docker, zero means no limit.
-    pub(crate) fn of_limit(value: &Value) -> Option<Self> {
+    pub(crate) fn parse_limit(value: &Value) -> Option<Self> {
         Self::of(value).ok().filter(|limit| limit.nanos > 0)
     }
 

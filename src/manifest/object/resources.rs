@@ -104,12 +104,12 @@ impl Resource {
 }
 
 /// Returns the resource with exactly this kind.
-pub(crate) fn of_kind(kind: &str) -> Option<&'static Resource> {
+pub(crate) fn find_by_kind(kind: &str) -> Option<&'static Resource> {
     RESOURCES.iter().find(|resource| resource.kind == kind)
 }
 
 /// Returns the resource for a name that `kubectl` accepts, such as `po` or `deployments.apps`.
-pub(crate) fn of_word(word: &str) -> Option<&'static Resource> {
+pub(crate) fn find_by_name(word: &str) -> Option<&'static Resource> {
     let word = word.to_lowercase();
     match word.split_once('.') {
         Some((name, group)) => {
@@ -129,12 +129,13 @@ const OTHER_KINDS: &str = "\
 
 /// Whether the word names a kind that is known to exist.
 pub(crate) fn is_kind(word: &str) -> bool {
-    of_word(word).is_some()
+    find_by_name(word).is_some()
         || is_cluster_scoped(word)
         || OTHER_KINDS.split(' ').any(|kind| kind.eq_ignore_ascii_case(word))
 }
 
 /// Whether the word names this kind, as `svc` names `Service`.
 pub(crate) fn names_kind(word: &str, kind: &str) -> bool {
-    word.eq_ignore_ascii_case(kind) || of_word(word).is_some_and(|resource| resource.kind == kind)
+    word.eq_ignore_ascii_case(kind)
+        || find_by_name(word).is_some_and(|resource| resource.kind == kind)
 }

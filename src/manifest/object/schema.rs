@@ -15,16 +15,16 @@ use std::{cell::RefCell, fmt};
 
 /// The error for a value that does not fit the type of its field.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::manifest) struct Misfit {
+pub(in crate::manifest) struct TypeMismatch {
     /// The JSON pointer to the value; empty for the root.
-    pub(in crate::manifest) at: String,
+    pub(in crate::manifest) pointer: String,
     /// The message that Go's JSON decoder would give.
-    pub(in crate::manifest) words: String,
+    pub(in crate::manifest) message: String,
     /// Whether the pointer, and the field's name in the message, are filled in.
     has_location: bool,
 }
 
-impl Misfit {
+impl TypeMismatch {
     /// Fills in the location, unless a more deeply nested value has done so. `owner` is the Go type
     /// that has the field.
     fn with_location(mut self, value_pointer: &str, owner: &str) -> Self {
@@ -37,8 +37,8 @@ impl Misfit {
         let field_names: Vec<&str> = tokens.filter(|token| !is_index(token)).collect();
         let field = format!("{owner}.{}", pointer::unescape(&field_names.join(".")));
 
-        self.words = self.words.replacen("{}", &field, 1);
-        value_pointer.clone_into(&mut self.at);
+        self.message = self.message.replacen("{}", &field, 1);
+        value_pointer.clone_into(&mut self.pointer);
         self.has_location = true;
         self
     }
@@ -48,20 +48,20 @@ fn is_index(token: &str) -> bool {
     token.parse::<usize>().is_ok()
 }
 
-impl fmt::Display for Misfit {
+impl fmt::Display for TypeMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.words)
+        f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Misfit {}
+impl std::error::Error for TypeMismatch {}
 
-impl de::Error for Misfit {
+impl de::Error for TypeMismatch {
     fn custom<T: fmt::Display>(message: T) -> Self {
         let message = message.to_string();
         // Of the decoders that `k8s_openapi` calls, only that for base64 has messages of its own.
         let in_go_wording = go_base64_message(&message).unwrap_or(message);
-        Self { at: String::new(), words: in_go_wording, has_location: false }
+        Self { pointer: String::new(), message: in_go_wording, has_location: false }
     }
 
     fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn de::Expected) -> Self {
@@ -126,8 +126,8 @@ struct Decoder<'v, 'r> {
 
 impl<'de> Decoder<'de, '_> {
     /// Passes the value to the visitor, whatever its JSON type.
-    fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
-        let result: Result<V::Value, Misfit> = match self.value {
+    fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TypeMismatch> {
+        let result: Result<V::Value, TypeMismatch> = match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
             Value::String(text) => visitor.visit_borrowed_str(text),
@@ -148,13 +148,13 @@ impl<'de> Decoder<'de, '_> {
         result.map_err(|error| self.locate(error))
     }
 
-    fn locate(&self, error: Misfit) -> Misfit {
+    fn locate(&self, error: TypeMismatch) -> TypeMismatch {
         error.with_location(&self.pointer, self.owner)
     }
 
     /// Returns the error that [`Self::visit`] would give for a value of the wrong type. Calling
     /// that instead would compile it for each of several hundred types.
-    fn wrong_type_error(&self, expected: &dyn de::Expected) -> Misfit {
+    fn wrong_type_error(&self, expected: &dyn de::Expected) -> TypeMismatch {
         let actual = match self.value {
             Value::Null => Unexpected::Unit,
             Value::Bool(value) => Unexpected::Bool(*value),
@@ -188,7 +188,7 @@ impl<'de> Decoder<'de, '_> {
     }
 }
 
-impl<'de> IntoDeserializer<'de, Misfit> for Decoder<'de, '_> {
+impl<'de> IntoDeserializer<'de, TypeMismatch> for Decoder<'de, '_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -197,18 +197,18 @@ impl<'de> IntoDeserializer<'de, Misfit> for Decoder<'de, '_> {
 }
 
 impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
-    type Error = Misfit;
+    type Error = TypeMismatch;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TypeMismatch> {
         self.visit(visitor)
     }
 
     /// As in Go, null is an empty string.
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TypeMismatch> {
         if self.value.is_null() { visitor.visit_str("") } else { self.deserialize_any(visitor) }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TypeMismatch> {
         if self.value.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
@@ -216,14 +216,15 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
         self,
         name: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Misfit> {
+    ) -> Result<V::Value, TypeMismatch> {
         if name == "Quantity" && !self.value.is_null() {
             if let Err(error) = Quantity::of(self.value) {
-                return Err(self.locate(<Misfit as de::Error>::custom(error)));
+                return Err(self.locate(<TypeMismatch as de::Error>::custom(error)));
             }
             // The API server accepts a bare number as a quantity, but `k8s_openapi` needs a string.
             if let Value::Number(number) = self.value {
-                let as_string = IntoDeserializer::<Misfit>::into_deserializer(number.to_string());
+                let as_string =
+                    IntoDeserializer::<TypeMismatch>::into_deserializer(number.to_string());
                 return visitor.visit_newtype_struct(as_string);
             }
         }
@@ -235,8 +236,8 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
         name: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Misfit> {
-        let result: Result<V::Value, Misfit> = match self.value {
+    ) -> Result<V::Value, TypeMismatch> {
+        let result: Result<V::Value, TypeMismatch> = match self.value {
             Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, name))),
             _ => Err(self.wrong_type_error(&visitor)),
         };
@@ -244,7 +245,10 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
     }
 
     /// serde calls this for a field that the type does not have.
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(
+        self,
+        visitor: V,
+    ) -> Result<V::Value, TypeMismatch> {
         self.unknown_fields.borrow_mut().push(self.pointer);
         visitor.visit_unit()
     }
@@ -257,22 +261,22 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
 
 /// The problems that strict decoding found in an object.
 #[derive(Debug)]
-pub(in crate::manifest) struct Decoded {
+pub(in crate::manifest) struct SchemaProblems {
     /// The JSON pointers of the fields that the object's type does not have.
-    pub(in crate::manifest) unknown: Vec<String>,
+    pub(in crate::manifest) unknown_fields: Vec<String>,
     /// The first value of a wrong type. Decoding stops there.
-    pub(in crate::manifest) misfit: Option<Misfit>,
+    pub(in crate::manifest) type_mismatch: Option<TypeMismatch>,
 }
 
-fn decode<T: DeserializeOwned>(value: &Value) -> Decoded {
+fn decode<T: DeserializeOwned>(value: &Value) -> SchemaProblems {
     let unknown_fields = RefCell::new(Vec::new());
     let decoder =
         Decoder { value, pointer: String::new(), owner: "", unknown_fields: &unknown_fields };
     let type_error = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
-    Decoded { unknown: unknown_fields.into_inner(), misfit: type_error }
+    SchemaProblems { unknown_fields: unknown_fields.into_inner(), type_mismatch: type_error }
 }
 
-type DecodeFn = fn(&Value) -> Decoded;
+type DecodeFn = fn(&Value) -> SchemaProblems;
 
 /// The API version, kind and decoding function of each supported type. These are the kinds that
 /// Kubernetes 1.34 serves and that appear beside Redis in manifests.
@@ -344,7 +348,11 @@ const KINDS: &[(&str, &str, DecodeFn)] = {
 };
 
 /// Returns the API server's message for an object with a value of the wrong type.
-pub(in crate::manifest) fn unhandled(api_version: &str, kind: &str, error: &Misfit) -> String {
+pub(in crate::manifest) fn type_mismatch_message(
+    api_version: &str,
+    kind: &str,
+    error: &TypeMismatch,
+) -> String {
     let version = api_version.rsplit('/').next().unwrap_or_default();
     format!("{kind} in version \"{version}\" cannot be handled as a {kind}: {error}")
 }
@@ -354,7 +362,7 @@ pub(in crate::manifest) fn decode_object(
     api_version: &str,
     kind: &str,
     value: &Value,
-) -> Option<Decoded> {
+) -> Option<SchemaProblems> {
     KINDS
         .iter()
         .find(|(version, name, _)| (*version, *name) == (api_version, kind))
@@ -381,12 +389,15 @@ pub(crate) fn has_field(api_version: &str, kind: &str, field_pointer: &str) -> O
 
     let decoded = decode_object(api_version, kind, &object)?;
     // The null itself need not fit the type of its field.
-    let parents_fit = decoded.misfit.is_none_or(|error| error.at == null_pointer);
-    Some(decoded.unknown.is_empty() && parents_fit)
+    let parents_fit = decoded.type_mismatch.is_none_or(|error| error.pointer == null_pointer);
+    Some(decoded.unknown_fields.is_empty() && parents_fit)
 }
 
 /// Returns the correct spelling of a kind that is wrong only in its case.
-pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&'static str> {
+pub(in crate::manifest) fn correct_kind_spelling(
+    api_version: &str,
+    kind: &str,
+) -> Option<&'static str> {
     KINDS
         .iter()
         .find(|(version, name, _)| {
@@ -420,10 +431,10 @@ pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) ->
 /// unknown field.
 pub fn check(api_version: &str, kind: &str, object: &Value) -> Result<(), String> {
     let Some(decoded) = decode_object(api_version, kind, object) else { return Ok(()) };
-    if let Some(error) = &decoded.misfit {
-        return Err(unhandled(api_version, kind, error));
+    if let Some(error) = &decoded.type_mismatch {
+        return Err(type_mismatch_message(api_version, kind, error));
     }
-    if let Some(field) = decoded.unknown.first() {
+    if let Some(field) = decoded.unknown_fields.first() {
         return Err(format!(".{}: field not declared in schema", pointer::dotted(object, field)));
     }
     Ok(())

@@ -21,7 +21,7 @@ pub(crate) fn map_mut(value: &mut Value) -> &mut Map<String, Value> {
 }
 
 /// Sets the field at `pointer` if it is missing, null or an empty string.
-pub(crate) fn default(object: &mut Value, pointer: &str, value: Value) {
+pub(crate) fn set_default(object: &mut Value, pointer: &str, value: Value) {
     if object.pointer(pointer).is_none_or(is_unset) {
         set(object, pointer, value);
     }
@@ -29,11 +29,11 @@ pub(crate) fn default(object: &mut Value, pointer: &str, value: Value) {
 
 /// Recursively copies each field of `defaults` that is missing, null or an empty string in
 /// `object`.
-pub(crate) fn complete(object: &mut Value, defaults: Value) {
+pub(crate) fn fill_missing(object: &mut Value, defaults: Value) {
     match defaults {
         Value::Object(fields) if !fields.is_empty() => {
             for (name, value) in fields {
-                complete(entry(object, &name), value);
+                fill_missing(entry(object, &name), value);
             }
         }
         value if is_unset(object) => *object = value,

@@ -4,7 +4,7 @@
 //! aliases, so a small document can expand to a huge one. The conversion therefore has a limit.
 
 use super::{
-    guard::{Cost, Guard, Refused},
+    guard::{Cost, Guard, GuardError},
     pointer,
 };
 use crate::manifest::Place;
@@ -21,18 +21,18 @@ const POINTER_CAPACITY: usize = 128;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::manifest) struct YamlError {
     pub(in crate::manifest) place: Place,
-    pub(in crate::manifest) words: String,
+    pub(in crate::manifest) message: String,
 }
 
 /// A position in a text. Lines and columns count from 1.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::manifest) struct Mark {
+pub(in crate::manifest) struct YamlMark {
     pub(in crate::manifest) line: u64,
     pub(in crate::manifest) column: u64,
 }
 
-impl Mark {
-    pub(in crate::manifest) fn of(marker: &granit_parser::Marker) -> Self {
+impl YamlMark {
+    pub(in crate::manifest) fn from_marker(marker: &granit_parser::Marker) -> Self {
         Self { line: marker.line() as u64, column: marker.col() as u64 + 1 }
     }
 
@@ -43,49 +43,49 @@ impl Mark {
 
 /// A YAML value with its position and size.
 #[derive(Debug)]
-pub(in crate::manifest) struct Node<'t> {
-    pub(in crate::manifest) mark: Mark,
+pub(in crate::manifest) struct YamlNode<'t> {
+    pub(in crate::manifest) mark: YamlMark,
     /// The number of nested levels in this node.
     pub(in crate::manifest) depth: usize,
     /// The number of values in this node, with aliases followed.
-    pub(in crate::manifest) weight: usize,
-    pub(in crate::manifest) kind: Kind<'t>,
+    pub(in crate::manifest) value_count: usize,
+    pub(in crate::manifest) kind: YamlContent<'t>,
 }
 
 /// A key of a mapping with its value.
-pub(in crate::manifest) type Entry<'t> = (Key<'t>, Rc<Node<'t>>);
+pub(in crate::manifest) type YamlEntry<'t> = (YamlKey<'t>, Rc<YamlNode<'t>>);
 
-/// The content of a [`Node`].
+/// The content of a [`YamlNode`].
 #[derive(Debug)]
-pub(in crate::manifest) enum Kind<'t> {
+pub(in crate::manifest) enum YamlContent<'t> {
     /// A string, usually borrowed from the file's text.
     Text(Cow<'t, str>),
     /// Any other scalar.
     Scalar(Value),
-    List(Vec<Rc<Node<'t>>>),
-    Map(Vec<Entry<'t>>),
+    List(Vec<Rc<YamlNode<'t>>>),
+    Map(Vec<YamlEntry<'t>>),
 }
 
-impl<'t> Kind<'t> {
+impl<'t> YamlContent<'t> {
     /// Returns the items of a list, or the values of a map.
-    pub(in crate::manifest) fn children(&self) -> impl Iterator<Item = &Rc<Node<'t>>> {
+    pub(in crate::manifest) fn children(&self) -> impl Iterator<Item = &Rc<YamlNode<'t>>> {
         // At most one of the two is not empty. Chaining them gives all variants one return type.
-        let items: &[Rc<Node<'t>>] = if let Self::List(items) = self { items } else { &[] };
-        let entries: &[Entry<'t>] = if let Self::Map(entries) = self { entries } else { &[] };
+        let items: &[Rc<YamlNode<'t>>] = if let Self::List(items) = self { items } else { &[] };
+        let entries: &[YamlEntry<'t>] = if let Self::Map(entries) = self { entries } else { &[] };
         items.iter().chain(entries.iter().map(|(_, value)| value))
     }
 }
 
 /// The key of an entry in a mapping.
 #[derive(Clone, Debug)]
-pub(in crate::manifest) struct Key<'t> {
+pub(in crate::manifest) struct YamlKey<'t> {
     pub(in crate::manifest) text: Cow<'t, str>,
-    pub(in crate::manifest) mark: Mark,
+    pub(in crate::manifest) mark: YamlMark,
     /// Whether this is the merge key `<<`.
-    pub(in crate::manifest) merge: bool,
+    pub(in crate::manifest) is_merge: bool,
 }
 
-impl Node<'_> {
+impl YamlNode<'_> {
     /// Converts the document to JSON, and appends the JSON pointer and location of each field and
     /// list item to `places`.
     ///
@@ -96,20 +96,20 @@ impl Node<'_> {
         places: &mut Vec<(String, Place)>,
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
-        if let Err(refused) = guard.spend(Cost::Values, self.weight) {
-            return Err(too_much(refused, self.innermost_oversized_mark(), file));
+        if let Err(refused) = guard.spend(Cost::Values, self.value_count) {
+            return Err(limit_error(refused, self.innermost_oversized_mark(), file));
         }
 
-        places.reserve(self.weight);
+        places.reserve(self.value_count);
         self.expand(guard, &mut String::with_capacity(POINTER_CAPACITY), places, file)
     }
 
     /// Returns the position of the innermost node that alone has more values than the limit, or
     /// the position of this node if none below it does.
-    fn innermost_oversized_mark(&self) -> Mark {
+    fn innermost_oversized_mark(&self) -> YamlMark {
         let limit = Cost::Values.limit();
         let mut node = self;
-        while let Some(child) = node.kind.children().find(|child| child.weight > limit) {
+        while let Some(child) = node.kind.children().find(|child| child.value_count > limit) {
             node = child;
         }
         node.mark
@@ -126,15 +126,15 @@ impl Node<'_> {
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
         let pointer_length = pointer.len();
-        let text_length = if let Kind::Text(text) = &self.kind { text.len() } else { 0 };
+        let text_length = if let YamlContent::Text(text) = &self.kind { text.len() } else { 0 };
         guard
             .spend(Cost::Content, pointer_length + text_length)
-            .map_err(|refused| too_much(refused, self.mark, file))?;
+            .map_err(|refused| limit_error(refused, self.mark, file))?;
 
         match &self.kind {
-            Kind::Text(text) => Ok(Value::from(&**text)),
-            Kind::Scalar(value) => Ok(value.clone()),
-            Kind::List(items) => {
+            YamlContent::Text(text) => Ok(Value::from(&**text)),
+            YamlContent::Scalar(value) => Ok(value.clone()),
+            YamlContent::List(items) => {
                 let mut list = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     pointer::push_index(pointer, index);
@@ -144,7 +144,7 @@ impl Node<'_> {
                 }
                 Ok(Value::Array(list))
             }
-            Kind::Map(entries) => {
+            YamlContent::Map(entries) => {
                 let mut map = Map::with_capacity(entries.len());
                 for (key, node) in entries {
                     pointer::push(pointer, &key.text);
@@ -160,13 +160,13 @@ impl Node<'_> {
 }
 
 /// Returns the error for a document that exceeds a size limit at `mark`.
-pub(in crate::manifest) fn too_much(
-    refused: Refused,
-    mark: Mark,
+pub(in crate::manifest) fn limit_error(
+    refused: GuardError,
+    mark: YamlMark,
     file: &Arc<PathBuf>,
 ) -> YamlError {
     YamlError {
         place: mark.place(file),
-        words: format!("this {refused}, aliases followed: is it meant to be a manifest?"),
+        message: format!("this {refused}, aliases followed: is it meant to be a manifest?"),
     }
 }

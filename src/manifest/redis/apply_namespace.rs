@@ -5,11 +5,11 @@
 //! object that states none.
 
 use super::{
-    roles::{Call, Command, Server},
-    stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
+    roles::{HostCall, ScriptCommand, Server},
+    stand_in::{makers::SecretGenerator, nearly::is_typo_of, references::WorkloadReference},
 };
 use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey, Place, Roles, Workload, kinds, pointer,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, kinds, pointer,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -53,7 +53,7 @@ impl Object {
     }
 
     /// Whether the object states no namespace, and a server that states one needs the object there.
-    pub(crate) fn shows_namespace(&self) -> bool {
+    pub(crate) fn is_needed_in_server_namespace(&self) -> bool {
         self.places.contains_key(NEEDED_BY_SERVER)
     }
 
@@ -67,7 +67,7 @@ impl Object {
 }
 
 impl ManifestSet {
-    /// Like [`Self::settle`], for objects that `kubectl apply` sends and that belong to no release.
+    /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no release.
     /// `stated` is the namespace that the user has named.
     pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>, is_kustomized: bool) {
         let names_default = self.objects.iter().any(|object| object.namespace() == DEFAULT);
@@ -79,7 +79,7 @@ impl ManifestSet {
             }
         }
 
-        self.settle();
+        self.finalize();
         if stated.is_none() && !names_default {
             self.infer_namespace(is_kustomized);
         }
@@ -102,7 +102,7 @@ impl ManifestSet {
         }
 
         let remedy = "state it with --release-namespace";
-        let message = self.unstated_namespace().unwrap_or_else(|| {
+        let message = self.unstated_namespace_message().unwrap_or_else(|| {
             format!(
                 "the namespace of Redis is in no file, so {namespace} is assumed from this host \
                  name; {remedy}"
@@ -113,9 +113,9 @@ impl ManifestSet {
 
     /// Returns a message that lists the objects which lack the servers' namespace, and says how to
     /// state it. Returns `None` if there are no such objects.
-    pub(crate) fn unstated_namespace(&self) -> Option<String> {
+    pub(crate) fn unstated_namespace_message(&self) -> Option<String> {
         let lacking: Vec<&Object> =
-            self.objects.iter().filter(|object| object.shows_namespace()).collect();
+            self.objects.iter().filter(|object| object.is_needed_in_server_namespace()).collect();
         let namespace = lacking.first()?.namespace();
 
         let names: Vec<String> =
@@ -142,7 +142,7 @@ impl ManifestSet {
     }
 
     /// Whether `namespace` already has an object with the kind and name of one in `default`.
-    fn has_name_clash(&self, index: &Index<'_>, namespace: &str) -> bool {
+    fn has_name_clash(&self, index: &ObjectIndex<'_>, namespace: &str) -> bool {
         self.objects_in_default()
             .any(|object| index.named(object.kind(), namespace, object.name()).is_some())
     }
@@ -172,8 +172,8 @@ impl ManifestSet {
             return Vec::new();
         }
 
-        let index = Index::of(self);
-        let roles = Roles::of_index(&index);
+        let index = ObjectIndex::new(self);
+        let roles = Roles::from_index(&index);
         let server_namespaces: BTreeSet<&str> =
             roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
 
@@ -207,11 +207,12 @@ impl ManifestSet {
         for object in &mut moved.objects {
             object.assume_namespace(namespace, &Place::default());
         }
-        let index = Index::of(&moved);
-        let roles = Roles::of_index(&index);
+        let index = ObjectIndex::new(&moved);
+        let roles = Roles::from_index(&index);
 
         let mut needed = BTreeSet::new();
-        let mut excluded: BTreeSet<ObjectKey> = Maker::all_of(self).into_keys().collect();
+        let mut excluded: BTreeSet<ObjectKey> =
+            SecretGenerator::find_all(self).into_keys().collect();
         for server in roles.servers().filter(|server| server.id.workload.namespace == namespace) {
             let states_namespace = self.get(&server.id.workload).is_some();
             let keys = server_dependencies(server, &index, &roles);
@@ -237,8 +238,9 @@ impl ManifestSet {
 
         // A client may mean another Redis, or be wrong. So may a single Redis, which has no peer to
         // look for.
-        let index = Index::of(self);
-        let roles = Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::of_index(&index) };
+        let index = ObjectIndex::new(self);
+        let roles =
+            Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::from_index(&index) };
         let servers: Vec<&Server> =
             roles.servers().filter(|server| server.id.workload.namespace == DEFAULT).collect();
         if !has_several_pods(&servers) {
@@ -279,7 +281,7 @@ impl ManifestSet {
     fn rules_out_namespace(
         &self,
         namespace: &str,
-        index: &Index<'_>,
+        index: &ObjectIndex<'_>,
         services: &BTreeSet<&str>,
     ) -> bool {
         // The host name then leads to the object that is already there. This also rules out
@@ -306,8 +308,8 @@ impl ManifestSet {
         }
 
         let mentions = namespaces_in_host_names(self.objects.iter(), services);
-        declared.iter().any(|other| is_nearly(namespace, other))
-            || mentions.iter().any(|mention| is_nearly(namespace, &mention.namespace))
+        declared.iter().any(|other| is_typo_of(namespace, other))
+            || mentions.iter().any(|mention| is_typo_of(namespace, &mention.namespace))
     }
 }
 
@@ -319,13 +321,14 @@ fn has_several_pods(servers: &[&Server]) -> bool {
 
 /// Returns the objects that a server needs: those that its pod refers to, its governing Service,
 /// and the Services of the servers that it connects to.
-fn server_dependencies(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
+fn server_dependencies(server: &Server, index: &ObjectIndex<'_>, roles: &Roles) -> Vec<ObjectKey> {
     let Some(workload) = index.get(&server.id.workload).and_then(Workload::of) else {
         return Vec::new();
     };
 
-    let references =
-        Reference::all_of(index, &workload).into_iter().chain(Reference::claims(&workload));
+    let references = WorkloadReference::for_workload(index, &workload)
+        .into_iter()
+        .chain(WorkloadReference::claims(&workload));
     let mut keys: Vec<ObjectKey> = references.map(|reference| reference.to).collect();
 
     if let Some(name) = workload.object.str_at("/spec/serviceName") {
@@ -336,8 +339,10 @@ fn server_dependencies(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec
         });
     }
 
-    let calls: Vec<Call> =
-        workload.containers().flat_map(|container| Call::all_of(index, &container)).collect();
+    let calls: Vec<HostCall> = workload
+        .containers()
+        .flat_map(|container| HostCall::for_container(index, &container))
+        .collect();
     for service in roles.servers().flat_map(|other| &other.services) {
         let is_master = server.configured_masters().any(|host| is_host_of(host, &service.key.name));
         if is_master || calls.iter().any(|call| call.names(service)) {
@@ -353,9 +358,9 @@ fn is_host_of(host: &str, service: &str) -> bool {
 }
 
 /// Whether the object is a workload that runs to completion and creates no Redis Cluster.
-fn is_client_job(object: &Object, index: &Index<'_>) -> bool {
+fn is_client_job(object: &Object, index: &ObjectIndex<'_>) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    !workload.lasts() && !index.commands(&workload).iter().any(Command::creates_cluster)
+    !workload.lasts() && !index.commands(&workload).iter().any(ScriptCommand::creates_cluster)
 }
 
 /// Searches workloads, ConfigMaps and Secrets for host names of these Services. Returns the

@@ -4,7 +4,7 @@ use super::roles::clients::may_name_outside_host;
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         compose::Restart,
         is_built_in,
         roles::{Redis, Script},
@@ -18,10 +18,10 @@ const CLUSTER_JOIN_COMMANDS: [&str; 3] = ["cluster create", "cluster add-node", 
 impl ManifestSet {
     /// Returns the objects that start pods, other than Redis and its Sentinels, proxies and
     /// exporters.
-    pub(crate) fn beside_redis(&self, roles: &Roles) -> Vec<&Object> {
+    pub(crate) fn non_redis_workloads(&self, roles: &Roles) -> Vec<&Object> {
         let mut redis_workloads: BTreeSet<ObjectKey> =
             roles.servers().map(|server| server.id.workload.clone()).collect();
-        for proxy in roles.proxies(&Index::of(self)) {
+        for proxy in roles.proxies(&ObjectIndex::new(self)) {
             redis_workloads.insert(proxy.id.workload.clone());
         }
         for workload in self.workloads() {
@@ -36,10 +36,10 @@ impl ManifestSet {
             .collect()
     }
 
-    /// Returns those of [`Self::beside_redis`] that only set Redis up.
-    pub(crate) fn setting_redis_up(&self, roles: &Roles) -> Vec<&Object> {
-        let index = Index::of(self);
-        self.beside_redis(roles)
+    /// Returns those of [`Self::non_redis_workloads`] that only set Redis up.
+    pub(crate) fn redis_setup_jobs(&self, roles: &Roles) -> Vec<&Object> {
+        let index = ObjectIndex::new(self);
+        self.non_redis_workloads(roles)
             .into_iter()
             .filter_map(Workload::of)
             .filter(|workload| is_setup_job(workload, &index, roles))
@@ -50,7 +50,7 @@ impl ManifestSet {
 
 /// Whether the workload runs once with the tools of Redis, and either connects to this Redis or may
 /// form its Cluster. It must not name a host outside the manifests.
-fn is_setup_job(workload: &Workload<'_>, index: &Index<'_>, roles: &Roles) -> bool {
+fn is_setup_job(workload: &Workload<'_>, index: &ObjectIndex<'_>, roles: &Roles) -> bool {
     let object = workload.object;
     let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
     let has_redis_tools = workload
@@ -67,7 +67,7 @@ fn is_setup_job(workload: &Workload<'_>, index: &Index<'_>, roles: &Roles) -> bo
         && !workload.containers().any(|container| may_name_outside_host(index, &container))
 }
 
-fn joins_cluster_nodes(index: &Index<'_>, container: &Container<'_>) -> bool {
+fn joins_cluster_nodes(index: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let commands = Script::all_commands(index, container);
     commands.iter().any(|command| CLUSTER_JOIN_COMMANDS.iter().any(|join| command.is_given(join)))
 }

@@ -3,12 +3,12 @@
 //! Comparing these parts shows whether a change affects Redis, even in a file that cannot be
 //! tested. The file also has the quick checks by which other modules recognise files about Redis.
 
-use super::untested::is_of_an_operator;
+use super::untested::is_operator_resource;
 use crate::{
     base::{
         products::{mentions_redis, mentions_redis_with},
         redact::names::{CREDENTIALS, holds},
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         ManifestSet, Object, Roles, Workload, is_built_in,
@@ -62,7 +62,7 @@ const TEMPLATE_EXTENSIONS: [&str; 9] =
     ["tf", "tfvars", "jsonnet", "libsonnet", "cue", "j2", "tpl", "tmpl", "gotmpl"];
 
 /// Whether a text may declare a Flux, Argo CD or k3s release. This is quicker than parsing it.
-pub(in crate::manifest) fn may_declare(text: &str) -> bool {
+pub(in crate::manifest) fn may_declare_release(text: &str) -> bool {
     RELEASE_API_GROUPS.iter().any(|group| text.contains(group))
 }
 
@@ -73,7 +73,7 @@ pub(in crate::manifest) fn is_password(name: &str) -> bool {
 }
 
 /// Whether a file or folder belongs to a development tool, such as `.git`.
-pub(in crate::manifest) fn is_of_tools(name: &str) -> bool {
+pub(in crate::manifest) fn is_tool_file(name: &str) -> bool {
     TOOL_FILES.contains(&name)
 }
 
@@ -132,16 +132,16 @@ fn names_redis_server(line: &str) -> bool {
 
 /// The parts of a file that configure a Redis server. They are only meant to be compared.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Concern {
+pub(crate) struct RedisContent {
     pub(crate) parts: BTreeSet<String>,
 }
 
-impl Concern {
+impl RedisContent {
     /// Reads the file at `path` below the folder `top`. The result is empty if the file cannot be
     /// read or belongs to a development tool.
-    pub(crate) fn of(top: &Path, path: &Path) -> Self {
-        let is_ignored = path.iter().any(|part| is_of_tools(&part.to_string_lossy()));
-        match files::read_text(&top.join(path), Root::CURRENT) {
+    pub(crate) fn read(top: &Path, path: &Path) -> Self {
+        let is_ignored = path.iter().any(|part| is_tool_file(&part.to_string_lossy()));
+        match files::read_text(&top.join(path), BaseFolder::CURRENT) {
             Ok(text) if !is_ignored => Self::from_text(path, &text),
             _ => Self::default(),
         }
@@ -169,7 +169,7 @@ impl Concern {
 
 /// Whether a file, or any file below a folder, configures a Redis server. A chart archive is
 /// assumed to do so.
-pub(crate) fn has_redis_below(path: &Path, root: &Root) -> bool {
+pub(crate) fn has_redis_below(path: &Path, root: &BaseFolder) -> bool {
     let candidates = match files::walk(&Path::new(".").join(path), root) {
         Ok(tree) => tree.files,
         Err(_) => vec![path.to_owned()],
@@ -178,12 +178,12 @@ pub(crate) fn has_redis_below(path: &Path, root: &Root) -> bool {
         return true;
     }
 
-    let parent = files::normal(path).with_file_name("");
+    let parent = files::normalize_path(path).with_file_name("");
     let top = Path::new(".").join(&parent).under(root);
     for file in &candidates {
-        let normalized = files::normal(file);
+        let normalized = files::normalize_path(file);
         let relative = normalized.strip_prefix(&parent).unwrap_or(file);
-        if !Concern::of(&top, relative).is_empty() {
+        if !RedisContent::read(&top, relative).is_empty() {
             return true;
         }
     }
@@ -274,13 +274,13 @@ fn values_parts(values: &Value, path: &Path) -> Vec<String> {
     if is_named_for_redis || mentions_redis(&values["image"].to_string()) {
         vec![values.to_string()]
     } else {
-        below_redis(values)
+        nested_redis_values(values)
     }
 }
 
 /// Returns the Redis parts of an operator's resource or of a release, each with the object's key.
 fn custom_resource_parts(resource: &Object) -> Vec<String> {
-    let parts = if is_of_an_operator(resource) {
+    let parts = if is_operator_resource(resource) {
         vec![resource.json["spec"].to_string()]
     } else if RELEASE_KINDS.contains(&resource.kind()) {
         release_parts(resource)
@@ -331,17 +331,17 @@ fn release_parts(release: &Object) -> Vec<String> {
 
     let charts = format!("{}{}", spec["chart"], spec["source"]["chart"]);
     let is_redis = mentions_redis(release.name()) || mentions_redis(&charts);
-    if is_redis && !is_folder { vec![spec.to_string()] } else { below_redis(spec) }
+    if is_redis && !is_folder { vec![spec.to_string()] } else { nested_redis_values(spec) }
 }
 
 /// Returns the values below keys such as `redis:`, and the entries that name a Redis chart.
-pub(in crate::manifest) fn below_redis(value: &Value) -> Vec<String> {
+pub(in crate::manifest) fn nested_redis_values(value: &Value) -> Vec<String> {
     match value {
         Value::Object(fields) if is_redis_entry(fields) => vec![value.to_string()],
         Value::Object(fields) => {
             fields.iter().flat_map(|(key, value)| redis_values_in_field(key, value)).collect()
         }
-        Value::Array(items) => items.iter().flat_map(below_redis).collect(),
+        Value::Array(items) => items.iter().flat_map(nested_redis_values).collect(),
         _ => Vec::new(),
     }
 }
@@ -355,9 +355,9 @@ fn redis_values_in_field(key: &str, value: &Value) -> Vec<String> {
             .collect(),
         // A release may hold its values as a string of YAML.
         Value::String(text) if key == "values" => {
-            yaml::embedded(text).as_ref().map(below_redis).unwrap_or_default()
+            yaml::embedded(text).as_ref().map(nested_redis_values).unwrap_or_default()
         }
-        _ => below_redis(value),
+        _ => nested_redis_values(value),
     }
 }
 
@@ -416,7 +416,7 @@ mod tests {
         false
     )]
     fn a_change_may_concern_redis(#[case] name: &str, #[case] text: &str, #[case] concerns: bool) {
-        let of = |value| Concern::from_text(Path::new(name), &text.replace('X', value));
+        let of = |value| RedisContent::from_text(Path::new(name), &text.replace('X', value));
         assert_eq!(of("1") != of("2"), concerns, "{:?}", of("1"));
     }
 
@@ -429,7 +429,7 @@ mod tests {
             lines in prop::collection::vec(select(&["kind: Pod", "metadata: {name: redis}", "image: redis", "redis:", "  a: [", "appendonly no"][..]), 0..6),
         ) {
             let text = lines.join("\n") + "\n";
-            prop_assert_eq!(Concern::from_text(Path::new(name), &text), Concern::from_text(Path::new(name), &format!("# note\n{text}")));
+            prop_assert_eq!(RedisContent::from_text(Path::new(name), &text), RedisContent::from_text(Path::new(name), &format!("# note\n{text}")));
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A test run never deletes a claim, so it cannot show this loss by itself.
 
 use super::roles::{Redis, Volume};
-use crate::manifest::{ManifestSet, Object, ObjectKey, Removal, pointer};
+use crate::manifest::{ManifestSet, Object, ObjectKey, ObjectRemoval, pointer};
 
 /// The annotation in which `gate` leaves its prediction on the old workload, because rendered
 /// manifests no longer show their tool. It holds a sentence, or is empty if the claim stays.
@@ -18,7 +18,7 @@ impl Redis {
     pub(crate) fn claim_deletion(
         &self,
         set: &ManifestSet,
-        removal_of: impl Fn(&ObjectKey) -> Option<Removal>,
+        removal_of: impl Fn(&ObjectKey) -> Option<ObjectRemoval>,
     ) -> Option<String> {
         let mut removals = Vec::new();
         for key in self.data_holders(set) {
@@ -28,7 +28,7 @@ impl Redis {
         }
 
         let (key, removal) = removals.into_iter().max_by_key(|(_, removal)| removal.is_certain)?;
-        Some(removal.of(&key))
+        Some(removal.describe(&key))
     }
 
     /// Like [`Self::claim_deletion`], for an upgrade from `old` to `new`. It uses the prediction of

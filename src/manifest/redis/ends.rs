@@ -5,14 +5,14 @@
 
 use super::{
     roles::{Monitor, Redis, Roles, Sentinel, Server},
-    stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
+    stand_in::{makers::SecretGenerator, nearly::is_typo_of, references::WorkloadReference},
 };
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Container, Index, Object, ObjectKey, Workload, is_built_in,
+        Container, Object, ObjectIndex, ObjectKey, Workload, is_built_in,
         object::{
-            index::leads_to,
+            index::service_selects,
             json::{every_text, list, map, text},
         },
     },
@@ -33,7 +33,7 @@ pub(crate) enum LooseEnd<'s> {
     SpareConfig { holder: &'s Object, key: &'s str },
     /// The pod needs an object that no file has, or a key that the object lacks.
     Missing {
-        reference: Reference,
+        reference: WorkloadReference,
         /// An existing name that may be the one that was meant.
         similar: Option<&'s str>,
     },
@@ -54,15 +54,15 @@ struct UnusedConfigFile<'s> {
 
 /// Finds the loose ends of each Redis in a set. Facts about the whole set are computed once, when
 /// they are first needed.
-pub(crate) struct Ends<'s> {
-    set: &'s Index<'s>,
+pub(crate) struct LooseEndFinder<'s> {
+    set: &'s ObjectIndex<'s>,
     roles: &'s Roles,
     /// Each file is listed under the workload of the first Redis in its namespace that reads no
     /// config file.
     unused_configs: OnceLock<HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>>>,
     /// The namespaces and names of the objects that pods refer to.
     referenced_names: OnceLock<HashSet<(String, String)>>,
-    makers: OnceLock<BTreeMap<ObjectKey, Maker>>,
+    makers: OnceLock<BTreeMap<ObjectKey, SecretGenerator>>,
     /// By namespace, the name of a claim that is named for Redis and that no pod refers to.
     idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
     /// By namespace, a Service that has the port of Redis and selects no pod.
@@ -74,8 +74,8 @@ pub(crate) struct Ends<'s> {
     custom_resource_strings: OnceLock<HashSet<&'s str>>,
 }
 
-impl<'s> Ends<'s> {
-    pub(crate) fn of(set: &'s Index<'s>, roles: &'s Roles) -> Self {
+impl<'s> LooseEndFinder<'s> {
+    pub(crate) fn new(set: &'s ObjectIndex<'s>, roles: &'s Roles) -> Self {
         Self {
             set,
             roles,
@@ -93,7 +93,7 @@ impl<'s> Ends<'s> {
     ///
     /// A Compose service has none: it can always be reached by its name, and Compose refuses a
     /// reference to something that does not exist.
-    pub(crate) fn loose(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
+    pub(crate) fn find(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
         let key = &redis.server.id.workload;
         let object = self.set.get(key).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
@@ -113,10 +113,10 @@ impl<'s> Ends<'s> {
     }
 
     /// Returns the workload's references to ConfigMaps, Secrets and claims.
-    fn references(&self, workload: &Workload<'_>) -> Vec<Reference> {
-        let mut references = Reference::all_of(self.set, workload);
-        references.extend(Reference::by_sub_path(workload));
-        references.extend(Reference::claims(workload));
+    fn references(&self, workload: &Workload<'_>) -> Vec<WorkloadReference> {
+        let mut references = WorkloadReference::for_workload(self.set, workload);
+        references.extend(WorkloadReference::by_sub_path(workload));
+        references.extend(WorkloadReference::claims(workload));
         references.retain(|reference| !reference.to.name.is_empty());
         references
     }
@@ -126,7 +126,7 @@ impl<'s> Ends<'s> {
         let mut seen = HashSet::new();
         let mut ends = Vec::new();
         for reference in self.references(workload) {
-            let makers = self.makers.get_or_init(|| Maker::all_of(self.set.all));
+            let makers = self.makers.get_or_init(|| SecretGenerator::find_all(self.set.manifests));
             match reference.is_met(self.set, makers) {
                 // The files provide the object, but not the key.
                 Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
@@ -142,7 +142,7 @@ impl<'s> Ends<'s> {
         ends
     }
 
-    fn missing_key(&self, reference: Reference) -> Option<LooseEnd<'s>> {
+    fn missing_key(&self, reference: WorkloadReference) -> Option<LooseEnd<'s>> {
         let object = self.set.get(&reference.to)?;
         let wanted = reference.entry.as_deref()?;
         let keys: Vec<_> = ["/data", "/stringData", "/binaryData"]
@@ -157,13 +157,17 @@ impl<'s> Ends<'s> {
             return None;
         }
 
-        let similar = keys.into_iter().map(String::as_str).find(|key| is_nearly(key, wanted));
+        let similar = keys.into_iter().map(String::as_str).find(|key| is_typo_of(key, wanted));
         Some(LooseEnd::Missing { reference, similar })
     }
 
     /// Many objects, above all Secrets, are created outside the files on purpose. So a missing
     /// object counts only if something shows that it belongs in these files.
-    fn missing_object(&self, owner: &'s Object, reference: Reference) -> Option<LooseEnd<'s>> {
+    fn missing_object(
+        &self,
+        owner: &'s Object,
+        reference: WorkloadReference,
+    ) -> Option<LooseEnd<'s>> {
         let name = reference.to.name.as_str();
         let kind =
             ["Secret", "ConfigMap", CLAIM].into_iter().find(|kind| *kind == reference.to.kind)?;
@@ -173,10 +177,13 @@ impl<'s> Ends<'s> {
         if !belongs_here {
             return None;
         }
-        if self.is_in_custom_resource(name) || self.set.all.lacks_by_stand_in(name) {
+        if self.is_in_custom_resource(name) || self.set.manifests.lacks_by_stand_in(name) {
             return None;
         }
-        Some(LooseEnd::Missing { reference: Reference { entry: None, ..reference }, similar })
+        Some(LooseEnd::Missing {
+            reference: WorkloadReference { entry: None, ..reference },
+            similar,
+        })
     }
 
     /// Returns the name of an existing object that may have been meant instead of `name`: one that
@@ -184,7 +191,7 @@ impl<'s> Ends<'s> {
     fn similar_name(&self, kind: &'static str, namespace: &'s str, name: &str) -> Option<&'s str> {
         for object in self.set.of_kind(kind, namespace) {
             let other = object.name();
-            if other.len().abs_diff(name.len()) <= 1 && is_nearly(other, name) {
+            if other.len().abs_diff(name.len()) <= 1 && is_typo_of(other, name) {
                 return Some(other);
             }
         }
@@ -205,7 +212,7 @@ impl<'s> Ends<'s> {
         let selecting: Vec<&'s Object> = self
             .set
             .selectors("Service", workload)
-            .filter(|service| leads_to(service, workload))
+            .filter(|service| service_selects(service, workload))
             .collect();
         let is_port_unknown =
             server.config.unknown("port").is_some() || redis.hidden_start.is_some();
@@ -270,7 +277,7 @@ impl<'s> Ends<'s> {
 
     fn find_custom_resource_strings(&self) -> HashSet<&'s str> {
         let mut strings = Vec::new();
-        for object in &self.set.all.objects {
+        for object in &self.set.manifests.objects {
             if !is_built_in(object.api_version()) {
                 every_text(&object.json, &mut strings);
             }
@@ -286,15 +293,16 @@ impl<'s> Ends<'s> {
 
     fn find_idle_services(&self) -> HashMap<&'s str, &'s Object> {
         let mut idle = HashMap::new();
-        for service in self.set.all.objects.iter().filter(|object| object.kind() == "Service") {
+        for service in self.set.manifests.objects.iter().filter(|object| object.kind() == "Service")
+        {
             let has_redis_port =
                 list(&service.json, "/spec/ports").iter().any(|port| port["port"] == REDIS_PORT);
             if !has_redis_port || service.str_at("/spec/type") == Some("ExternalName") {
                 continue;
             }
 
-            let candidates = self.set.candidates(service);
-            if !candidates.iter().any(|workload| leads_to(service, workload)) {
+            let candidates = self.set.selectable_workloads(service);
+            if !candidates.iter().any(|workload| service_selects(service, workload)) {
                 idle.insert(service.namespace(), service);
             }
         }
@@ -303,7 +311,7 @@ impl<'s> Ends<'s> {
 
     fn find_referenced_names(&self) -> HashSet<(String, String)> {
         let mut referenced = HashSet::new();
-        for workload in self.set.all.workloads() {
+        for workload in self.set.manifests.workloads() {
             let namespace = workload.object.namespace();
             for reference in self.references(&workload) {
                 referenced.insert((namespace.to_owned(), reference.to.name));
@@ -321,7 +329,7 @@ impl<'s> Ends<'s> {
 
     fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
         let mut idle = HashMap::new();
-        for claim in self.set.all.objects.iter().filter(|object| object.kind() == CLAIM) {
+        for claim in self.set.manifests.objects.iter().filter(|object| object.kind() == CLAIM) {
             // A claim whose name ends with a number may be that of a claim template.
             let has_ordinal = claim.name().ends_with(|letter: char| letter.is_ascii_digit());
             if mentions_redis(claim.name()) && !has_ordinal && !self.is_used(claim) {
@@ -339,7 +347,8 @@ impl<'s> Ends<'s> {
         }
 
         let mut unused: HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>> = HashMap::new();
-        let config_maps = self.set.all.objects.iter().filter(|object| object.kind() == "ConfigMap");
+        let config_maps =
+            self.set.manifests.objects.iter().filter(|object| object.kind() == "ConfigMap");
         for config_map in config_maps {
             let Some(&workload) = redis_by_namespace.get(config_map.namespace()) else { continue };
             for key in map(&config_map.json, "/data").keys() {
@@ -393,7 +402,7 @@ fn reads_no_config_file(redis: &Redis) -> bool {
 impl<'s> Workload<'s> {
     /// Returns the name, JSON pointer and value of each volume and claim template that no container
     /// mounts.
-    pub(crate) fn unmounted(&self) -> Vec<(&'s str, String, &'s Value)> {
+    pub(crate) fn unmounted_volumes(&self) -> Vec<(&'s str, String, &'s Value)> {
         let mut mounted: Vec<&str> = Vec::new();
         for container in self.containers() {
             for field in ["/volumeMounts", "/volumeDevices"] {
@@ -418,7 +427,7 @@ impl<'s> Workload<'s> {
 impl Sentinel {
     /// Returns the first monitor if every monitor names a host that these files should provide but
     /// do not.
-    pub(crate) fn stray_monitor(&self, set: &Index<'_>) -> Option<&Monitor> {
+    pub(crate) fn stray_monitor(&self, set: &ObjectIndex<'_>) -> Option<&Monitor> {
         let server = &self.server;
         let workload = Workload::of(set.get(&server.id.workload)?)?;
 
@@ -435,7 +444,7 @@ impl Sentinel {
 }
 
 /// Whether the host name points into the client's own namespace, but matches no Service there.
-fn is_stray_host(host: &str, client: &Object, set: &Index<'_>) -> bool {
+fn is_stray_host(host: &str, client: &Object, set: &ObjectIndex<'_>) -> bool {
     let is_dns_name = host.starts_with(char::is_alphabetic) && host.chars().all(is_host_character);
 
     let labels: Vec<&str> = host.split('.').collect();
@@ -455,8 +464,8 @@ fn is_host_character(letter: char) -> bool {
 
 /// Whether a Service of this name may be in the client's namespace. An object without a namespace
 /// may be applied to that of the others.
-fn may_have_service(set: &Index<'_>, client: &Object, name: &str) -> bool {
-    let mut services = set.all.of_kind("Service").filter(|service| service.name() == name);
+fn may_have_service(set: &ObjectIndex<'_>, client: &Object, name: &str) -> bool {
+    let mut services = set.manifests.of_kind("Service").filter(|service| service.name() == name);
     services.any(|service| {
         service.namespace() == client.namespace()
             || states_no_namespace(service)
@@ -499,9 +508,9 @@ mod tests {
             );
         }
         let set = ManifestSet::parse(&yaml, "a.yaml").expect("manifests");
-        let index = Index::of(&set);
+        let index = ObjectIndex::new(&set);
         let roles = Roles::of(&set);
-        let ends = Ends::of(&index, &roles).loose(&roles.redis[0]);
+        let ends = LooseEndFinder::new(&index, &roles).find(&roles.redis[0]);
         assert_eq!(ends.iter().any(|end| matches!(end, LooseEnd::Missing { .. })), is_missing);
     }
 }

@@ -103,12 +103,12 @@ fn has_keyword(words: &[String], keyword: &str) -> bool {
 
 /// Returns the first library that a dependency file in this folder lists, with the place of that
 /// line. Files that cannot be read are skipped.
-pub(in crate::manifest) fn in_folder(
+pub(in crate::manifest) fn find_in_folder(
     folder: &Path,
     trust: &Trust,
 ) -> Option<(&'static JobLibrary, Place)> {
     for name in DEPENDENCY_FILES {
-        let path = files::normal(&folder.join(name));
+        let path = files::normalize_path(&folder.join(name));
         if !trust.is_inside(&path) {
             continue;
         }

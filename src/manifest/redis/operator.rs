@@ -4,7 +4,7 @@
 //! turns the live objects that the operator has created back into manifests.
 
 use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+    ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
     object::{json, json::text, pointer},
 };
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ impl Object {
 
 /// Returns the Secrets, ConfigMaps, claims and ServiceAccounts whose name is anywhere in the spec
 /// of an object. Any string counts, because the fields of a custom resource are not known.
-pub(crate) fn named_by<'o>(
+pub(crate) fn referenced_objects<'o>(
     object: &'o Object,
     objects: &'o [Object],
 ) -> impl Iterator<Item = &'o Object> {
@@ -57,7 +57,7 @@ pub(crate) fn installation(resource: &Object, objects: &[Object]) -> Vec<Object>
     let mut parts: Vec<&Object> =
         objects.iter().filter(|object| object.defines(resource)).collect();
     for workload in &workloads {
-        parts.extend(named_by(workload.object, objects));
+        parts.extend(referenced_objects(workload.object, objects));
         parts.extend(bound_roles(workload, objects));
         parts.extend(role_bindings(workload, objects));
     }
@@ -180,7 +180,7 @@ fn remove_moving_labels_from_selectors(set: &mut ManifestSet) {
 /// Makes a container that listens on the port of Redis, such as Dragonfly, count as a Redis. Its
 /// settings are read from the running server.
 fn mark_unknown_servers_as_redis(set: &mut ManifestSet) {
-    let known_servers: Vec<ObjectKey> = Roles::of_index(&Index::of(set))
+    let known_servers: Vec<ObjectKey> = Roles::from_index(&ObjectIndex::new(set))
         .servers()
         .map(|server| server.id.workload.clone())
         .collect();

@@ -1,10 +1,10 @@
 //! Groups Redis containers into sets that replicate or shard with each other, and finds the members
 //! of a set that are configured alike.
 
-use super::roles::{Command, Redis, Script, Server, Variable, Volume};
+use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume};
 use crate::{
     base::products,
-    manifest::{Container, Index, Object, Roles, Workload, pointer},
+    manifest::{Container, Object, ObjectIndex, Roles, Workload, pointer},
 };
 use serde_json::{Value, json};
 use std::mem::discriminant;
@@ -33,7 +33,7 @@ const REPLICA_SETTINGS: [&str; 5] =
 const ROLE_VARIABLES: [&str; 5] =
     ["_ANNOUNCE_", "_CLUSTER_CREATOR", "_CLUSTER_REPLICAS", "_MASTER_", "_REPLICATION_MODE"];
 
-impl Command {
+impl ScriptCommand {
     pub(crate) fn creates_cluster(&self) -> bool {
         self.is_given("cluster create")
     }
@@ -71,9 +71,9 @@ impl Command {
     }
 }
 
-impl Index<'_> {
+impl ObjectIndex<'_> {
     /// Returns the commands of all containers of a workload.
-    pub(crate) fn commands(&self, workload: &Workload<'_>) -> Vec<Command> {
+    pub(crate) fn commands(&self, workload: &Workload<'_>) -> Vec<ScriptCommand> {
         workload.containers().flat_map(|container| Script::all_commands(self, &container)).collect()
     }
 }
@@ -81,12 +81,12 @@ impl Index<'_> {
 impl Roles {
     /// Returns each set as a list of positions in `self.redis`, with a master before its replicas.
     /// A Redis is a set of its own unless the manifests show its peers.
-    pub(crate) fn sets(&self, index: &Index<'_>) -> Vec<Vec<usize>> {
+    pub(crate) fn replication_sets(&self, index: &ObjectIndex<'_>) -> Vec<Vec<usize>> {
         let mut create_commands = Vec::new();
         if self.redis.iter().any(Redis::is_cluster) {
-            for workload in index.all.workloads() {
+            for workload in index.manifests.workloads() {
                 let commands = index.commands(&workload);
-                create_commands.extend(commands.into_iter().filter(Command::creates_cluster));
+                create_commands.extend(commands.into_iter().filter(ScriptCommand::creates_cluster));
             }
         }
 
@@ -137,7 +137,8 @@ impl Roles {
     /// and it is in another workload.
     fn fixed_master<'r>(&'r self, redis: &'r Redis) -> Option<&'r Redis> {
         let host = redis.server.config.value("replicaof")?;
-        let mut masters = self.neighbours(redis).filter(|(_, other)| other.server.is_behind(host));
+        let mut masters =
+            self.neighbours(redis).filter(|(_, other)| other.server.is_reached_by(host));
         let (_, master) = masters.next()?;
 
         let is_ambiguous = masters.next().is_some();
@@ -170,7 +171,11 @@ impl Roles {
 
     /// Returns the position of the first node of the Cluster that `redis` belongs to. `None` if the
     /// manifests show no peers.
-    fn first_cluster_node(&self, redis: &Redis, create_commands: &[Command]) -> Option<usize> {
+    fn first_cluster_node(
+        &self,
+        redis: &Redis,
+        create_commands: &[ScriptCommand],
+    ) -> Option<usize> {
         let nodes: Vec<(usize, &Redis)> =
             self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
 
@@ -197,19 +202,19 @@ fn is_too_small_for_cluster(node: &Redis) -> bool {
     node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER)
 }
 
-fn names_node(command: &Command, node: &Server) -> bool {
-    command.node_hosts().into_iter().any(|host| node.is_behind(host))
+fn names_node(command: &ScriptCommand, node: &Server) -> bool {
+    command.node_hosts().into_iter().any(|host| node.is_reached_by(host))
 }
 
 /// Returns the position of the first of `nodes` that the command names.
-fn first_named_node(command: &Command, nodes: &[(usize, &Redis)]) -> Option<usize> {
+fn first_named_node(command: &ScriptCommand, nodes: &[(usize, &Redis)]) -> Option<usize> {
     let (position, _) = nodes.iter().find(|(_, node)| names_node(command, &node.server))?;
     Some(*position)
 }
 
 impl Redis {
     /// Whether this Redis differs from another one of its set only in its name, address and role.
-    pub(crate) fn is_configured_like(&self, other: &Self, index: &Index<'_>) -> bool {
+    pub(crate) fn is_configured_like(&self, other: &Self, index: &ObjectIndex<'_>) -> bool {
         let Some(own_summary) = self.configuration_summary(index) else { return false };
         let Some(other_summary) = other.configuration_summary(index) else { return false };
 
@@ -233,13 +238,13 @@ impl Redis {
 
     /// Returns a text to compare, with everything that decides which data this Redis keeps and
     /// whether it restarts. `None` if the index does not have its container.
-    fn configuration_summary(&self, index: &Index<'_>) -> Option<String> {
+    fn configuration_summary(&self, index: &ObjectIndex<'_>) -> Option<String> {
         let id = &self.server.id;
         let object = index.get(&id.workload)?;
         let container =
             Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
 
-        let scripts = Script::up_to(index, &container);
+        let scripts = Script::read_up_to(index, &container);
         let parent = scripts.last().and_then(Script::parent_of_redis);
         let commands = commands_besides_server(&scripts);
 
@@ -272,7 +277,11 @@ impl Redis {
     }
 
     /// Returns the variables to compare, without those that give the server its role.
-    fn common_variables(&self, index: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
+    fn common_variables(
+        &self,
+        index: &ObjectIndex<'_>,
+        container: &Container<'_>,
+    ) -> Vec<Variable> {
         // Known settings already show every effect of the variables.
         if self.unknown_settings().is_empty() {
             return Vec::new();
@@ -351,7 +360,7 @@ fn words_without<'t>(text: &'t str, ignored_words: &[String]) -> Vec<&'t str> {
 
 #[cfg(test)]
 mod tests {
-    use crate::manifest::{Index, ManifestSet, Roles};
+    use crate::manifest::{ManifestSet, ObjectIndex, Roles};
     use proptest::prelude::*;
     use rstest::rstest;
 
@@ -401,7 +410,10 @@ mod tests {
     #[case::two_unknown_clusters(&[NODE, NODE, "redis-cli --cluster create $(a); redis-cli --cluster create $(b)"], "[[0], [1]]")]
     fn a_set_is_what_the_manifests_link(#[case] scripts: &[&str], #[case] expected: &str) {
         let set = pods(scripts);
-        assert_eq!(format!("{:?}", Roles::of(&set).sets(&Index::of(&set))), expected);
+        assert_eq!(
+            format!("{:?}", Roles::of(&set).replication_sets(&ObjectIndex::new(&set))),
+            expected
+        );
     }
 
     #[rstest]
@@ -412,7 +424,10 @@ mod tests {
     fn only_name_address_and_role_may_differ(#[case] script: &str, #[case] is_alike: bool) {
         let set = pods(&["exec redis-server", script]);
         let roles = Roles::of(&set);
-        assert_eq!(roles.redis[1].is_configured_like(&roles.redis[0], &Index::of(&set)), is_alike);
+        assert_eq!(
+            roles.redis[1].is_configured_like(&roles.redis[0], &ObjectIndex::new(&set)),
+            is_alike
+        );
     }
 
     proptest! {
@@ -422,7 +437,7 @@ mod tests {
         fn each_redis_is_in_one_set(masters in prop::collection::vec(0..7usize, 1..6)) {
             let scripts: Vec<String> = masters.iter().map(|master| format!("redis-server --replicaof r{master} 6379")).collect();
             let set = pods(&scripts);
-            let mut members = Roles::of(&set).sets(&Index::of(&set)).concat();
+            let mut members = Roles::of(&set).replication_sets(&ObjectIndex::new(&set)).concat();
             members.sort_unstable();
             prop_assert_eq!(members, Vec::from_iter(0..masters.len()));
         }

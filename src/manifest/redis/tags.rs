@@ -4,7 +4,7 @@
 //! A floating tag such as `7` stands for a range of versions. `docs/reference/versions.md` has the
 //! sources of the tables.
 
-use crate::manifest::{Family, ImageRef};
+use crate::manifest::{ImageFamily, ImageRef};
 use std::path::Path;
 
 /// A version without its patch number: `(7, 2)` is 7.2.
@@ -171,7 +171,7 @@ const WITHDRAWN: &[(&str, &str)] = &[("bitnami", "bitnamilegacy")];
 
 /// Whether one image can read the data files of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Readable {
+pub(crate) enum FileCompatibility {
     Yes,
     No {
         /// The RDB version that cannot be read.
@@ -221,7 +221,7 @@ impl ImageRef {
     ) -> impl DoubleEndedIterator<Item = &'static VersionRow> {
         let is_known = match self.family() {
             None => false,
-            Some(Family::Stack) => self.major().is_some(),
+            Some(ImageFamily::Stack) => self.major().is_some(),
             Some(_) => self.major().is_some() || self.digest.is_none(),
         };
         let product =
@@ -239,7 +239,7 @@ impl ImageRef {
 
     /// Whether this image, with its default settings, reads the data files of `old`. `None` if the
     /// tags do not show that.
-    pub(crate) fn reads_files_of(&self, old: &Self) -> Option<Readable> {
+    pub(crate) fn reads_files_of(&self, old: &Self) -> Option<FileCompatibility> {
         let [oldest_reader, newest_reader] = self.versions();
         let [oldest_writer, newest_writer] = old.versions();
         if self.is_after_last_row(oldest_reader) || old.is_after_last_row(oldest_writer) {
@@ -252,20 +252,21 @@ impl ImageRef {
             // A floating tag may stand for a version that the table lacks.
             let writer_may_be_newer =
                 old.is_after_last_row(newest_writer) && newest_writer > newest_reader;
-            return if writer_may_be_newer { None } else { Some(Readable::Yes) };
+            return if writer_may_be_newer { None } else { Some(FileCompatibility::Yes) };
         }
 
         if let Some(oldest_writer_row) = old.rows_up_to(oldest_writer).next_back()
             && !reader_row.reads_files_of(oldest_writer_row)
         {
-            return Some(Readable::No { rdb: oldest_writer_row.rdb, is_certain: true });
+            return Some(FileCompatibility::No { rdb: oldest_writer_row.rdb, is_certain: true });
         }
-        Some(Readable::No { rdb: newest_writer_row.rdb, is_certain: false })
+        Some(FileCompatibility::No { rdb: newest_writer_row.rdb, is_certain: false })
     }
 
     fn bundled_modules(&self) -> &'static [BundledModule] {
         let newest @ (newest_major, _) = self.newest_version();
-        let is_recent_redis = self.family() == Some(Family::Redis) && newest_major >= MODULES_SINCE;
+        let is_recent_redis =
+            self.family() == Some(ImageFamily::Redis) && newest_major >= MODULES_SINCE;
         let is_in_table = self.rows_up_to(newest).next().is_some();
         if is_recent_redis && is_in_table { MODULES } else { &[] }
     }
@@ -291,9 +292,9 @@ impl ImageRef {
         let has_patch_number = self.version_in_tag().matches('.').count() >= 2;
         let is_rebuilt = self.digest.is_none() && !has_patch_number;
         match family {
-            Family::Redis if newest_major < 8 => Some(true),
-            Family::Redis if oldest > (8, 2) || (is_rebuilt && newest > (8, 2)) => Some(false),
-            Family::Valkey if newest_major >= 9 || is_rebuilt => Some(false),
+            ImageFamily::Redis if newest_major < 8 => Some(true),
+            ImageFamily::Redis if oldest > (8, 2) || (is_rebuilt && newest > (8, 2)) => Some(false),
+            ImageFamily::Valkey if newest_major >= 9 || is_rebuilt => Some(false),
             _ => None,
         }
     }
@@ -312,7 +313,8 @@ impl ImageRef {
         }
 
         // A version that is later than the table may have commands that the table does not list.
-        let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
+        let last_in_table =
+            if self.family() == Some(ImageFamily::Valkey) { (7, 2) } else { (8, 2) };
         let looks_like_command =
             name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-');
         !is_known && newest > last_in_table && looks_like_command
@@ -326,7 +328,7 @@ impl ImageRef {
     /// Whether the image is the official Redis, and the setting came after every version that the
     /// tag may stand for.
     pub(crate) fn lacks_setting(&self, name: &str) -> bool {
-        if self.family() != Some(Family::Redis) {
+        if self.family() != Some(ImageFamily::Redis) {
             return false;
         }
 
@@ -406,16 +408,16 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("redis:7.2", "valkey/valkey:9-alpine", Some(Readable::Yes))]
-    #[case("valkey/valkey:8.1", "redis:7.2", Some(Readable::Yes))]
-    #[case("redis:8.2", "redis:7-alpine3.20", Some(Readable::Yes))]
-    #[case("redis:8", "valkey/valkey:9", Some(Readable::No { rdb: 12, is_certain: true }))]
-    #[case("bitnami/redis:7.4.1-debian-12-r0", "bitnami/valkey", Some(Readable::No { rdb: 12, is_certain: true }))]
-    #[case("redis:7", "valkey/valkey:8", Some(Readable::No { rdb: 12, is_certain: false }))]
-    #[case("valkey/valkey:9", "redis", Some(Readable::No { rdb: 80, is_certain: true }))]
-    #[case("redis:8.6", "redis:8.2", Some(Readable::No { rdb: 13, is_certain: true }))]
-    #[case("redis:8.10", "redis:8.8", Some(Readable::No { rdb: 15, is_certain: true }))]
-    #[case("redis:8.10.1", "redis:8", Some(Readable::Yes))]
+    #[case("redis:7.2", "valkey/valkey:9-alpine", Some(FileCompatibility::Yes))]
+    #[case("valkey/valkey:8.1", "redis:7.2", Some(FileCompatibility::Yes))]
+    #[case("redis:8.2", "redis:7-alpine3.20", Some(FileCompatibility::Yes))]
+    #[case("redis:8", "valkey/valkey:9", Some(FileCompatibility::No { rdb: 12, is_certain: true }))]
+    #[case("bitnami/redis:7.4.1-debian-12-r0", "bitnami/valkey", Some(FileCompatibility::No { rdb: 12, is_certain: true }))]
+    #[case("redis:7", "valkey/valkey:8", Some(FileCompatibility::No { rdb: 12, is_certain: false }))]
+    #[case("valkey/valkey:9", "redis", Some(FileCompatibility::No { rdb: 80, is_certain: true }))]
+    #[case("redis:8.6", "redis:8.2", Some(FileCompatibility::No { rdb: 13, is_certain: true }))]
+    #[case("redis:8.10", "redis:8.8", Some(FileCompatibility::No { rdb: 15, is_certain: true }))]
+    #[case("redis:8.10.1", "redis:8", Some(FileCompatibility::Yes))]
     #[case("redis:8.12", "redis:8.10", None)]
     #[case("redis:8.10", "redis:9", None)]
     #[case("redis", "redis:8.10", None)]
@@ -424,7 +426,7 @@ mod tests {
     fn the_tags_tell_whether_the_files_are_read(
         #[case] old: &str,
         #[case] new: &str,
-        #[case] expected: Option<Readable>,
+        #[case] expected: Option<FileCompatibility>,
     ) {
         assert_eq!(ImageRef::parse(new).reads_files_of(&ImageRef::parse(old)), expected);
     }
@@ -478,7 +480,7 @@ mod tests {
         fn every_image_reads_its_own_files(image in "(redis|valkey/valkey):[0-9.a-]{0,12}") {
             let image = ImageRef::parse(&image);
             assert!(image.versions()[0] <= image.versions()[1]);
-            assert!(matches!(image.reads_files_of(&image), None | Some(Readable::Yes)));
+            assert!(matches!(image.reads_files_of(&image), None | Some(FileCompatibility::Yes)));
         }
     }
 }

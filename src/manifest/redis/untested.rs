@@ -4,8 +4,8 @@ use super::roles::{Redis, Server, Unknown};
 use crate::{
     base::products,
     manifest::{
-        Container, ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in,
-        object::{image::is_name_of_a_server, json, pointer},
+        Container, ImageRef, ManifestSet, Object, ObjectIndex, Place, Roles, Workload, is_built_in,
+        object::{image::is_server_name, json, pointer},
     },
 };
 use sha2::{Digest as _, Sha256};
@@ -56,9 +56,9 @@ impl Untested {
 /// Returns each Redis that needs a controller from outside Kubernetes: first the custom resources
 /// of operators whose workloads are not in the set, then workloads of custom kinds. The set must
 /// still have its owner references.
-pub(in crate::manifest) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
+pub(in crate::manifest) fn needing_controllers(set: &ManifestSet) -> Vec<Untested> {
     let mut untested = Vec::new();
-    for resource in set.objects.iter().filter(|object| is_of_an_operator(object)) {
+    for resource in set.objects.iter().filter(|object| is_operator_resource(object)) {
         let has_workload = set.objects.iter().any(|other| is_workload_owned_by(other, resource));
         if !has_workload {
             untested.push(untested_operator_resource(resource));
@@ -120,7 +120,7 @@ fn is_image_of_server(object: &Object, field: &str) -> bool {
 }
 
 /// Whether the object is a custom resource for which an operator creates a Redis.
-pub(in crate::manifest) fn is_of_an_operator(object: &Object) -> bool {
+pub(in crate::manifest) fn is_operator_resource(object: &Object) -> bool {
     if is_built_in(object.api_version()) {
         return false;
     }
@@ -133,7 +133,10 @@ pub(in crate::manifest) fn is_of_an_operator(object: &Object) -> bool {
 }
 
 /// Returns the containers that may be a Redis, but whose image is unknown.
-pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+pub(in crate::manifest) fn unknown_servers(
+    index: &ObjectIndex<'_>,
+    roles: &Roles,
+) -> Vec<Untested> {
     let proxy_workloads = LazyCell::new(|| {
         roles.proxies(index).into_iter().map(|proxy| proxy.id.workload).collect::<HashSet<_>>()
     });
@@ -144,8 +147,11 @@ pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> 
     let known_workloads: HashSet<_> = servers.chain(clients).collect();
 
     let mut untested = Vec::new();
-    let containers =
-        index.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
+    let containers = index
+        .manifests
+        .workloads()
+        .filter(Workload::lasts)
+        .flat_map(|workload| workload.containers());
     for container in containers.filter(looks_like_server) {
         let object = container.workload.object;
         let key = object.key();
@@ -172,12 +178,12 @@ fn looks_like_server(container: &Container<'_>) -> bool {
 
     let is_named_like_server = image.family().is_none()
         && container.json["command"].is_null()
-        && is_name_of_a_server(container.name());
+        && is_server_name(container.name());
     container.ports().contains(&REDIS_PORT) || image.is_other_server() || is_named_like_server
 }
 
 /// Returns the servers about which the manifests alone show nothing reliable, one per workload.
-pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+pub(crate) fn unanalyzable_servers(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<Untested> {
     let mut untested = Vec::new();
     untested.extend(roles.servers().filter_map(|server| with_obstacle(index, server)));
     untested.extend(roles.redis.iter().filter_map(|redis| with_no_known_setting(index, redis)));
@@ -189,7 +195,7 @@ pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
 
 /// Reports a server that reads a file from outside the manifests, or whose workload cannot run as
 /// it is deployed.
-fn with_obstacle(index: &Index<'_>, server: &Server) -> Option<Untested> {
+fn with_obstacle(index: &ObjectIndex<'_>, server: &Server) -> Option<Untested> {
     let object = index.get(&server.id.workload)?;
     if let Some(Unknown { why, place }) = server.config.outside.clone() {
         return Some(Untested::from_object(object, place, why));
@@ -201,7 +207,7 @@ fn with_obstacle(index: &Index<'_>, server: &Server) -> Option<Untested> {
 
 /// Reports a Redis whose persistence and memory settings are all unknown, unless [`with_obstacle`]
 /// reports a file from outside the manifests.
-fn with_no_known_setting(index: &Index<'_>, redis: &Redis) -> Option<Untested> {
+fn with_no_known_setting(index: &ObjectIndex<'_>, redis: &Redis) -> Option<Untested> {
     if !redis.is_wholly_unknown() || redis.server.config.outside.is_some() {
         return None;
     }
@@ -215,7 +221,7 @@ fn with_no_known_setting(index: &Index<'_>, redis: &Redis) -> Option<Untested> {
 }
 
 /// Returns a sentence for each Redis with some unknown settings, which no rule can judge.
-pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
+pub(crate) fn describe_partly_unknown(index: &ObjectIndex<'_>, roles: &Roles) -> Vec<String> {
     roles
         .redis
         .iter()
@@ -225,7 +231,7 @@ pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
 }
 
 /// Lists the unknown settings, with the reason for the first one. `None` if all are known.
-fn describe_unknown_settings(index: &Index<'_>, redis: &Redis) -> Option<String> {
+fn describe_unknown_settings(index: &ObjectIndex<'_>, redis: &Redis) -> Option<String> {
     let settings = redis.unknown_settings();
     let (_, Unknown { why, place }) = settings.first()?;
     let names: Vec<&str> = settings.iter().map(|(name, _)| *name).collect();

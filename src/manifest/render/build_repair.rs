@@ -7,7 +7,7 @@ use super::{
     duplicate_secret::has_all_values, kustomization::Kustomization, quoted::without_remedy,
 };
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         Edit, ManifestError, ManifestSet, Object, Place,
         object::{files, yaml},
@@ -52,7 +52,7 @@ pub(crate) struct BuildRepair {
 
 impl BuildRepair {
     /// Returns the repair for a build error, or `None` if no repair is known.
-    pub(crate) fn of(error: &ManifestError, root: &Root) -> Option<Self> {
+    pub(crate) fn for_error(error: &ManifestError, root: &BaseFolder) -> Option<Self> {
         let ManifestError::Kustomize { path, .. } = error else {
             return Self::for_tab_indent(error, root);
         };
@@ -71,7 +71,7 @@ impl BuildRepair {
     fn for_generator_clash(
         kustomizations: &[Kustomization],
         error: &str,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Option<Self> {
         let objects: Vec<Object> = referenced_files(kustomizations, root)
             .flat_map(|(file, text)| yaml::documents(&text, &Arc::new(file)))
@@ -107,7 +107,7 @@ impl BuildRepair {
     }
 
     /// Replaces the tab before a line with the spaces that the line above it calls for.
-    fn for_tab_indent(error: &ManifestError, root: &Root) -> Option<Self> {
+    fn for_tab_indent(error: &ManifestError, root: &BaseFolder) -> Option<Self> {
         let ManifestError::NotYaml { place, words: message } = error else { return None };
         let text = files::read_text(&place.file, root).ok()?;
         if !message.contains("indented by a tab") {
@@ -218,7 +218,7 @@ fn indent_after(line: &str) -> usize {
 /// are skipped, because kustomize reports them itself.
 fn referenced_files(
     kustomizations: &[Kustomization],
-    root: &Root,
+    root: &BaseFolder,
 ) -> impl Iterator<Item = (PathBuf, String)> {
     kustomizations
         .iter()

@@ -4,7 +4,7 @@
 
 use super::kustomization::Kustomization;
 use crate::{
-    base::{redact::placeholder::is_placeholder, root::Root},
+    base::{redact::placeholder::is_placeholder, root::BaseFolder},
     manifest::{
         Object,
         object::{
@@ -25,7 +25,7 @@ pub(super) fn has_all_values(
     folder: &Path,
     kustomizations: &[Kustomization],
     objects: &[Object],
-    root: &Root,
+    root: &BaseFolder,
 ) -> Option<bool> {
     let name = text(generator, "/name");
     let own = generator_entries(generator, folder, root)?;
@@ -71,7 +71,7 @@ fn secret_entries(secret: &Object) -> Option<Entries> {
 }
 
 /// Returns the entries that a generator produces, or `None` if a value cannot be read.
-fn generator_entries(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
+fn generator_entries(generator: &Value, folder: &Path, root: &BaseFolder) -> Option<Entries> {
     let mut entries = Entries::new();
     for literal in list(generator, "/literals") {
         let (key, value) = literal.as_str()?.split_once('=')?;

@@ -4,7 +4,7 @@
 //! rendered lines back to their templates, and strips the report that Helm prints around manifests.
 
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{ManifestError, Object, Place, object::files},
 };
 use std::{
@@ -18,7 +18,7 @@ use std::{
 /// list of dependencies. `None` if the whole chart is plain YAML.
 pub(in crate::manifest) fn first_template(
     chart: &Path,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Result<Option<Place>, ManifestError> {
     for file in files::walk(chart, root)?.files {
         if is_template(&file, chart)
@@ -36,19 +36,23 @@ fn is_template(file: &Path, chart: &Path) -> bool {
 }
 
 /// Returns the location of the first occurrence of `needle` in a file.
-fn find_in_file(file: &Path, needle: &str, root: &Root) -> Result<Option<Place>, ManifestError> {
+fn find_in_file(
+    file: &Path,
+    needle: &str,
+    root: &BaseFolder,
+) -> Result<Option<Place>, ManifestError> {
     let text = files::read_text(file, root)?;
     for (line, content) in (1..).zip(text.lines()) {
         if let Some(offset) = content.find(needle) {
             let column = offset as u64 + 1;
-            return Ok(Some(Place { line, column, ..Place::of_file(files::normal(file)) }));
+            return Ok(Some(Place { line, column, ..Place::of_file(files::normalize_path(file)) }));
         }
     }
     Ok(None)
 }
 
 /// Maps the lines of Helm's output back to the templates that they came from.
-pub(in crate::manifest) struct Sources<'t> {
+pub(in crate::manifest) struct TemplateSources<'t> {
     rendered_lines: Vec<&'t str>,
     /// For each comment like `# Source: chart/templates/redis.yaml`: the path below the chart, by
     /// the comment's line number.
@@ -57,9 +61,9 @@ pub(in crate::manifest) struct Sources<'t> {
     templates: HashMap<&'t str, TemplateFile>,
 }
 
-impl<'t> Sources<'t> {
+impl<'t> TemplateSources<'t> {
     /// Indexes Helm's output. `read_file` returns the location and text of a file of the chart.
-    pub(in crate::manifest) fn of(
+    pub(in crate::manifest) fn new(
         rendered: &'t str,
         read_file: impl Fn(&Path) -> Option<(Place, String)>,
     ) -> Self {
@@ -77,17 +81,17 @@ impl<'t> Sources<'t> {
 
     /// Points the locations of an object and its fields to their template. A field that has no line
     /// of its own there falls back on the location of its parent.
-    pub(in crate::manifest) fn place(&self, object: &mut Object) {
+    pub(in crate::manifest) fn relocate(&self, object: &mut Object) {
         let rendered_places = std::mem::take(&mut object.places);
         object.places = rendered_places
             .into_iter()
             .filter_map(|(pointer, place)| Some((pointer, self.find_in_template(place.line)?)))
             .collect();
-        object.place = self.line(object.place.line);
+        object.place = self.locate_line(object.place.line);
     }
 
     /// Returns the template line that a rendered line came from, or else the template as a whole.
-    pub(in crate::manifest) fn line(&self, line: u64) -> Place {
+    pub(in crate::manifest) fn locate_line(&self, line: u64) -> Place {
         if let Some(place) = self.find_in_template(line) {
             return place;
         }
@@ -185,16 +189,16 @@ pub(in crate::manifest) fn without_report(text: &str) -> Cow<'_, str> {
 
 /// Returns the files and folders in a chart's folder that Helm reads. Helm reads no values file but
 /// `values.yaml`, unless a flag names it.
-pub(in crate::manifest) fn chart_files(chart: &Path, root: &Root) -> Vec<PathBuf> {
+pub(in crate::manifest) fn chart_files(chart: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let entries = root.entries(&Path::new(".").join(chart)).unwrap_or_default();
     entries
         .iter()
-        .map(|path| files::normal(path))
+        .map(|path| files::normalize_path(path))
         .filter(|path| is_read_by_helm(path, root))
         .collect()
 }
 
-fn is_read_by_helm(path: &Path, root: &Root) -> bool {
+fn is_read_by_helm(path: &Path, root: &BaseFolder) -> bool {
     match path.file_name().and_then(OsStr::to_str) {
         Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
         _ if files::is_manifest_name(path) => false,
@@ -205,7 +209,7 @@ fn is_read_by_helm(path: &Path, root: &Root) -> bool {
 
 /// Whether a folder of a chart holds values for environments or tests, and nothing that the chart's
 /// templates read.
-fn has_only_values(folder: &Path, name: &str, root: &Root) -> bool {
+fn has_only_values(folder: &Path, name: &str, root: &BaseFolder) -> bool {
     let entries = root.entries(folder).unwrap_or_default();
     !["templates", "charts", "crds", "files"].contains(&name)
         && entries.iter().all(|path| path.under(root).is_dir() || files::is_manifest_name(path))
@@ -248,8 +252,8 @@ spec:
     #[test]
     fn fields_are_placed_in_their_template() {
         let mut set = ManifestSet::parse(RENDERED, "rendered.yaml").expect("manifests");
-        Sources::of(RENDERED, |name| Some((Place::of_file(name), TEMPLATE.into())))
-            .place(&mut set.objects[0]);
+        TemplateSources::new(RENDERED, |name| Some((Place::of_file(name), TEMPLATE.into())))
+            .relocate(&mut set.objects[0]);
         let at = |pointer: &str| set.objects[0].place_of(pointer).to_string();
         assert_eq!(at(""), "templates/redis.yaml:1:1");
         assert_eq!(at("/spec/replicas"), "templates/redis.yaml:6:3");

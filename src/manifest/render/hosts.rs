@@ -29,7 +29,7 @@ const NO_ANSWER: [&str; 6] = [
 
 /// Why a request failed.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::manifest) enum Failure {
+pub(in crate::manifest) enum RequestFailure {
     /// The host is unreachable. The message has the host, the reason and the remedy.
     OutOfReach(String),
     /// Any other failure, with the program's own error. The error may hold secrets.
@@ -38,10 +38,10 @@ pub(in crate::manifest) enum Failure {
 
 /// Makes a request, unless the host of `url` is known to be unreachable. Other requests to that
 /// host wait for the first one.
-pub(in crate::manifest) async fn ask<T>(
+pub(in crate::manifest) async fn request_if_reachable<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
-) -> Result<T, Failure> {
+) -> Result<T, RequestFailure> {
     let (scheme, host) = scheme_and_host(url);
     let host_outage = outage_cell(scheme, host);
 
@@ -53,7 +53,7 @@ pub(in crate::manifest) async fn ask<T>(
         outage_reason(host, response.as_ref().err()?)
     };
     if let Some(reason) = host_outage.get_or_init(|| probe).await {
-        return Err(Failure::OutOfReach(format!(
+        return Err(RequestFailure::OutOfReach(format!(
             "{host} is out of reach ({reason}); check the address, the network and HTTPS_PROXY"
         )));
     }
@@ -62,7 +62,7 @@ pub(in crate::manifest) async fn ask<T>(
         Some(response) => response,
         None => request.await,
     };
-    response.map_err(Failure::Refused)
+    response.map_err(RequestFailure::Refused)
 }
 
 fn outage_cell(scheme: &str, host: &str) -> Arc<OutageCell> {
@@ -70,21 +70,21 @@ fn outage_cell(scheme: &str, host: &str) -> Arc<OutageCell> {
     Arc::clone(outages.entry(format!("{scheme} {host}")).or_default())
 }
 
-/// Like [`ask`], for a request that Helm makes. Without a name server or a proxy, Helm reaches only
+/// Like [`request_if_reachable`], for a request that Helm makes. Without a name server or a proxy, Helm reaches only
 /// hosts that this machine can resolve, so it is not started for other hosts.
-pub(in crate::manifest) async fn ask_with_helm<T>(
+pub(in crate::manifest) async fn helm_request_if_reachable<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
-) -> Result<T, Failure> {
+) -> Result<T, RequestFailure> {
     let (scheme, host) = scheme_and_host(url);
     let is_plugin_scheme = !["http", "https", "oci"].contains(&scheme);
     let is_ipv6_address = host.starts_with('[');
     if has_proxy() || is_plugin_scheme || is_ipv6_address {
-        return ask(url, request).await;
+        return request_if_reachable(url, request).await;
     }
 
     let resolves = async { tokio::net::lookup_host((without_port(host), 0)).await.is_ok() };
-    ask(url, unless_unresolved(&DNS_OUTAGE, host, resolves, request)).await
+    request_if_reachable(url, unless_unresolved(&DNS_OUTAGE, host, resolves, request)).await
 }
 
 fn has_proxy() -> bool {

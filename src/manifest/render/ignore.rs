@@ -5,8 +5,8 @@
 use crate::{
     base::{
         glob::{LONGEST_PATTERN, literal_braces},
-        redact::names::{CREDENTIALS, Kind, mentions},
-        root::{Root, Under as _},
+        redact::names::{CREDENTIALS, SecretKind, mentions},
+        root::{BaseFolder, Under as _},
     },
     manifest::object::{files, git},
 };
@@ -21,11 +21,16 @@ pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in
 
 /// Matches paths against ignore files, and caches the patterns of each file.
 #[derive(Default)]
-pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Gitignore>>);
+pub(super) struct IgnoreMatcher(BTreeMap<PathBuf, Vec<Gitignore>>);
 
-impl Ignore {
+impl IgnoreMatcher {
     /// Whether the ignore files, listed outermost first, exclude a canonical path.
-    pub(super) fn ignores(&mut self, ignore_files: &[PathBuf], path: &Path, root: &Root) -> bool {
+    pub(super) fn ignores(
+        &mut self,
+        ignore_files: &[PathBuf],
+        path: &Path,
+        root: &BaseFolder,
+    ) -> bool {
         for file in ignore_files.iter().rev() {
             let folder = root.real(&file.with_file_name(""));
             let Ok(relative_path) = path.strip_prefix(folder) else { continue };
@@ -45,8 +50,8 @@ struct FileLocation {
     path: PathBuf,
 }
 
-fn locate(file: &Path, root: &Root) -> Option<FileLocation> {
-    let file = files::normal(&std::path::absolute(file.under(root)).ok()?);
+fn locate(file: &Path, root: &BaseFolder) -> Option<FileLocation> {
+    let file = files::normalize_path(&std::path::absolute(file.under(root)).ok()?);
     let folder = file.ancestors().find(|ancestor| ancestor.is_dir())?;
     let existing_folder = root.real(folder);
     let path = existing_folder.join(file.strip_prefix(folder).ok()?);
@@ -54,7 +59,7 @@ fn locate(file: &Path, root: &Root) -> Option<FileLocation> {
 }
 
 /// Returns the `.gitignore` files that apply to a file, outermost first. The file need not exist.
-pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
+pub(super) fn gitignores(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let Some(location) = locate(file, root) else { return Vec::new() };
 
     let mut candidates = Vec::new();
@@ -68,19 +73,19 @@ pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
 }
 
 /// Whether a file that `folder` needs is missing because git ignores it.
-pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
+pub(super) fn is_left_out(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
     !file.under(root).exists() && is_ignored(folder, file, root)
 }
 
 /// Whether git ignores a file, but not the `folder` that needs it.
-pub(super) fn is_ignored(folder: &Path, file: &Path, root: &Root) -> bool {
+pub(super) fn is_ignored(folder: &Path, file: &Path, root: &BaseFolder) -> bool {
     let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
     let ignore_files = gitignores(file, root);
     let folder = root.real(folder);
 
     // We match the patterns ourselves, because git cannot be asked in the copies that `gate` and
     // `fix` make.
-    let mut patterns = Ignore::default();
+    let mut patterns = IgnoreMatcher::default();
     let is_ignored_by_patterns = patterns.ignores(&ignore_files, &path, root)
         && !patterns.ignores(&ignore_files, &folder, root);
     is_ignored_by_patterns || git::ignores(&folder, &path)
@@ -92,11 +97,11 @@ pub(super) fn names_secrets(path: &str) -> bool {
     let folder_name = folder.rsplit('/').next().unwrap_or(folder);
     mentions(file_name, CREDENTIALS)
         || file_name.split('.').any(|part| part == "env")
-        || mentions(folder_name, &[Kind::Secret])
+        || mentions(folder_name, &[SecretKind::Secret])
 }
 
 /// Reads an ignore file. An unreadable file has no patterns.
-fn read_patterns(file: &Path, root: &Root) -> Vec<Gitignore> {
+fn read_patterns(file: &Path, root: &BaseFolder) -> Vec<Gitignore> {
     files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default()
 }
 

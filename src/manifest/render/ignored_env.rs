@@ -6,7 +6,7 @@ use crate::{
     base::{
         products::mentions_redis,
         redact::looks_random,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{ManifestSet, Object, object::files},
 };
@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, path::Path};
 const PRIVATE_LENGTH: usize = 16;
 
 /// Returns the values to redact from the git-ignored env files that a set reads.
-pub(super) fn private_values(set: &ManifestSet, root: &Root) -> Vec<String> {
+pub(super) fn private_values(set: &ManifestSet, root: &BaseFolder) -> Vec<String> {
     let mut manifests_by_env_file = BTreeMap::new();
     for object in &set.objects {
         for env_file in env_files(object) {

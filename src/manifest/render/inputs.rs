@@ -5,18 +5,20 @@
 
 use super::{
     kustomization::Kustomization,
-    release::{Listed, Release, SOURCE_IGNORE, is_helmfile, may_declare, of_kustomization},
-    sources::declared,
+    release::{
+        Release, ReleaseSummary, SOURCE_IGNORE, is_helmfile, may_declare_release, of_kustomization,
+    },
+    sources::find_releases,
 };
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         LoadOptions, Object,
         object::{files, json, yaml},
-        redis::concern::is_of_tools,
+        redis::concern::is_tool_file,
     },
 };
 use serde_json::Value;
@@ -53,16 +55,19 @@ const PATH_FIELDS: [&str; 7] = [
 
 /// The files that rendering some paths depends on.
 #[derive(Debug, Default)]
-pub(crate) struct Inputs {
+pub(crate) struct RenderInputs {
     pub(crate) files: BTreeSet<PathBuf>,
     /// Whether there may be more inputs that only rendering would show, as with a chart that
     /// produces Argo CD Applications.
     pub(crate) may_be_more: bool,
 }
 
-impl Inputs {
+impl RenderInputs {
     /// Returns the path and text of each file that mentions Redis.
-    pub(crate) fn texts_with_redis(&self, root: &Root) -> impl Iterator<Item = (&PathBuf, String)> {
+    pub(crate) fn texts_with_redis(
+        &self,
+        root: &BaseFolder,
+    ) -> impl Iterator<Item = (&PathBuf, String)> {
         self.files
             .iter()
             .filter_map(|file| Some((file, files::read_text(file, root).ok()?)))
@@ -74,7 +79,7 @@ impl Inputs {
 #[derive(Default)]
 struct InputNode {
     /// The inputs that this path contributes itself.
-    own: Inputs,
+    own: RenderInputs,
     /// The paths that it refers to, whose inputs count too.
     references: Vec<PathBuf>,
 }
@@ -87,7 +92,7 @@ pub(crate) struct InputGraph {
     top: PathBuf,
     nodes: BTreeMap<PathBuf, InputNode>,
     /// The releases as their files declare them, before any patch.
-    pub(crate) releases: BTreeSet<Listed>,
+    pub(crate) releases: BTreeSet<ReleaseSummary>,
 }
 
 impl InputGraph {
@@ -97,12 +102,12 @@ impl InputGraph {
     }
 
     /// Returns the inputs of these paths and of everything that they refer to.
-    pub(crate) fn inputs(&mut self, paths: &[PathBuf]) -> Inputs {
-        let mut inputs = Inputs::default();
+    pub(crate) fn inputs(&mut self, paths: &[PathBuf]) -> RenderInputs {
+        let mut inputs = RenderInputs::default();
         let mut visited = BTreeSet::new();
         let mut pending = paths.to_vec();
         while let Some(path) = pending.pop() {
-            let path = files::normal(&path);
+            let path = files::normalize_path(&path);
             if !visited.insert(path.clone()) {
                 continue;
             }
@@ -117,7 +122,7 @@ impl InputGraph {
     }
 
     /// Returns the inputs of one release.
-    pub(crate) fn of_release(&mut self, release: &Listed) -> Inputs {
+    pub(crate) fn release_inputs(&mut self, release: &ReleaseSummary) -> RenderInputs {
         let mut inputs = self.inputs(&release.folders);
         for file in &release.files {
             inputs.files.extend(with_link_target(file.clone(), self.options.root()));
@@ -163,16 +168,16 @@ impl InputGraph {
             releases = of_kustomization(&kustomization, &self.options.trust);
             node.own.may_be_more = kustomization_may_redirect(&kustomization);
         } else if is_helmfile(file) {
-            releases = declared(&[], &[file.to_owned()], &self.options);
-        } else if may_declare(&text) {
+            releases = find_releases(&[], &[file.to_owned()], &self.options);
+        } else if may_declare_release(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
-            releases = declared(&objects, &[], &self.options);
+            releases = find_releases(&objects, &[], &self.options);
             node.own.may_be_more = objects.iter().any(has_redirecting_patch)
                 || objects.iter().any(has_variable_in_path);
         }
 
         for release in releases {
-            let listed = release.listed(&[]);
+            let listed = release.summary(&[]);
             for path in release.referred_files().chain(listed.files.iter().cloned()) {
                 node.own.files.extend(with_link_target(path, root));
             }
@@ -185,7 +190,7 @@ impl InputGraph {
 
 /// Returns a path with its symbolic links resolved, if it exists, and then the path itself. Git
 /// reports the target of a link as changed, not the link.
-fn with_link_target(path: PathBuf, root: &Root) -> Vec<PathBuf> {
+fn with_link_target(path: PathBuf, root: &BaseFolder) -> Vec<PathBuf> {
     if let Ok(current_folder) = root.folder()
         && let Ok(target) = path.under(root).canonicalize()
     {
@@ -196,7 +201,7 @@ fn with_link_target(path: PathBuf, root: &Root) -> Vec<PathBuf> {
 
 /// Returns the files that a kustomization refers to. A folder is represented by its kustomization
 /// file.
-fn referenced_files(kustomization: &Kustomization, root: &Root) -> Vec<PathBuf> {
+fn referenced_files(kustomization: &Kustomization, root: &BaseFolder) -> Vec<PathBuf> {
     let mut referenced = Vec::new();
     for path in kustomization.references() {
         if path.under(root).is_file() {
@@ -238,7 +243,7 @@ fn may_redirect(patch: &Value) -> bool {
         .any(|field| patch.pointer(field).is_some() || text.contains(&format!("\"{field}")))
 }
 
-fn read_folder(folder: &Path, root: &Root) -> InputNode {
+fn read_folder(folder: &Path, root: &BaseFolder) -> InputNode {
     let kustomization = files::kustomization_in(folder, root);
     let is_chart = folder.join("Chart.yaml").under(root).is_file();
     let mut node = if is_chart { read_chart(folder, root) } else { InputNode::default() };
@@ -253,7 +258,7 @@ fn read_folder(folder: &Path, root: &Root) -> InputNode {
 }
 
 /// Whether an entry counts as an input of a folder that is neither a chart nor a kustomization.
-fn is_input_of_plain_folder(path: &Path, root: &Root) -> bool {
+fn is_input_of_plain_folder(path: &Path, root: &BaseFolder) -> bool {
     if path.ends_with(SOURCE_IGNORE) {
         return true;
     }
@@ -263,7 +268,7 @@ fn is_input_of_plain_folder(path: &Path, root: &Root) -> bool {
         || files::is_manifest_name(&path.with_extension(""))
 }
 
-fn read_chart(chart: &Path, root: &Root) -> InputNode {
+fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
     let mut chart_files: Vec<PathBuf> =
         CHART_PARTS.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
     let texts: Vec<String> =
@@ -280,15 +285,15 @@ fn read_chart(chart: &Path, root: &Root) -> InputNode {
     let may_be_more = texts.iter().any(|text| may_render_release(text))
         || links.iter().any(|link| link.under(root).is_dir());
 
-    let files = chart_files.iter().map(|file| files::normal(file)).collect();
-    let mut references = Release::folders_of(chart, root);
+    let files = chart_files.iter().map(|file| files::normalize_path(file)).collect();
+    let mut references = Release::chart_folders(chart, root);
     references.extend(links);
-    InputNode { own: Inputs { files, may_be_more }, references }
+    InputNode { own: RenderInputs { files, may_be_more }, references }
 }
 
 /// Whether a file of a chart may render a release of Flux or Argo CD.
 fn may_render_release(text: &str) -> bool {
-    may_declare(text)
+    may_declare_release(text)
         && ["Application", "HelmRelease", "Kustomization"].iter().any(|kind| text.contains(kind))
 }
 
@@ -312,13 +317,13 @@ fn path_of_call(call: &str) -> &str {
 }
 
 /// Returns the entries of a folder, except those that belong to development tools.
-fn folder_entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
+fn folder_entries(folder: &Path, root: &BaseFolder) -> impl Iterator<Item = PathBuf> {
     let entries = root.entries(folder).unwrap_or_default().into_iter();
-    entries.filter(|path| !is_of_tools(&path.file_name().unwrap_or_default().to_string_lossy()))
+    entries.filter(|path| !is_tool_file(&path.file_name().unwrap_or_default().to_string_lossy()))
 }
 
 /// Returns all files at or below a path. A symbolic link counts as a file.
-pub(crate) fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
+pub(crate) fn files_below(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     match path.under(root).symlink_metadata() {
         Ok(metadata) if metadata.is_dir() => {
             folder_entries(path, root).flat_map(|entry| files_below(&entry, root)).collect()

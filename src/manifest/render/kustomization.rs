@@ -4,7 +4,7 @@
 
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -40,7 +40,7 @@ pub(in crate::manifest) struct Kustomization {
     pub(in crate::manifest) folder: PathBuf,
     /// The content of the file. Its own location is the whole file, without a line.
     pub(in crate::manifest) object: Object,
-    pub(in crate::manifest) root: Root,
+    pub(in crate::manifest) root: BaseFolder,
 }
 
 /// A document that changes objects: a partial object, or a list of JSON 6902 operations.
@@ -66,10 +66,10 @@ impl Kustomization {
     /// kustomize reports later.
     pub(in crate::manifest) fn read(
         folder: &Path,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Option<Self>, ManifestError> {
         let Some(file) = files::kustomization_in(folder, root) else { return Ok(None) };
-        let place = Place::of_file(files::normal(&file));
+        let place = Place::of_file(files::normalize_path(&file));
         let documents = yaml::documents(&files::read_text(&file, root)?, &place.file);
         let Some(document) = documents.into_iter().next() else { return Ok(None) };
         Ok(Some(Self {
@@ -80,10 +80,10 @@ impl Kustomization {
     }
 
     /// Returns `edited` as the kustomization of the folder, or else reads the folder's own.
-    pub(in crate::manifest) fn read_unless(
+    pub(in crate::manifest) fn edited_or_read(
         folder: &Path,
         edited: Option<&Self>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Option<Self>, ManifestError> {
         match edited {
             Some(edited) => Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })),
@@ -95,7 +95,7 @@ impl Kustomization {
     /// in the order in which they are listed.
     pub(in crate::manifest) fn read_all(
         folder: &Path,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Vec<Self>, ManifestError> {
         Self::read_all_from(folder, None, root)
     }
@@ -104,11 +104,11 @@ impl Kustomization {
     pub(in crate::manifest) fn read_all_from(
         folder: &Path,
         mut edited: Option<&Self>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Vec<Self>, ManifestError> {
         let mut kustomizations: Vec<Self> = Vec::new();
         traverse(folder, root, |folder| {
-            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else {
+            let Some(kustomization) = Self::edited_or_read(folder, edited.take(), root)? else {
                 return Ok(Vec::new());
             };
             let bases = kustomization.bases();
@@ -128,7 +128,7 @@ impl Kustomization {
     /// Returns the folders that this kustomization builds on.
     pub(in crate::manifest) fn bases(&self) -> Vec<PathBuf> {
         self.resources()
-            .map(|resource| files::normal(&self.folder.join(resource)))
+            .map(|resource| files::normalize_path(&self.folder.join(resource)))
             .filter(|path| Path::new(".").join(path).under(&self.root).is_dir())
             .collect()
     }
@@ -153,7 +153,7 @@ impl Kustomization {
         mut edited: Option<&Self>,
         trust: &Trust,
     ) -> Result<(), ManifestError> {
-        traverse(&files::normal(folder), trust.root(), |folder| {
+        traverse(&files::normalize_path(folder), trust.root(), |folder| {
             Self::check_folder(folder, edited.take(), trust)
         })
     }
@@ -168,7 +168,7 @@ impl Kustomization {
         if let Some(file) = files::kustomization_in(folder, root) {
             check_size(&file, root)?;
         }
-        let Some(kustomization) = Self::read_unless(folder, edited, root)? else {
+        let Some(kustomization) = Self::edited_or_read(folder, edited, root)? else {
             return Ok(Vec::new());
         };
 
@@ -176,7 +176,7 @@ impl Kustomization {
         for field in LOADED_FIELDS {
             for (at, entry) in kustomization.object.items_at(&format!("/{field}")) {
                 let reference = entry.as_str().unwrap_or_default();
-                let path = files::normal(&folder.join(reference));
+                let path = files::normalize_path(&folder.join(reference));
                 if !is_admitted(reference, &path, trust) {
                     return Err(ManifestError::Outside {
                         place: kustomization.object.place_of(&at),
@@ -211,11 +211,11 @@ impl Kustomization {
             }
         }
 
-        let own_folder = files::normal(&self.folder);
+        let own_folder = files::normalize_path(&self.folder);
         candidates
             .into_iter()
             .filter(|candidate| may_be_path(candidate))
-            .map(|candidate| files::normal(&self.folder.join(candidate)))
+            .map(|candidate| files::normalize_path(&self.folder.join(candidate)))
             .filter(|path| *path != own_folder && path.under(&self.root).exists())
             .collect()
     }
@@ -247,7 +247,7 @@ impl Kustomization {
         }
 
         let path = entry["path"].as_str().or(entry.as_str())?;
-        let file = files::normal(&self.folder.join(path));
+        let file = files::normalize_path(&self.folder.join(path));
         let content = files::read_text(&file, &self.root).ok()?;
         Some(PatchText { content, file: Arc::new(file), lines_above: 0 })
     }
@@ -319,7 +319,7 @@ fn without_query(url: &str) -> &str {
 
 /// Refuses a YAML file that is too large, or whose aliases expand beyond the limits. Kustomize
 /// reports every other mistake.
-fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
+fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
     let text = match files::read_text(file, root) {
         Ok(text) => text,
         Err(error @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => {
@@ -332,9 +332,9 @@ fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
     if !may_have_aliases {
         return Ok(());
     }
-    match yaml::read(&text, &Arc::new(files::normal(file))) {
-        Err(error) if error.words.contains("more than ") => {
-            Err(ManifestError::NotYaml { place: error.place, words: error.words })
+    match yaml::read(&text, &Arc::new(files::normalize_path(file))) {
+        Err(error) if error.message.contains("more than ") => {
+            Err(ManifestError::NotYaml { place: error.place, words: error.message })
         }
         _ => Ok(()),
     }
@@ -344,11 +344,11 @@ fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
 /// `k8s/overlays/prod`, which builds on `../../base`, that is `k8s`.
 #[must_use]
 pub fn home(folder: &Path) -> PathBuf {
-    home_under(folder, Root::CURRENT)
+    home_under(folder, BaseFolder::CURRENT)
 }
 
 /// Like [`home`], for a folder that is relative to `root`.
-pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
+pub(crate) fn home_under(folder: &Path, root: &BaseFolder) -> PathBuf {
     let Ok(kustomizations) = Kustomization::read_all(folder, root) else {
         return folder.to_owned();
     };
@@ -360,20 +360,20 @@ pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
     let levels_up = own_folder.ancestors().take_while(|ancestor| !holds_all(ancestor)).count();
 
     // Prefer the path as the user wrote it, if that reaches far enough up.
-    let given = files::normal(folder);
+    let given = files::normalize_path(folder);
     match given.ancestors().nth(levels_up) {
         Some(home) if !home.as_os_str().is_empty() && !home.ends_with("..") => home.to_owned(),
         _ => own_folder.ancestors().nth(levels_up).unwrap_or(&own_folder).to_owned(),
     }
 }
 
-fn canonical(path: &Path, root: &Root) -> PathBuf {
-    path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path))
+fn canonical(path: &Path, root: &BaseFolder) -> PathBuf {
+    path.under(root).canonicalize().unwrap_or_else(|_| files::normalize_path(path))
 }
 
 /// Returns the folders in which to look for files that belong with some manifests, nearest first:
 /// the manifests' own folder, their [`home`], and its parent unless that is outside the repository.
-pub(crate) fn neighbourhood(manifests: &Path, root: &Root) -> Vec<PathBuf> {
+pub(crate) fn folders_near(manifests: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let own_folder = if manifests.under(root).is_file() {
         manifests.with_file_name(".")
     } else {

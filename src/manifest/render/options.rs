@@ -2,7 +2,7 @@
 //! may reach.
 
 use super::release::ChartOptions;
-use crate::base::{root::Root, trust::Trust};
+use crate::base::{root::BaseFolder, trust::Trust};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
@@ -28,13 +28,13 @@ impl LoadOptions {
         Self { trust: self.trust.rooted_at(folder), ..self.clone() }
     }
 
-    pub(crate) fn root(&self) -> &Root {
+    pub(crate) fn root(&self) -> &BaseFolder {
         self.trust.root()
     }
 
     /// Returns the defaults for the public library functions, which take no options. The engine
     /// passes its own options instead.
-    pub(crate) fn of_library() -> Self {
+    pub(crate) fn for_library() -> Self {
         let values = LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Self::new(ChartOptions { values, ..ChartOptions::default() }, Trust::inherited())
     }

@@ -6,7 +6,7 @@
 
 use super::kustomization::{Kustomization, Patch};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -36,15 +36,15 @@ const IDENTITY_KEYS: [&str; 6] =
 /// Names files as the user would: below the path that the user gave, or else relative to the
 /// working directory.
 #[derive(Debug)]
-pub(in crate::manifest) struct Naming {
+pub(in crate::manifest) struct FileNamer {
     given_folder: PathBuf,
     /// The canonical form of `given_folder`.
     canonical_folder: PathBuf,
     working_directory: PathBuf,
 }
 
-impl Naming {
-    pub(in crate::manifest) fn new(given: &Path, root: &Root) -> Result<Self, ManifestError> {
+impl FileNamer {
+    pub(in crate::manifest) fn new(given: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
         let folder = if given.under(root).is_dir() {
             given
         } else {
@@ -61,7 +61,7 @@ impl Naming {
 
     fn name(&self, path: &Path) -> PathBuf {
         match path.strip_prefix(&self.canonical_folder) {
-            Ok(relative_path) => files::normal(&self.given_folder.join(relative_path)),
+            Ok(relative_path) => files::normalize_path(&self.given_folder.join(relative_path)),
             Err(_) if self.given_folder.is_absolute() => path.to_owned(),
             Err(_) => files::relative(&self.working_directory, path),
         }
@@ -70,7 +70,7 @@ impl Naming {
 
 /// The files, patches and generators that the objects of a kustomization can come from.
 pub(in crate::manifest) struct Origins {
-    naming: Naming,
+    naming: FileNamer,
     /// The folder that kustomize ran on. The paths in its annotations are relative to it.
     rendered_in: PathBuf,
     /// The outermost comes first.
@@ -89,7 +89,7 @@ struct GeneratedEntry {
 
 impl Origins {
     pub(in crate::manifest) fn new(
-        naming: Naming,
+        naming: FileNamer,
         kustomizations: Vec<Kustomization>,
         rendered_in: &Path,
     ) -> Self {
@@ -110,7 +110,7 @@ impl Origins {
 
     /// Points the locations of a rendered object to its sources, and removes kustomize's origin
     /// annotation.
-    pub(in crate::manifest) fn place(&mut self, object: &mut Object) {
+    pub(in crate::manifest) fn relocate(&mut self, object: &mut Object) {
         let origin = take_origin_annotation(object);
         object.places.clear();
         object.place = Place::of_file(&*object.place.file);
@@ -129,13 +129,16 @@ impl Origins {
 
     /// Locates an object that kustomize read from the file at `path`.
     fn place_from_source(&mut self, object: &mut Object, path: &str) {
-        let path = files::normal(&self.rendered_in.join(path.replace(PARENT, "..")));
+        let path = files::normalize_path(&self.rendered_in.join(path.replace(PARENT, "..")));
         let file = Arc::new(self.naming.name(&path));
         object.place = Place { file: file.clone(), line: 0, column: 0 };
 
         // If we cannot read what kustomize read a moment ago, the location stays the whole file.
         let documents = self.sources.entry(path.clone()).or_insert_with(|| {
-            yaml::documents(&files::read_text(&path, Root::CURRENT).unwrap_or_default(), &file)
+            yaml::documents(
+                &files::read_text(&path, BaseFolder::CURRENT).unwrap_or_default(),
+                &file,
+            )
         });
         let Some(source) = source_document(documents, object) else { return };
         object.place = source.place.clone();
@@ -148,7 +151,7 @@ impl Origins {
 
     /// Locates an object that a generator in the kustomization file `configured_in` produced.
     fn place_from_generator(&self, object: &mut Object, configured_in: &str, generator_kind: &str) {
-        let file = files::normal(&self.rendered_in.join(configured_in));
+        let file = files::normalize_path(&self.rendered_in.join(configured_in));
         object.place = Place::of_file(self.naming.name(&file));
 
         let folder = file.parent().unwrap_or(Path::new("/"));
@@ -243,7 +246,7 @@ impl Origins {
 
         let env_files = items("envs").filter_map(|(_, file)| file.as_str());
         for env_file in env_files.chain(kustomization.str_at(&format!("{at}/env"))) {
-            entries.extend(self.env_file_entries(&files::normal(&folder.join(env_file))));
+            entries.extend(self.env_file_entries(&files::normalize_path(&folder.join(env_file))));
         }
         entries
     }
@@ -252,16 +255,16 @@ impl Origins {
     fn file_entry(&self, item: &str, folder: &Path) -> GeneratedEntry {
         let file_name = item.rsplit('/').next().unwrap_or(item);
         let (key, path) = item.split_once('=').unwrap_or((file_name, item));
-        let path = files::normal(&folder.join(path));
+        let path = files::normalize_path(&folder.join(path));
         GeneratedEntry {
             key: key.into(),
-            value: files::read_text(&path, Root::CURRENT).unwrap_or_default(),
+            value: files::read_text(&path, BaseFolder::CURRENT).unwrap_or_default(),
             place: Place::of_file(self.naming.name(&path)),
         }
     }
 
     fn env_file_entries(&self, path: &Path) -> Vec<GeneratedEntry> {
-        let text = files::read_text(path, Root::CURRENT).unwrap_or_default();
+        let text = files::read_text(path, BaseFolder::CURRENT).unwrap_or_default();
         let mut entries = Vec::new();
         for (line, content) in (1..).zip(text.lines()) {
             if let Some((key, value)) = content.split_once('=') {

@@ -26,11 +26,15 @@ const FLUX_FIELDS: [&str; 7] = [
 
 /// Fields to add to a kustomization, each with its location in the declaration.
 #[derive(Clone, Debug)]
-pub(in crate::manifest) struct Overlay(pub(in crate::manifest) Object);
+pub(in crate::manifest) struct KustomizeOverlay(pub(in crate::manifest) Object);
 
-impl Overlay {
+impl KustomizeOverlay {
     /// Copies the listed fields from below the pointer `at` of a declaration, except empty ones.
-    pub(in crate::manifest) fn of(declaration: &Object, at: &str, fields: &[&str]) -> Self {
+    pub(in crate::manifest) fn from_fields(
+        declaration: &Object,
+        at: &str,
+        fields: &[&str],
+    ) -> Self {
         let empty_values = [json!(null), json!(""), json!([]), json!({})];
         let mut overlay = Object::made(json!({}), declaration.place_of(at));
         for (field, value) in map(&declaration.json, at) {
@@ -46,8 +50,8 @@ impl Overlay {
     }
 
     /// Copies the fields that Flux supports from below the pointer `at` of a declaration.
-    pub(in crate::manifest) fn of_flux(declaration: &Object, at: &str) -> Self {
-        let mut overlay = Self::of(declaration, at, &FLUX_FIELDS);
+    pub(in crate::manifest) fn from_flux(declaration: &Object, at: &str) -> Self {
+        let mut overlay = Self::from_fields(declaration, at, &FLUX_FIELDS);
         // Older versions of Flux take patches as YAML values, where kustomize wants strings.
         overlay.stringify_patches("patchesStrategicMerge", "");
         overlay.stringify_patches("patchesJson6902", "/patch");
@@ -77,7 +81,7 @@ impl Overlay {
 
     /// Adds the fields to a kustomization. A list entry replaces the entry with the same name, or
     /// else is appended. Other fields are merged.
-    pub(in crate::manifest) fn edit(&self, kustomization: &mut Kustomization) {
+    pub(in crate::manifest) fn apply_to(&self, kustomization: &mut Kustomization) {
         let target = &mut kustomization.object;
         for (field, value) in map(&self.0.json, "") {
             let at = pointer::join("", field);

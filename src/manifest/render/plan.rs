@@ -5,12 +5,12 @@ use super::{helm, kustomization::Kustomization};
 use crate::{
     base::{
         products::mentions_any_server,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         ManifestError, ManifestSet, STANDARD_INPUT,
-        object::{files, files::Tree},
-        redis::concern::{is_compose, may_declare},
+        object::{files, files::FolderListing},
+        redis::concern::{is_compose, may_declare_release},
     },
 };
 use std::{
@@ -20,7 +20,7 @@ use std::{
 
 /// The kustomizations, charts and plain files that make up one manifest set.
 #[derive(Clone, Debug, Default)]
-pub(in crate::manifest) struct Plan {
+pub(in crate::manifest) struct RenderPlan {
     /// The folders that kustomize renders, as the user would name them.
     pub(in crate::manifest) kustomizations: Vec<PathBuf>,
     /// The charts that Helm renders.
@@ -33,7 +33,10 @@ pub(in crate::manifest) struct Plan {
 
 /// Returns the plan for a path. It is an error if the path has several independent kustomizations,
 /// because those are not one set.
-pub(in crate::manifest) fn plan(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
+pub(in crate::manifest) fn plan(
+    path: &Path,
+    root: &BaseFolder,
+) -> Result<RenderPlan, ManifestError> {
     let plan = plan_for_path(path, root)?;
     if plan.kustomizations.len() > 1 {
         return Err(ManifestError::Several {
@@ -44,7 +47,7 @@ pub(in crate::manifest) fn plan(path: &Path, root: &Root) -> Result<Plan, Manife
     Ok(plan)
 }
 
-fn plan_for_path(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
+fn plan_for_path(path: &Path, root: &BaseFolder) -> Result<RenderPlan, ManifestError> {
     let is_folder = match std::fs::metadata(path.under(root)) {
         Ok(metadata) => metadata.is_dir(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -61,19 +64,19 @@ fn plan_for_path(path: &Path, root: &Root) -> Result<Plan, ManifestError> {
     let is_kustomization = files::is_kustomization_file(path)
         || (is_folder && files::kustomization_in(path, root).is_some());
     if is_kustomization {
-        return Ok(Plan { kustomizations: vec![folder.to_owned()], ..Plan::default() });
+        return Ok(RenderPlan { kustomizations: vec![folder.to_owned()], ..RenderPlan::default() });
     }
     if (is_folder || path.ends_with("Chart.yaml")) && is_chart(folder, root) {
-        return of_chart(folder, root);
+        return plan_for_chart(folder, root);
     }
     if !is_folder {
-        return Ok(Plan { files: vec![path.to_owned()], ..Plan::default() });
+        return Ok(RenderPlan { files: vec![path.to_owned()], ..RenderPlan::default() });
     }
     plan_for_tree(&files::walk(path, root)?, root)
 }
 
 /// Returns the plan for a folder that is neither a kustomization nor a chart itself.
-fn plan_for_tree(tree: &Tree, root: &Root) -> Result<Plan, ManifestError> {
+fn plan_for_tree(tree: &FolderListing, root: &BaseFolder) -> Result<RenderPlan, ManifestError> {
     let charts = standalone_charts(tree, root)?;
     let TreeKustomizations { top_level, referenced } = read_kustomizations(tree, root)?;
 
@@ -81,12 +84,17 @@ fn plan_for_tree(tree: &Tree, root: &Root) -> Result<Plan, ManifestError> {
     for file in &tree.files {
         let is_rendered = is_inside_any(file, &tree.kustomizations)
             || is_inside_any(file, &charts)
-            || referenced.contains(&files::normal(file));
+            || referenced.contains(&files::normalize_path(file));
         if !is_rendered {
             plain_files.push(file.clone());
         }
     }
-    Ok(Plan { kustomizations: top_level, charts, files: plain_files, ..Plan::default() })
+    Ok(RenderPlan {
+        kustomizations: top_level,
+        charts,
+        files: plain_files,
+        ..RenderPlan::default()
+    })
 }
 
 fn is_inside_any(path: &Path, folders: &[PathBuf]) -> bool {
@@ -95,7 +103,7 @@ fn is_inside_any(path: &Path, folders: &[PathBuf]) -> bool {
 
 /// Returns the files of a path that holds only plain manifests. `None` for any other path, and for
 /// one that cannot be read.
-pub(crate) fn plain_files(path: &Path, root: &Root) -> Option<Vec<PathBuf>> {
+pub(crate) fn plain_files(path: &Path, root: &BaseFolder) -> Option<Vec<PathBuf>> {
     if path == Path::new(STANDARD_INPUT) || is_chart(path, root) {
         return None;
     }
@@ -108,12 +116,12 @@ pub(crate) fn plain_files(path: &Path, root: &Root) -> Option<Vec<PathBuf>> {
     Some(plan.files)
 }
 
-fn has_compose_content(file: &Path, root: &Root) -> bool {
+fn has_compose_content(file: &Path, root: &BaseFolder) -> bool {
     files::read_text(file, root).is_ok_and(|text| is_compose(&text))
 }
 
 /// Whether a folder is a chart that can produce objects.
-pub(in crate::manifest) fn is_chart(folder: &Path, root: &Root) -> bool {
+pub(in crate::manifest) fn is_chart(folder: &Path, root: &BaseFolder) -> bool {
     let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), root) else { return false };
     chart_yaml.contains("dependencies:")
         || ["templates", "charts", "requirements.yaml"]
@@ -122,20 +130,26 @@ pub(in crate::manifest) fn is_chart(folder: &Path, root: &Root) -> bool {
 }
 
 /// Returns the plan for a chart. Templates that are all plain YAML are read without Helm.
-pub(in crate::manifest) fn of_chart(chart: &Path, root: &Root) -> Result<Plan, ManifestError> {
+pub(in crate::manifest) fn plan_for_chart(
+    chart: &Path,
+    root: &BaseFolder,
+) -> Result<RenderPlan, ManifestError> {
     let templates = chart.join("templates");
     let needs_helm = helm::first_template(chart, root)?.is_some()
         || chart.join("charts").under(root).is_dir()
         || !templates.under(root).is_dir();
     if needs_helm {
-        return Ok(Plan { charts: vec![chart.to_owned()], ..Plan::default() });
+        return Ok(RenderPlan { charts: vec![chart.to_owned()], ..RenderPlan::default() });
     }
-    Ok(Plan { files: files::walk(&templates, root)?.files, ..Plan::default() })
+    Ok(RenderPlan { files: files::walk(&templates, root)?.files, ..RenderPlan::default() })
 }
 
 /// Returns the charts that Helm renders on their own: not for a kustomization, and not as part of
 /// another chart.
-fn standalone_charts(tree: &Tree, root: &Root) -> Result<Vec<PathBuf>, ManifestError> {
+fn standalone_charts(
+    tree: &FolderListing,
+    root: &BaseFolder,
+) -> Result<Vec<PathBuf>, ManifestError> {
     let mut charts: Vec<PathBuf> = Vec::new();
     for chart in &tree.charts {
         // The charts are sorted, so a subchart follows its parent.
@@ -158,7 +172,10 @@ struct TreeKustomizations {
     referenced: BTreeSet<PathBuf>,
 }
 
-fn read_kustomizations(tree: &Tree, root: &Root) -> Result<TreeKustomizations, ManifestError> {
+fn read_kustomizations(
+    tree: &FolderListing,
+    root: &BaseFolder,
+) -> Result<TreeKustomizations, ManifestError> {
     let mut referenced = BTreeSet::new();
     let mut components = BTreeSet::new();
     for folder in &tree.kustomizations {
@@ -171,7 +188,7 @@ fn read_kustomizations(tree: &Tree, root: &Root) -> Result<TreeKustomizations, M
 
     let mut top_level = tree.kustomizations.clone();
     top_level.retain(|folder| {
-        !referenced.contains(&files::normal(folder)) && !components.contains(folder)
+        !referenced.contains(&files::normalize_path(folder)) && !components.contains(folder)
     });
     Ok(TreeKustomizations { top_level, referenced })
 }
@@ -180,16 +197,16 @@ fn read_kustomizations(tree: &Tree, root: &Root) -> Result<TreeKustomizations, M
 /// than parsing.
 pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
     mentions_any_server(text)
-        || may_declare(text)
+        || may_declare_release(text)
         || ["6379", "helmCharts"].iter().any(|word| text.contains(word))
 }
 
-fn file_hints_at_redis(file: &Path, root: &Root) -> bool {
+fn file_hints_at_redis(file: &Path, root: &BaseFolder) -> bool {
     files::read_text(file, root).is_ok_and(|text| hints_at_redis(&text))
 }
 
 /// Whether rendering a folder may produce a Redis. In doubt the answer is yes.
-pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, root: &Root) -> bool {
+pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, root: &BaseFolder) -> bool {
     if files::kustomization_in(folder, root).is_some() {
         return kustomization_may_lead_to_redis(folder, root);
     }
@@ -199,7 +216,7 @@ pub(in crate::manifest) fn may_lead_to_redis(folder: &Path, root: &Root) -> bool
         || tree.kustomizations.iter().any(|folder| kustomization_may_lead_to_redis(folder, root))
 }
 
-fn kustomization_may_lead_to_redis(folder: &Path, root: &Root) -> bool {
+fn kustomization_may_lead_to_redis(folder: &Path, root: &BaseFolder) -> bool {
     let Ok(kustomizations) = Kustomization::read_all(folder, root) else { return true };
     if kustomizations.is_empty() {
         return true;

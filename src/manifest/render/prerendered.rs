@@ -3,9 +3,9 @@
 //! The output is stored in `fixtures/rendered/` and compiled in. It is used only while the files of
 //! the example are unchanged, which a digest in its first line shows.
 
-use super::{kustomization::Kustomization, program::Output};
+use super::{kustomization::Kustomization, program::RendererOutput};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::object::files,
 };
 use sha2::{Digest as _, Sha256};
@@ -28,20 +28,23 @@ fn rendered() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// Returns the same as `kustomize::render` would for this folder. `None` unless the folder is an
 /// unchanged example.
-pub(in crate::manifest) fn find(folder: &Path, root: &Root) -> Option<(Output, PathBuf)> {
+pub(in crate::manifest) fn find(
+    folder: &Path,
+    root: &BaseFolder,
+) -> Option<(RendererOutput, PathBuf)> {
     let folder = folder.under(root).canonicalize().ok()?;
     let (_, stored) = rendered().find(|(example, _)| folder.ends_with(example))?;
     let text = stored.strip_prefix(&header(&folder)?)?.to_owned();
-    Some((Output { text, warnings: Vec::new() }, folder))
+    Some((RendererOutput { text, warnings: Vec::new() }, folder))
 }
 
 /// Returns the first line of the stored output, which has a digest of every file that kustomize
 /// reads.
 fn header(folder: &Path) -> Option<String> {
     let mut inputs = BTreeMap::new();
-    for kustomization in Kustomization::read_all(folder, Root::CURRENT).ok()? {
+    for kustomization in Kustomization::read_all(folder, BaseFolder::CURRENT).ok()? {
         let referenced = kustomization.references().into_iter().filter(|path| path.is_file());
-        let own_file = files::kustomization_in(&kustomization.folder, Root::CURRENT);
+        let own_file = files::kustomization_in(&kustomization.folder, BaseFolder::CURRENT);
         for file in referenced.chain(own_file) {
             inputs.insert(files::relative(folder, &file).display().to_string(), file);
         }
@@ -49,7 +52,7 @@ fn header(folder: &Path) -> Option<String> {
 
     let mut digest = Sha256::new();
     for (name, file) in inputs {
-        let content = files::read_text(&file, Root::CURRENT).ok()?;
+        let content = files::read_text(&file, BaseFolder::CURRENT).ok()?;
         digest.update(format!("{name}\0{content}\0"));
     }
     Some(format!(
@@ -79,7 +82,7 @@ mod tests {
                 root.join("k8s").join(name.split('/').next().unwrap()),
             );
             let (output, wrapper) = kustomize::render(
-                &kustomize::Build::of(&folder, &crate::base::trust::Trust::inherited()),
+                &kustomize::KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited()),
                 &BTreeMap::new(),
             )
             .await
@@ -91,7 +94,7 @@ mod tests {
                 let file = root.join(format!("fixtures/rendered/{name}.txt"));
                 fs::write(file, header(&folder).unwrap() + &text).unwrap();
             } else {
-                let is_current = find(&folder, Root::CURRENT)
+                let is_current = find(&folder, BaseFolder::CURRENT)
                     .is_some_and(|(stored, _)| objects(&stored.text) == objects(&text));
                 assert!(
                     is_current,
@@ -109,8 +112,8 @@ mod tests {
             Command::new("cp").args(["-R", example]).arg(copy.path()).status().unwrap().success()
         );
         let folder = copy.path().join("aikernel");
-        assert!(find(&folder, Root::CURRENT).is_some());
+        assert!(find(&folder, BaseFolder::CURRENT).is_some());
         fs::write(folder.join("base/redis.conf"), "appendonly no\n").unwrap();
-        assert!(find(&folder, Root::CURRENT).is_none());
+        assert!(find(&folder, BaseFolder::CURRENT).is_none());
     }
 }

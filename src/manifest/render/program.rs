@@ -5,7 +5,7 @@
 use crate::{
     base::{
         host::{ThisHost, programs::old_helm},
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::ManifestError,
@@ -21,7 +21,7 @@ pub(in crate::manifest) const TIMED_OUT: &str = "did not end within";
 
 /// The output of a program that succeeded.
 #[derive(Debug)]
-pub(in crate::manifest) struct Output {
+pub(in crate::manifest) struct RendererOutput {
     /// A YAML stream.
     pub(in crate::manifest) text: String,
     /// The lines that it printed on standard error.
@@ -37,7 +37,7 @@ pub(in crate::manifest) async fn run(
     program: &Path,
     arguments: impl IntoIterator<Item = impl AsRef<OsStr>>,
     trust: &Trust,
-) -> Result<Result<Output, String>, ManifestError> {
+) -> Result<Result<RendererOutput, String>, ManifestError> {
     let mut command = build_command(program, trust);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let Ok(output) = tokio::time::timeout(TIMEOUT, command.output()).await else {
@@ -59,7 +59,7 @@ pub(in crate::manifest) async fn run(
         .map(|line| line.trim_start_matches("# ").trim().to_owned())
         .filter(|line| !line.is_empty())
         .collect();
-    Ok(Ok(Output { text: stdout.into_owned(), warnings }))
+    Ok(Ok(RendererOutput { text: stdout.into_owned(), warnings }))
 }
 
 /// Sets up the environment and the working directory for a program.
@@ -73,7 +73,7 @@ fn build_command(program: &Path, trust: &Trust) -> Command {
     if std::env::var_os("GOGC").is_none() {
         command.env("GOGC", "400");
     }
-    if trust.root() != Root::CURRENT {
+    if trust.root() != BaseFolder::CURRENT {
         command.current_dir(Path::new(".").under(trust.root()));
     }
     command

@@ -7,7 +7,7 @@ use super::kustomization::Kustomization;
 use crate::{
     base::{
         redact::{Redactor, names},
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         Object, Place,
@@ -36,7 +36,7 @@ pub(super) fn without_remedy(message: &str, kind: &str, name: &str) -> String {
 
 /// Cleans up error messages, using the secrets and objects in the files that were being rendered.
 #[derive(Default)]
-pub(in crate::manifest) struct Quoted {
+pub(in crate::manifest) struct ErrorRedactor {
     pub(in crate::manifest) redactor: Redactor,
     definitions: Vec<ObjectDefinition>,
 }
@@ -48,10 +48,10 @@ struct ObjectDefinition {
     place: Place,
 }
 
-impl Quoted {
+impl ErrorRedactor {
     /// Learns the secrets of a kustomization, and where its objects are defined. Unreadable files
     /// are skipped, because kustomize reports them.
-    pub(in crate::manifest) fn by_kustomize(folder: &Path, root: &Root) -> Self {
+    pub(in crate::manifest) fn for_kustomization(folder: &Path, root: &BaseFolder) -> Self {
         let mut quoted = Self::default();
         for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
             quoted.redactor.object(&kustomization.object.json);
@@ -62,7 +62,7 @@ impl Quoted {
     }
 
     /// Learns the passwords and tokens in documents such as the values of a Helm chart.
-    pub(in crate::manifest) fn by_documents<'v>(
+    pub(in crate::manifest) fn for_documents<'v>(
         documents: impl Iterator<Item = &'v Value>,
     ) -> Self {
         let quoted = Self::default();
@@ -92,11 +92,11 @@ impl Quoted {
         }
     }
 
-    fn learn_referenced_files(&mut self, kustomization: &Kustomization, root: &Root) {
+    fn learn_referenced_files(&mut self, kustomization: &Kustomization, root: &BaseFolder) {
         let resources: Vec<PathBuf> = list(&kustomization.object.json, "/resources")
             .iter()
             .filter_map(Value::as_str)
-            .map(|resource| files::normal(&kustomization.folder.join(resource)))
+            .map(|resource| files::normalize_path(&kustomization.folder.join(resource)))
             .collect();
 
         for path in kustomization.references() {
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn passwords_among_helm_s_values_are_not_reported() {
         let values = serde_json::json!({"auth": {"redisPassword": "hunter2-and-more", "user": "app", "existingSecret": "shop-auth"}});
-        let redacted = Quoted::by_documents([&values].into_iter())
+        let redacted = ErrorRedactor::for_documents([&values].into_iter())
             .redacted("execution error: hunter2-and-more is too short for app of shop-auth");
         assert!(
             !redacted.contains("hunter2") && redacted.contains("too short for app of shop-auth"),

@@ -6,7 +6,7 @@
 use crate::{
     base::{
         redact::Redactor,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         ManifestSet,
@@ -23,11 +23,11 @@ impl ManifestSet {
     /// Makes the passwords of the set known to a redactor. The passwords in `--values` files come
     /// from `ChartOptions::teach_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        self.teach_secrets_under(redactor, Root::CURRENT);
+        self.teach_secrets_under(redactor, BaseFolder::CURRENT);
     }
 
     /// Like [`Self::teach_secrets`], for a set whose paths are relative to `root`.
-    pub(crate) fn teach_secrets_under(&self, redactor: &Redactor, root: &Root) {
+    pub(crate) fn teach_secrets_under(&self, redactor: &Redactor, root: &BaseFolder) {
         let mut inputs = default_chart_values(self, root);
         inputs.extend(self.compose_inputs(root));
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
@@ -56,7 +56,7 @@ impl ManifestSet {
 
     /// Returns the Compose files as they are written, with their variables. The objects are not
     /// enough: of `pa$sword` they have only what is left after Compose has replaced `$sword`.
-    pub(crate) fn compose_inputs(&self, root: &Root) -> Vec<Value> {
+    pub(crate) fn compose_inputs(&self, root: &BaseFolder) -> Vec<Value> {
         let services = self.objects.iter().filter(|object| object.is_of_compose());
         let files: BTreeSet<&Path> = services
             .flat_map(|object| object.env_files().chain([object.place.file.as_path()]))
@@ -70,7 +70,7 @@ impl ManifestSet {
 }
 
 /// Returns the `values.yaml` of each chart that an object of the set comes from.
-fn default_chart_values(set: &ManifestSet, root: &Root) -> Vec<Value> {
+fn default_chart_values(set: &ManifestSet, root: &BaseFolder) -> Vec<Value> {
     let folders: BTreeSet<&Path> =
         set.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
 
@@ -85,7 +85,7 @@ fn default_chart_values(set: &ManifestSet, root: &Root) -> Vec<Value> {
 
 /// Returns the text of a Compose file and of its `.env`, and the environment variables that the
 /// file names.
-fn compose_variables(file: &Path, root: &Root) -> Value {
+fn compose_variables(file: &Path, root: &BaseFolder) -> Value {
     let text = files::read_text(file, root).unwrap_or_default();
     let dotenv = files::read_text(&file.with_file_name(".env"), root).unwrap_or_default();
 

@@ -13,7 +13,7 @@ impl ManifestSet {
     pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
         let mut set = Self::default();
         set.read_in(text, file.as_ref())?;
-        set.settle();
+        set.finalize();
         Ok(set)
     }
 
@@ -25,11 +25,11 @@ impl ManifestSet {
     ) -> Result<(), ManifestError> {
         let manifests = helm::without_report(text);
         let (documents, mut remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
-            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.words })?;
+            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.message })?;
 
         self.remarks.append(&mut remarks);
         for document in documents {
-            self.take_in(document)?;
+            self.add_document(document)?;
         }
         Ok(())
     }

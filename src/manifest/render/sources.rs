@@ -4,14 +4,14 @@
 use super::{
     compose, helm,
     kustomization::Kustomization,
-    plan::{Plan, plan},
+    plan::{RenderPlan, plan},
     release::{
-        Declared, LeadsToRedis, Release, chart_of_values, declarations, helmfiles_in, may_declare,
-        of_kustomization,
+        LeadsToRedis, Release, ReleaseDeclaration, chart_of_values, declarations, helmfiles_in,
+        may_declare_release, of_kustomization,
     },
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         LoadOptions, Object,
         object::{files, yaml},
@@ -32,7 +32,7 @@ pub(crate) fn sources(path: &Path, options: &LoadOptions) -> BTreeSet<PathBuf> {
 /// Returns the files and folders that loading reads for a plan that has been made already.
 pub(in crate::manifest) fn sources_of_plan(
     path: &Path,
-    plan: Plan,
+    plan: RenderPlan,
     options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
     collect_for_plan(path, plan, leads_to_redis, options)
@@ -45,7 +45,7 @@ fn collect_for_path(
 ) -> BTreeSet<PathBuf> {
     let root = options.root();
     if let Some(chart) = chart_of_values(path, root) {
-        return chart_with_dependencies(chart, root).chain([files::normal(path)]).collect();
+        return chart_with_dependencies(chart, root).chain([files::normalize_path(path)]).collect();
     }
 
     let plan = plan(path, root).unwrap_or_default();
@@ -55,14 +55,14 @@ fn collect_for_path(
         compose::files_of(path, root).into_iter().chain(compose::override_of(path, root)).collect();
     if compose_files.first().is_some_and(|file| compose::is_compose_file(file, root)) {
         let compose_sources = compose::sources(&compose_files, &options.trust);
-        sources.extend(compose_sources.iter().map(|path| files::normal(path)));
+        sources.extend(compose_sources.iter().map(|path| files::normalize_path(path)));
     }
     sources
 }
 
 fn collect_for_plan(
     path: &Path,
-    plan: Plan,
+    plan: RenderPlan,
     leads_to_redis: LeadsToRedis,
     options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
@@ -83,26 +83,28 @@ fn collect_for_plan(
 
     let objects = possible_declarations(&sources, root);
     releases.extend(declarations(&[], &objects, &helmfiles, leads_to_redis, options));
-    sources.extend(releases.iter().flat_map(Declared::sources));
+    sources.extend(releases.iter().flat_map(ReleaseDeclaration::sources));
     sources.extend(plan.charts.iter().flat_map(|chart| chart_with_dependencies(chart, root)));
-    sources.iter().map(|path| files::normal(path)).collect()
+    sources.iter().map(|path| files::normalize_path(path)).collect()
 }
 
 /// Returns the objects in those of the files that may declare a release.
-fn possible_declarations(sources: &BTreeSet<PathBuf>, root: &Root) -> Vec<Object> {
+fn possible_declarations(sources: &BTreeSet<PathBuf>, root: &BaseFolder) -> Vec<Object> {
     let mut objects = Vec::new();
     for file in sources {
         if let Ok(text) = files::read_text(file, root)
-            && may_declare(&text)
+            && may_declare_release(&text)
         {
-            objects.extend(yaml::documents(&text, &files::normal(file).into()));
+            objects.extend(yaml::documents(&text, &files::normalize_path(file).into()));
         }
     }
     objects
 }
 
-fn chart_with_dependencies(chart: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
-    Release::folders_of(chart, root).into_iter().flat_map(|chart| helm::chart_files(&chart, root))
+fn chart_with_dependencies(chart: &Path, root: &BaseFolder) -> impl Iterator<Item = PathBuf> {
+    Release::chart_folders(chart, root)
+        .into_iter()
+        .flat_map(|chart| helm::chart_files(&chart, root))
 }
 
 /// Whether the files that a path is made from mention a Redis server.
@@ -117,21 +119,21 @@ fn leads_to_redis(path: &Path, options: &LoadOptions) -> bool {
 }
 
 /// Returns the releases that these objects and helmfiles declare.
-pub(in crate::manifest) fn declared(
+pub(in crate::manifest) fn find_releases(
     objects: &[Object],
     helmfiles: &[PathBuf],
     options: &LoadOptions,
-) -> Vec<Declared> {
-    declared_below(&[], objects, helmfiles, options)
+) -> Vec<ReleaseDeclaration> {
+    find_releases_below(&[], objects, helmfiles, options)
 }
 
-/// Like [`declared`], for a set that is itself deployed by other sets. `parent_objects` has the
+/// Like [`find_releases`], for a set that is itself deployed by other sets. `parent_objects` has the
 /// ConfigMaps and Secrets of those sets.
-pub(in crate::manifest) fn declared_below(
+pub(in crate::manifest) fn find_releases_below(
     parent_objects: &[Object],
     objects: &[Object],
     helmfiles: &[PathBuf],
     options: &LoadOptions,
-) -> Vec<Declared> {
+) -> Vec<ReleaseDeclaration> {
     declarations(parent_objects, objects, helmfiles, leads_to_redis, options)
 }

@@ -4,20 +4,20 @@
 
 use crate::manifest::{
     ManifestSet, Roles, Workload, json, pointer,
-    roles::{ContainerId, Redis, Runs, Volume},
+    roles::{ContainerId, Redis, StartedProgram, Volume},
 };
 use serde_json::{Value, json};
 
 /// Settings of Redis, each with its value.
-pub(crate) type Settings = &'static [(&'static str, &'static str)];
+pub(crate) type RedisSettings = &'static [(&'static str, &'static str)];
 
 /// Lets a master without replicas accept writes.
-pub(crate) const SINGLE: Settings = &[("min-replicas-to-write", "0")];
+pub(crate) const NO_REPLICAS_REQUIRED: RedisSettings = &[("min-replicas-to-write", "0")];
 /// Turns persistence off.
 ///
 /// Without `rdb-del-sync-files`, a replica would keep the file of its first sync, and load it at
 /// its next start.
-pub(crate) const NO_PERSISTENCE: Settings =
+pub(crate) const NO_PERSISTENCE: RedisSettings =
     &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 
 /// The first object of the kind and name.
@@ -35,7 +35,7 @@ pub(crate) fn object<'set>(
 /// Replaces text in the file `name` of a ConfigMap; `false` if the file does not contain the text.
 ///
 /// `config_map` is a prefix of the name, because kustomize appends a hash of the content.
-pub(crate) fn file(
+pub(crate) fn replace_in_config_file(
     set: &mut ManifestSet,
     config_map: &str,
     name: &str,
@@ -44,7 +44,7 @@ pub(crate) fn file(
 ) -> bool {
     let mut objects = set.objects.iter_mut().map(|object| &mut object.json);
     let object = objects.find(|json| is_config_map_with_prefix(json, config_map));
-    text(object, &format!("/data/{name}"), from, to)
+    replace_text(object, &format!("/data/{name}"), from, to)
 }
 
 fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
@@ -53,7 +53,7 @@ fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
 }
 
 /// Removes the objects of this kind and name.
-pub(crate) fn without(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
+pub(crate) fn remove_object(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
     let before = set.objects.len();
     set.objects
         .retain(|object| object.json["kind"] != kind || object.json["metadata"]["name"] != name);
@@ -61,7 +61,7 @@ pub(crate) fn without(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
 }
 
 /// Adds an object that is in no file.
-pub(crate) fn with(set: &mut ManifestSet, json: Value) -> bool {
+pub(crate) fn add_object(set: &mut ManifestSet, json: Value) -> bool {
     set.add(json);
     true
 }
@@ -97,7 +97,7 @@ pub(crate) fn add_variable(
 }
 
 /// Replaces a part of a field's text; `false` if that changes nothing.
-pub(crate) fn text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
+pub(crate) fn replace_text(value: Option<&mut Value>, pointer: &str, from: &str, to: &str) -> bool {
     let Some(Value::String(text)) = value.and_then(|value| value.pointer_mut(pointer)) else {
         return false;
     };
@@ -143,7 +143,7 @@ fn arguments(set: &mut ManifestSet) -> Option<&mut Vec<Value>> {
 }
 
 /// Replaces an option and its value by the words in `by`. An empty `by` removes the option.
-pub(crate) fn option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
+pub(crate) fn replace_option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
     let Some(arguments) = arguments(set) else { return false };
     let Some(at) = arguments.iter().position(|argument| argument == name) else { return false };
     arguments.splice(at..=at + 1, by.iter().map(|word| json!(word)));
@@ -151,11 +151,10 @@ pub(crate) fn option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
 }
 
 /// Adds an option with its value.
-pub(crate) fn more_options(set: &mut ManifestSet, words: &[&str]) -> bool {
-    Roles::of(set)
-        .redis
-        .first()
-        .is_some_and(|redis| set.add_options(&redis.server.id, Runs::Redis, words).is_some())
+pub(crate) fn append_options(set: &mut ManifestSet, words: &[&str]) -> bool {
+    Roles::of(set).redis.first().is_some_and(|redis| {
+        set.add_options(&redis.server.id, StartedProgram::Redis, words).is_some()
+    })
 }
 
 /// Passes settings to a Redis as its last options, which override its configuration file; `false`
@@ -166,7 +165,7 @@ pub(crate) fn configure(
     settings: &[(&str, &str)],
 ) -> bool {
     for (name, value) in settings {
-        if set.add_options(id, Runs::Redis, &[&format!("--{name}"), value]).is_none() {
+        if set.add_options(id, StartedProgram::Redis, &[&format!("--{name}"), value]).is_none() {
             return false;
         }
     }
@@ -174,7 +173,7 @@ pub(crate) fn configure(
 }
 
 /// Adds an entry to a list such as `env` or `volumes`, replacing one of the same name.
-pub(crate) fn put(list: &mut Value, entry: Value) {
+pub(crate) fn upsert_by_name(list: &mut Value, entry: Value) {
     let mut entries = json::list(list, "").to_vec();
     match entries.iter_mut().find(|known| known["name"] == entry["name"]) {
         Some(known) => *known = entry,
@@ -191,7 +190,7 @@ pub(crate) fn set_variable(
     value: &str,
 ) -> bool {
     let Some(container) = set.field_mut(id, &id.pointer) else { return false };
-    put(&mut container["env"], json!({ "name": name, "value": value }));
+    upsert_by_name(&mut container["env"], json!({ "name": name, "value": value }));
     true
 }
 
@@ -217,7 +216,7 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
         return false;
     };
     if !matches!(redis.data.volume, Volume::EmptyDir { .. }) {
-        put(&mut pod["volumes"], json!({ "name": name, "emptyDir": {} }));
+        upsert_by_name(&mut pod["volumes"], json!({ "name": name, "emptyDir": {} }));
     }
     true
 }

@@ -6,8 +6,8 @@
 use super::{
     Change, Killer, Mutant,
     change::{
-        CONTAINER, claim_becomes_empty_dir, file, more_options, object, option, redis_workload,
-        remove, set, set_in_redis, text,
+        CONTAINER, append_options, claim_becomes_empty_dir, object, redis_workload, remove,
+        replace_in_config_file, replace_option, replace_text, set, set_in_redis,
     },
 };
 use serde_json::json;
@@ -18,7 +18,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "claim-beside-the-data",
         guarantee: "GEN-1",
         what: "--dir /tmp: the claim holds nothing",
-        change: Change::Objects(|manifests| more_options(manifests, &["--dir", "/tmp"])),
+        change: Change::Objects(|manifests| append_options(manifests, &["--dir", "/tmp"])),
         killer: Killer {
             step: "is kept as far as the manifests promise",
             message: "first: lost in database",
@@ -60,7 +60,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "data-of-the-container",
         guarantee: "GEN-4",
         what: "--dir /var/tmp: each new pod begins with an empty folder",
-        change: Change::Objects(|manifests| more_options(manifests, &["--dir", "/var/tmp"])),
+        change: Change::Objects(|manifests| append_options(manifests, &["--dir", "/var/tmp"])),
         killer: Killer {
             step: "is kept as far as the manifests promise",
             message: "first: lost in database",
@@ -103,7 +103,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-7",
         what: "replica-priority 0: no replica may take over",
         change: Change::Objects(|manifests| {
-            file(
+            replace_in_config_file(
                 manifests,
                 "redis-config",
                 "redis.conf",
@@ -123,7 +123,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
                does",
         // The pause lets the old master end before it can hand over to a new pod.
         change: Change::Objects(|manifests| {
-            file(
+            replace_in_config_file(
                 manifests,
                 "redis-scripts",
                 "start-redis",
@@ -196,7 +196,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-13",
         what: "only snapshots, and one second for the last one",
         change: Change::Objects(|manifests| {
-            text(redis_workload(manifests), &format!("{CONTAINER}/args/2"), "yes", "no")
+            replace_text(redis_workload(manifests), &format!("{CONTAINER}/args/2"), "yes", "no")
                 && set(
                     redis_workload(manifests),
                     "/spec/template/spec/terminationGracePeriodSeconds",
@@ -234,7 +234,13 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-15",
         what: "maxmemory-policy noeviction: a full cache refuses writes",
         change: Change::Objects(|manifests| {
-            file(manifests, "redis-config", "redis.conf", "allkeys-lru", "noeviction")
+            replace_in_config_file(
+                manifests,
+                "redis-config",
+                "redis.conf",
+                "allkeys-lru",
+                "noeviction",
+            )
         }),
         killer: Killer { step: "cache-without-eviction", message: "would refuse writes" },
     },
@@ -254,7 +260,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-17",
         what: "maxmemory-policy volatile-lru",
         change: Change::Objects(|manifests| {
-            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])
+            replace_option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "volatile-lru"])
         }),
         killer: Killer { step: "eviction-drops-data", message: "volatile-lru" },
     },
@@ -263,7 +269,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-18",
         what: "appendonly no: a kill loses the jobs since the last snapshot",
         change: Change::Objects(|manifests| {
-            option(manifests, "--appendonly", &["--appendonly", "no"])
+            replace_option(manifests, "--appendonly", &["--appendonly", "no"])
         }),
         killer: Killer { step: "no acknowledged writes are lost", message: "lost in database" },
     },
@@ -272,7 +278,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-19",
         what: "maxmemory-policy allkeys-lru",
         change: Change::Objects(|manifests| {
-            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])
+            replace_option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-lru"])
         }),
         killer: Killer { step: "eviction-drops-data", message: "allkeys-lru" },
     },

@@ -4,13 +4,16 @@
 
 use super::{
     Change, Killer, Mutant,
-    change::{NO_PERSISTENCE, SINGLE, Settings, configure, data_on_empty_dir, set_variable},
+    change::{
+        NO_PERSISTENCE, NO_REPLICAS_REQUIRED, RedisSettings, configure, data_on_empty_dir,
+        set_variable,
+    },
     sentinels::raise_quorum,
 };
 use crate::{
-    base::redact::names::{Kind, holds},
+    base::redact::names::{SecretKind, holds},
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Roles, Workload, json,
+        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, json,
         roles::{ContainerId, Password, Redis, Volume},
     },
 };
@@ -20,22 +23,22 @@ use serde_json::json;
 const CLUSTER_MASTERS: u64 = 3;
 
 /// One mistake that a team can make with any Redis.
-pub(crate) struct Mistake {
+pub(crate) struct GeneralMistake {
     pub(crate) mutant: Mutant,
     /// Why it does not apply, if its change finds nothing to change.
-    pub(crate) absent: &'static str,
+    pub(crate) absent_reason: &'static str,
     /// The settings that it changes in one Redis of the unchanged manifests. They are read back
     /// from the running Redis, so none may be a secret.
-    pub(crate) settings: fn(&Roles, &Redis) -> Settings,
+    pub(crate) settings: fn(&Roles, &Redis) -> RedisSettings,
     /// Why this Redis behaves as before, although the change is made.
-    pub(crate) harmless: fn(&Redis) -> Option<&'static str>,
+    pub(crate) harmless_reason: fn(&Redis) -> Option<&'static str>,
     /// It lets other workloads or machines reach Redis.
     pub(crate) exposes_redis: bool,
     /// Redis comes back from a fault without its data.
     pub(crate) loses_data: bool,
 }
 
-impl Mistake {
+impl GeneralMistake {
     const fn new(
         name: &'static str,
         what: &'static str,
@@ -51,16 +54,16 @@ impl Mistake {
         };
         Self {
             mutant,
-            absent,
+            absent_reason: absent,
             settings: |_, _| &[],
-            harmless: |_| None,
+            harmless_reason: |_| None,
             exposes_redis: false,
             loses_data: false,
         }
     }
 
     /// The set with this mistake; `None` if it does not apply.
-    pub(crate) fn made_in(&self, set: &ManifestSet) -> Option<ManifestSet> {
+    pub(crate) fn applied_to(&self, set: &ManifestSet) -> Option<ManifestSet> {
         let Change::Objects(change) = self.mutant.change else { return None };
         let mut changed = set.clone();
         change(&mut changed).then_some(changed)
@@ -75,87 +78,87 @@ impl Mutant {
 }
 
 /// Every general mistake that `mutate` can make.
-pub(crate) const MISTAKES: &[Mistake] = &[
-    Mistake {
-        harmless: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
+pub(crate) const MISTAKES: &[GeneralMistake] = &[
+    GeneralMistake {
+        harmless_reason: |redis| (!may_persist(redis)).then_some("Redis writes no files"),
         loses_data: true,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "claim-gone",
             "the data is on a volume that goes with the pod",
             "no volume keeps the data of Redis",
             remove_claims,
         )
     },
-    Mistake {
+    GeneralMistake {
         settings: without_persistence,
         loses_data: true,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "persistence-off",
             "no snapshots and no append-only file",
             "persistence is off already",
             |set| configure_each(set, without_persistence),
         )
     },
-    Mistake {
+    GeneralMistake {
         settings: other_eviction_policy,
-        harmless: |redis| {
+        harmless_reason: |redis| {
             (redis.maxmemory() == Some(None)).then_some("without maxmemory Redis evicts nothing")
         },
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "other-eviction-policy",
             "allkeys-lru for noeviction, or noeviction for any other",
             "no container runs Redis",
             |set| configure_each(set, other_eviction_policy),
         )
     },
-    Mistake::new(
+    GeneralMistake::new(
         "one-replica",
         "only one Redis pod is left",
         "Redis has no further pods to remove",
         keep_one_pod,
     ),
-    Mistake::new(
+    GeneralMistake::new(
         "wrong-quorum",
         "the quorum is above the number of Sentinels",
         "the manifests show no Sentinel's quorum",
         raise_quorum,
     ),
-    Mistake {
+    GeneralMistake {
         settings: without_failover,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "no-failover",
             "no replica may become master",
             "there is no automatic failover",
             |set| configure_each(set, without_failover),
         )
     },
-    Mistake::new(
+    GeneralMistake::new(
         "no-disruption-budget",
         "the PodDisruptionBudget is deleted",
         "no PodDisruptionBudget selects Redis",
         |set| delete(set, |redis| &redis.budgets),
     ),
-    Mistake {
+    GeneralMistake {
         exposes_redis: true,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "no-password",
             "Redis asks for no password",
             "Redis has no requirepass that an option can remove",
             remove_passwords,
         )
     },
-    Mistake {
+    GeneralMistake {
         exposes_redis: true,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "no-network-policy",
             "the NetworkPolicy is deleted",
             "no NetworkPolicy selects Redis",
             |set| delete(set, |redis| &redis.policies),
         )
     },
-    Mistake {
+    GeneralMistake {
         exposes_redis: true,
-        ..Mistake::new(
+        ..GeneralMistake::new(
             "open-port",
             "the port of Redis is open to other machines",
             "Redis has no closed port to open",
@@ -164,7 +167,7 @@ pub(crate) const MISTAKES: &[Mistake] = &[
     },
 ];
 
-fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> Settings) -> bool {
+fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> RedisSettings) -> bool {
     let roles = Roles::of(set);
     let mut changed = false;
     for redis in &roles.redis {
@@ -180,11 +183,11 @@ fn may_persist(redis: &Redis) -> bool {
     is_unknown || config.is_on("appendonly", false) || !config.saves().is_empty()
 }
 
-fn without_persistence(_: &Roles, redis: &Redis) -> Settings {
+fn without_persistence(_: &Roles, redis: &Redis) -> RedisSettings {
     if may_persist(redis) { NO_PERSISTENCE } else { &[] }
 }
 
-fn other_eviction_policy(_: &Roles, redis: &Redis) -> Settings {
+fn other_eviction_policy(_: &Roles, redis: &Redis) -> RedisSettings {
     let evicts = redis
         .server
         .config
@@ -197,7 +200,7 @@ fn other_eviction_policy(_: &Roles, redis: &Redis) -> Settings {
     }
 }
 
-fn without_failover(roles: &Roles, redis: &Redis) -> Settings {
+fn without_failover(roles: &Roles, redis: &Redis) -> RedisSettings {
     let nodes: u64 = roles
         .redis
         .iter()
@@ -265,14 +268,14 @@ fn keep_one_pod(set: &mut ManifestSet) -> bool {
     // A master that waits for replicas would only refuse to start.
     for redis in &roles.redis {
         if redis.server.config.setting("min-replicas-to-write").is_some() {
-            configure(set, &redis.server.id, SINGLE);
+            configure(set, &redis.server.id, NO_REPLICAS_REQUIRED);
         }
     }
     true
 }
 
 fn remove_passwords(set: &mut ManifestSet) -> bool {
-    const NO_PASSWORD: Settings =
+    const NO_PASSWORD: RedisSettings =
         &[("requirepass", ""), ("masterauth", ""), ("protected-mode", "no")];
 
     let roles = Roles::of(set);
@@ -316,15 +319,17 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
     let container = workload.and_then(|workload| {
         workload.containers().find(|container| container.pointer == id.pointer)
     });
-    let variables =
-        container.map(|container| Index::of(set).environment(&container)).unwrap_or_default();
+    let variables = container
+        .map(|container| ObjectIndex::new(set).environment(&container))
+        .unwrap_or_default();
 
     let in_url = password.value.as_ref().map(|password| format!(":{password}@"));
     for variable in variables {
         let has_same_source = variable.source.is_some() && variable.source == password.source;
         let has_same_value = variable.value.is_some() && variable.value == password.value;
         // A short password may equal a host name.
-        let holds_password = has_same_value && holds(&variable.name, &[Kind::Password, Kind::Auth]);
+        let holds_password =
+            has_same_value && holds(&variable.name, &[SecretKind::Password, SecretKind::Auth]);
         if has_same_source || holds_password {
             set_variable(set, id, &variable.name, "");
         } else if let Some(url) = &variable.value

@@ -3,8 +3,8 @@
 
 use super::change::set_variable;
 use crate::manifest::{
-    Family, ManifestSet, Roles, Workload,
-    roles::{Runs, Sentinel},
+    ImageFamily, ManifestSet, Roles, Workload,
+    roles::{Sentinel, StartedProgram},
 };
 use serde_json::Value;
 use std::ops::Range;
@@ -36,7 +36,7 @@ pub(crate) fn configure_sentinels(set: &mut ManifestSet, name: &str, value: &str
             vec!["--sentinel", name, value]
         };
         is_changed |= !options.is_empty()
-            && set.add_options(&sentinel.server.id, Runs::Sentinel, &options).is_some();
+            && set.add_options(&sentinel.server.id, StartedProgram::Sentinel, &options).is_some();
     }
     is_changed
 }
@@ -56,7 +56,7 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
 
     for sentinel in &sentinels {
         let id = &sentinel.server.id;
-        if id.image.family() == Some(Family::Bitnami)
+        if id.image.family() == Some(ImageFamily::Bitnami)
             && let Some(product) = id.image.base().strip_suffix("-sentinel")
         {
             set_variable(set, id, &format!("{}_SENTINEL_QUORUM", product.to_uppercase()), quorum);

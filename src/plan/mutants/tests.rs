@@ -2,7 +2,7 @@
 
 use super::mistakes::MISTAKES;
 use crate::manifest::{
-    Index, ManifestSet, Object, Roles,
+    ManifestSet, Object, ObjectIndex, Roles,
     roles::{Redis, Volume},
 };
 use rstest::rstest;
@@ -111,7 +111,7 @@ const CLUSTER: &str = "fixtures/survival/cluster-six";
 const SCRIPTS: &str = "k8s/aikernel";
 
 fn made(mistake: &str, set: &ManifestSet) -> Option<ManifestSet> {
-    MISTAKES.iter().find(|known| known.mutant.name == mistake).expect("a mistake").made_in(set)
+    MISTAKES.iter().find(|known| known.mutant.name == mistake).expect("a mistake").applied_to(set)
 }
 
 /// Whether the roles of the set show the mistake.
@@ -258,7 +258,7 @@ async fn clients_lose_the_password_too() {
         .last()
         .and_then(|workload| workload.containers().next())
         .expect("a client");
-    let values: Vec<String> = Index::of(&changed)
+    let values: Vec<String> = ObjectIndex::new(&changed)
         .environment(&web)
         .into_iter()
         .filter_map(|variable| variable.value)

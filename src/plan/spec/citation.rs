@@ -44,7 +44,7 @@ impl Guarantee {
     }
 
     /// Returns the citation for a failure of this step, which may go beyond the document.
-    pub(crate) fn citation_of(&self, step: &str) -> Option<Citation> {
+    pub(crate) fn citation_for_step(&self, step: &str) -> Option<Citation> {
         Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
     }
 

@@ -6,7 +6,7 @@
 
 use super::{Document, SpecError};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::home_under,
 };
 use std::{collections::BTreeSet, fs, path::Path};
@@ -17,7 +17,11 @@ const REFERENCE: &str = "reference";
 pub(super) struct Conditions(BTreeSet<String>);
 
 impl Conditions {
-    pub(super) fn of(tree: &Path, reference: &Path, root: &Root) -> Result<Self, SpecError> {
+    pub(super) fn for_tree(
+        tree: &Path,
+        reference: &Path,
+        root: &BaseFolder,
+    ) -> Result<Self, SpecError> {
         let mut met = BTreeSet::new();
         let real_tree = tree.under(root).canonicalize().ok();
         let real_reference = reference.under(root).canonicalize().ok();

@@ -15,12 +15,12 @@ pub(crate) struct Coverage {
     /// By the guarantee's id, with the line of each section that was found.
     pub(crate) citations: BTreeMap<String, Citation>,
     /// By the guarantee's id.
-    pub(crate) mismatches: BTreeMap<String, Vec<Mismatch>>,
+    pub(crate) mismatches: BTreeMap<String, Vec<CitationMismatch>>,
 }
 
 /// A cited heading that the documents do not have exactly once.
 #[derive(Debug)]
-pub(crate) struct Mismatch {
+pub(crate) struct CitationMismatch {
     /// The id of its warning.
     pub(crate) id: &'static str,
     pub(crate) text: String,
@@ -29,7 +29,7 @@ pub(crate) struct Mismatch {
 }
 
 impl Coverage {
-    pub(crate) fn of(system: &System, documents: Vec<Markdown>) -> Self {
+    pub(crate) fn new(system: &System, documents: Vec<Markdown>) -> Self {
         let guarantees = system.documents.iter().flat_map(|feature| &feature.guarantees);
         let cited: Vec<(&String, Citation)> = guarantees
             .filter_map(|guarantee| Some((&guarantee.id, guarantee.citation()?)))
@@ -81,7 +81,12 @@ impl Coverage {
     }
 
     /// Records the guarantee at the one section with this heading, and returns its location.
-    fn link(&mut self, id: &str, heading: &str, candidates: &[usize]) -> Result<Place, Mismatch> {
+    fn link(
+        &mut self,
+        id: &str,
+        heading: &str,
+        candidates: &[usize],
+    ) -> Result<Place, CitationMismatch> {
         let mut matches = Vec::new();
         let mut places = Vec::new();
         for &document in candidates {
@@ -101,14 +106,14 @@ impl Coverage {
                     .iter()
                     .map(|index| self.documents[*index].path.display().to_string())
                     .collect();
-                Err(Mismatch::not_found(id, heading, &files))
+                Err(CitationMismatch::not_found(id, heading, &files))
             }
-            _ => Err(Mismatch::ambiguous(id, heading, &places)),
+            _ => Err(CitationMismatch::ambiguous(id, heading, &places)),
         }
     }
 }
 
-impl Mismatch {
+impl CitationMismatch {
     /// None of the `files` has the heading. There must be at least one file.
     fn not_found(id: &str, heading: &str, files: &[String]) -> Self {
         Self {

@@ -4,8 +4,8 @@
 //! parameters, such as `<count>`. This file reads and checks definitions; `expansion.rs` replaces
 //! each use of one by its steps.
 
-use super::{Document, STEP, SpecError, Written, files, parse, place_in};
-use crate::{base::root::Root, manifest::Place};
+use super::{Document, FeatureFile, STEP, SpecError, files, parse, place_in};
+use crate::{base::root::BaseFolder, manifest::Place};
 use cucumber::gherkin::{self, StepType};
 use regex::{Captures, Regex};
 use std::{
@@ -95,9 +95,9 @@ pub(crate) fn built_in() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         let feature =
             parse(include_str!("aliases.feature")).expect("the built-in definitions are Gherkin");
-        let written = Written { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
+        let written = FeatureFile { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
         let mut definitions =
-            Definition::all_in(&written).expect("the built-in definitions have their form");
+            Definition::all_in_file(&written).expect("the built-in definitions have their form");
         for definition in &mut definitions {
             definition.keywords.truncate(1);
         }
@@ -110,11 +110,14 @@ pub(crate) fn built_in() -> &'static [Definition] {
 ///
 /// # Errors
 /// A file has changed since it was read, and cannot be used any more.
-pub(crate) fn of(documents: &[Document], root: &Root) -> Result<Vec<Definition>, SpecError> {
+pub(crate) fn read_definitions(
+    documents: &[Document],
+    root: &BaseFolder,
+) -> Result<Vec<Definition>, SpecError> {
     let mut definitions = Vec::new();
     for document in documents {
         if files::has_definitions(&files::read_text(&document.path, root)?) {
-            definitions.extend(Definition::all_in(&Written::read(&document.path, root)?)?);
+            definitions.extend(Definition::all_in_file(&FeatureFile::read(&document.path, root)?)?);
         }
     }
     Ok(definitions)
@@ -140,7 +143,7 @@ fn texts_below(step: &mut gherkin::Step) -> impl Iterator<Item = &mut String> {
 }
 
 impl Definition {
-    pub(super) fn all_in(written: &Written) -> Result<Vec<Self>, SpecError> {
+    pub(super) fn all_in_file(written: &FeatureFile) -> Result<Vec<Self>, SpecError> {
         written
             .feature
             .scenarios

@@ -3,7 +3,7 @@
 use super::{
     Property, Scenario, SpecError,
     definitions::{Definition, FixLine, built_in},
-    intent::as_meant,
+    intent::normalize_steps,
     place_in,
 };
 use crate::manifest::Place;
@@ -24,14 +24,14 @@ const MAX_DEPTH: usize = 20;
 
 /// A step as it stands in a file, with the values of its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Line {
+pub(crate) struct StepLine {
     pub(crate) keyword: String,
     pub(crate) text: String,
     pub(crate) place: Place,
 }
 
-impl Line {
-    pub(crate) fn of(step: &Step, file: &Arc<PathBuf>) -> Self {
+impl StepLine {
+    pub(crate) fn new(step: &Step, file: &Arc<PathBuf>) -> Self {
         Self {
             keyword: step.keyword.trim().to_owned(),
             text: step.value.clone(),
@@ -40,14 +40,14 @@ impl Line {
     }
 
     /// Returns the keyword and the text, such as `Given Redis runs`.
-    pub(crate) fn step(&self) -> String {
+    pub(crate) fn with_keyword(&self) -> String {
         format!("{} {}", self.keyword, self.text)
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for StepLine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.place.file.display(), self.place.line, self.step())
+        write!(f, "{}:{}: {}", self.place.file.display(), self.place.line, self.with_keyword())
     }
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for Line {
 #[derive(Clone, Debug)]
 struct StepOrigin {
     /// The line of the scenario, then one line for each user definition on the way to the step.
-    lines: Vec<Line>,
+    lines: Vec<StepLine>,
     /// See [`StepList::role`].
     role: StepType,
     /// The fixes of the outermost definition that has any.
@@ -95,8 +95,8 @@ impl StepList {
     }
 
     /// Whether any step has the property.
-    pub(crate) fn have(&self, property: Property) -> bool {
-        self.steps.iter().any(|step| property.is_of(step))
+    pub(crate) fn any_has(&self, property: Property) -> bool {
+        self.steps.iter().any(|step| property.applies_to(step))
     }
 
     /// The first argument of each step that has the property.
@@ -147,21 +147,21 @@ impl<'s> IntoIterator for &'s StepList {
 impl Scenario {
     /// The line of the scenario, then that of each definition down to the step with this index.
     /// Built-in definitions add none.
-    pub(crate) fn lines(&self, index: usize) -> Vec<Line> {
+    pub(crate) fn lines(&self, index: usize) -> Vec<StepLine> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
-            None => vec![Line::of(&self.steps[index], &self.place.file)],
+            None => vec![StepLine::new(&self.steps[index], &self.place.file)],
         }
     }
 
     /// The step with this index as the scenario has it, with its keyword.
-    pub(crate) fn written(&self, index: usize) -> String {
-        self.lines(index)[0].step()
+    pub(crate) fn step_as_written(&self, index: usize) -> String {
+        self.lines(index)[0].with_keyword()
     }
 
     /// Whether the step with this index comes from the same line of the scenario as the one before
     /// it.
-    pub(crate) fn continues(&self, index: usize) -> bool {
+    pub(crate) fn continues_previous_step(&self, index: usize) -> bool {
         let is_from_definition = self.steps.origins[index].is_some();
         match &self.steps[..=index] {
             [.., previous, step] => is_from_definition && step.position == previous.position,
@@ -185,10 +185,10 @@ pub(crate) fn expand<'s>(
         added_bytes: 0,
     };
 
-    for step in &as_meant(steps.into_iter().cloned(), user_definitions) {
+    for step in &normalize_steps(steps.into_iter().cloned(), user_definitions) {
         let first_new = expander.expanded.len();
         let origin =
-            StepOrigin { lines: vec![Line::of(step, file)], role: step.ty, fixes: Vec::new() };
+            StepOrigin { lines: vec![StepLine::new(step, file)], role: step.ty, fixes: Vec::new() };
         expander.add(step.clone(), origin, DefinitionScope::UserThenBuiltIn)?;
         for new_step in &mut expander.expanded.steps[first_new..] {
             new_step.position = step.position;
@@ -243,7 +243,7 @@ impl<'d> StepExpander<'d> {
         self.require_no_recursion(definition, &innermost.place)?;
 
         self.call_stack.push(definition);
-        for mut inner in as_meant(definition.steps_for(&step.value), self.user_definitions) {
+        for mut inner in normalize_steps(definition.steps_for(&step.value), self.user_definitions) {
             // A built-in definition hands the text or table below its use to its steps.
             if is_built_in {
                 inner.docstring.clone_from(&step.docstring);
@@ -262,7 +262,7 @@ impl<'d> StepExpander<'d> {
             if is_built_in {
                 self.add(inner, inner_origin, DefinitionScope::BuiltInOnly)?;
             } else {
-                inner_origin.lines.push(Line::of(&inner, &definition.place.file));
+                inner_origin.lines.push(StepLine::new(&inner, &definition.place.file));
                 self.add(inner, inner_origin, DefinitionScope::UserThenBuiltIn)?;
             }
         }
@@ -322,7 +322,7 @@ impl<'d> StepExpander<'d> {
     }
 
     /// Counts a step that a definition adds, and fails at `outermost` if a limit is exceeded.
-    fn count_against_limits(&mut self, step: &Step, outermost: &Line) -> Result<(), SpecError> {
+    fn count_against_limits(&mut self, step: &Step, outermost: &StepLine) -> Result<(), SpecError> {
         let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
         let texts = cells.chain(&step.docstring).chain([&step.value]);
         self.added_bytes += texts.map(String::len).sum::<usize>();

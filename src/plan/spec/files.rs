@@ -3,7 +3,7 @@
 
 use super::{STEP, SpecError, is_id, parse};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{Place, decode, guard::Guard},
 };
 use std::{
@@ -14,7 +14,7 @@ use std::{
 
 /// The feature files of a system below a folder.
 #[derive(Debug, Default)]
-pub(super) struct Listing {
+pub(super) struct FeatureListing {
     /// Each file once, sorted.
     pub(super) files: Vec<PathBuf>,
     /// A message for each skipped path, with the reason.
@@ -22,12 +22,12 @@ pub(super) struct Listing {
     unreadable: Vec<(PathBuf, io::Error)>,
 }
 
-impl Listing {
+impl FeatureListing {
     /// Lists the system's features below `top`.
     ///
     /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee
     /// or defines a step, even if it is broken.
-    pub(super) fn of(top: &Path, root: &Root) -> Result<Self, SpecError> {
+    pub(super) fn scan(top: &Path, root: &BaseFolder) -> Result<Self, SpecError> {
         let mut listing = Self::walk(top, root);
 
         let mut tagged = Vec::new();
@@ -61,7 +61,7 @@ impl Listing {
     }
 
     /// Collects all feature files below `top`. Follows links, and visits each target once.
-    fn walk(top: &Path, root: &Root) -> Self {
+    fn walk(top: &Path, root: &BaseFolder) -> Self {
         let mut listing = Self::default();
         let mut pending = BTreeSet::from([top.to_owned()]);
         let guard = Guard::default();
@@ -162,7 +162,12 @@ fn belongs_to_tool(entry: &Path) -> bool {
 }
 
 /// Whether a link leads to itself, or to a folder that holds `top`.
-fn is_loop(top: &Path, path: &Path, metadata: &io::Result<fs::Metadata>, root: &Root) -> bool {
+fn is_loop(
+    top: &Path,
+    path: &Path,
+    metadata: &io::Result<fs::Metadata>,
+    root: &BaseFolder,
+) -> bool {
     match metadata {
         Ok(_) => path.under(root).is_symlink() && root.real(top).starts_with(root.real(path)),
         Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
@@ -242,7 +247,7 @@ pub(super) fn has_definitions(text: &str) -> bool {
 }
 
 /// The text of a feature file, whichever editor saved it.
-pub(super) fn read_text(path: &Path, root: &Root) -> Result<String, SpecError> {
+pub(super) fn read_text(path: &Path, root: &BaseFolder) -> Result<String, SpecError> {
     let bytes = fs::read(path.under(root))
         .map_err(|cause| SpecError::Unreadable { path: path.into(), cause })?;
     let problem = "this line is not UTF-8 text; save the file as UTF-8".to_owned();
@@ -282,7 +287,7 @@ mod tests {
     }
 
     fn skipped(top: &Path) -> Vec<String> {
-        let listing = Listing::of(top, Root::CURRENT).expect("a listing");
+        let listing = FeatureListing::scan(top, BaseFolder::CURRENT).expect("a listing");
         let name = |remark: &String| {
             Some(remark.strip_prefix(top.to_str()?)?.split_once(" was skipped")?.0[1..].to_owned())
         };
@@ -304,13 +309,13 @@ mod tests {
             symlink(target, top.join(link))?;
         }
         assert_eq!(
-            Listing::of(&top, Root::CURRENT)?.files,
+            FeatureListing::scan(&top, BaseFolder::CURRENT)?.files,
             [".b/b.feature", "a.feature", "c/c/c.FEATURE", "d/d.feature"]
                 .map(|name| top.join(name))
         );
         symlink("missing", top.join("orders"))?;
         assert!(
-            Listing::of(&top, Root::CURRENT)
+            FeatureListing::scan(&top, BaseFolder::CURRENT)
                 .is_err_and(|error| error.to_string().ends_with("orders cannot be read"))
         );
         Ok(())
@@ -410,14 +415,14 @@ mod tests {
         ] {
             symlink(target, top.join(link))?;
         }
-        assert_eq!(Listing::of(&top, Root::CURRENT)?.files, [top.join("a.feature")]);
+        assert_eq!(FeatureListing::scan(&top, BaseFolder::CURRENT)?.files, [top.join("a.feature")]);
         assert_eq!(
             skipped(&top),
             ["loop", "node_modules", "web", "web/driver", "web/old.feature", "web/root"]
         );
         symlink("missing", top.join("orders/disk.feature"))?;
         assert!(
-            Listing::of(&top, Root::CURRENT)
+            FeatureListing::scan(&top, BaseFolder::CURRENT)
                 .is_err_and(|error| error.to_string().ends_with("disk.feature cannot be read"))
         );
         Ok(())

@@ -31,7 +31,7 @@ impl Scenario {
                 continue;
             }
 
-            text.extend(lines.last().map(super::Line::step));
+            text.extend(lines.last().map(super::StepLine::with_keyword));
             if let Some(doc_string) = &step.docstring {
                 text.extend(doc_string.trim().lines().map(str::to_owned));
             }

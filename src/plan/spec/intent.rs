@@ -4,7 +4,7 @@
 use super::{
     Property,
     definitions::{Definition, built_in},
-    properties::has_function,
+    properties::has_step_function,
     syntax::{STEP_KEYWORDS, nearest_keyword},
 };
 use cucumber::gherkin::{Feature, Step, StepType};
@@ -17,7 +17,7 @@ const ZERO_WIDTH_SPACE: char = '\u{200b}';
 /// - `*` continues the step before it, as `And` does.
 /// - A request between two checks is a `When`.
 /// - Typographic quotes and spaces in pasted text become plain ones.
-pub(crate) fn as_meant(
+pub(crate) fn normalize_steps(
     steps: impl IntoIterator<Item = Step>,
     definitions: &[Definition],
 ) -> Vec<Step> {
@@ -53,7 +53,7 @@ pub(crate) fn as_meant(
 
 fn is_request_or_wait(step: &Step) -> bool {
     let action = Step { ty: StepType::When, ..step.clone() };
-    Property::SendsRequest.is_of(&action) || Property::OnlyWaits.is_of(&action)
+    Property::SendsRequest.applies_to(&action) || Property::OnlyWaits.applies_to(&action)
 }
 
 /// Whether the step is undefined with its present keyword, but defined with `ty`.
@@ -63,7 +63,7 @@ fn is_defined_only_as(ty: StepType, step: &Step, definitions: &[Definition]) -> 
 
 fn is_defined(step: &Step, definitions: &[Definition]) -> bool {
     definitions.iter().chain(built_in()).any(|definition| definition.matches(step))
-        || has_function(step)
+        || has_step_function(step)
 }
 
 /// Whether the text is a defined step with any keyword.
@@ -145,7 +145,7 @@ fn descriptions(feature: &Feature) -> Vec<DescriptionBlock<'_>> {
 }
 
 /// Returns the first line of a description that looks like a step.
-pub(super) fn lost_line<'f>(
+pub(super) fn find_lost_step<'f>(
     feature: &'f Feature,
     definitions: &[Definition],
 ) -> Option<LostLine<'f>> {

@@ -84,7 +84,7 @@ impl Markdown {
             counted_bytes = range.start;
 
             let parent = document
-                .lineage(index.checked_sub(1))
+                .self_and_ancestors(index.checked_sub(1))
                 .find(|above| document.sections[*above].level < level);
             let body = text[range.end..start(index + 1)].to_owned();
             document.by_key.entry(normalized(&heading)).or_default().push(index);
@@ -101,7 +101,7 @@ impl Markdown {
     }
 
     /// Returns the index of a section and those of its ancestors, the nearest first.
-    pub(crate) fn lineage(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
+    pub(crate) fn self_and_ancestors(&self, index: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
@@ -112,9 +112,9 @@ impl Markdown {
 
     /// The section or its nearest parent, if a guarantee cites it. The title of the whole document
     /// covers only its own text.
-    pub(crate) fn covering(&self, index: usize) -> Option<&Section> {
+    pub(crate) fn covering_section(&self, index: usize) -> Option<&Section> {
         let candidates = self
-            .lineage(Some(index))
+            .self_and_ancestors(Some(index))
             .filter(|above| *above == index || !self.spans_document(*above));
         candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
     }
@@ -122,12 +122,12 @@ impl Markdown {
     /// Whether this is the first section, and all others are part of it.
     fn spans_document(&self, index: usize) -> bool {
         let last = self.sections.len().checked_sub(1);
-        index == 0 && self.lineage(last).any(|ancestor| ancestor == 0)
+        index == 0 && self.self_and_ancestors(last).any(|ancestor| ancestor == 0)
     }
 
     /// Whether a section has text of its own that no guarantee covers.
     pub(crate) fn is_uncovered(&self, index: usize) -> bool {
-        self.covering(index).is_none() && !self.sections[index].body.trim().is_empty()
+        self.covering_section(index).is_none() && !self.sections[index].body.trim().is_empty()
     }
 
     /// Whether `title` is the end of the document's path or a part of its first heading.
@@ -166,7 +166,7 @@ impl Markdown {
     }
 
     fn is_below_any(&self, index: usize, sorted_parents: &[usize]) -> bool {
-        let mut ancestors = self.lineage(self.sections[index].parent);
+        let mut ancestors = self.self_and_ancestors(self.sections[index].parent);
         ancestors.any(|ancestor| sorted_parents.binary_search(&ancestor).is_ok())
     }
 }

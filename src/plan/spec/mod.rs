@@ -16,18 +16,18 @@ mod system;
 mod tags;
 
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::Place,
 };
 pub(crate) use citation::Citation;
-pub(crate) use coverage::{Coverage, Mismatch};
+pub(crate) use coverage::{CitationMismatch, Coverage};
 use cucumber::{feature::Ext as _, gherkin};
 use definitions::{Definition, is_definition};
 pub use expansion::StepList;
-pub(crate) use expansion::{Line, expand};
-pub(crate) use intent::as_meant;
+pub(crate) use expansion::{StepLine, expand};
+pub(crate) use intent::normalize_steps;
 pub(crate) use markdown::{Markdown, Section};
-pub(crate) use properties::{Declaration, Property, Wording, declare, has_function};
+pub(crate) use properties::{Declaration, Property, StepWording, declare, has_step_function};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -132,13 +132,13 @@ pub enum SpecError {
 }
 
 /// A parsed feature file, before outlines and definitions are expanded.
-struct Written {
+struct FeatureFile {
     file: Arc<PathBuf>,
     feature: gherkin::Feature,
 }
 
-impl Written {
-    fn read(path: &Path, root: &Root) -> Result<Self, SpecError> {
+impl FeatureFile {
+    fn read(path: &Path, root: &BaseFolder) -> Result<Self, SpecError> {
         let text = files::read_text(path, root)?;
         let Ok(feature) = parse(&text) else {
             let (line, problem) = syntax::first_mistake(&text);
@@ -154,16 +154,16 @@ impl Written {
     fn require_no_lost_step(
         &self,
         definitions: &[Definition],
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<(), SpecError> {
-        let Some(lost) = intent::lost_line(&self.feature, definitions) else { return Ok(()) };
+        let Some(lost) = intent::find_lost_step(&self.feature, definitions) else { return Ok(()) };
         let text = files::read_text(&self.file, root)?;
         let offset = text
             .lines()
             .skip(lost.heading_line)
             .position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
         let line = lost.heading_line + offset.map_or(0, |offset| offset + 1);
-        let problem = format!("{} {}", syntax::quoted(lost.text), lost.problem);
+        let problem = format!("{} {}", syntax::quote_for_message(lost.text), lost.problem);
         Err(SpecError::LostStep {
             place: place_in(&self.file, gherkin::LineCol { line, col: 0 }),
             problem,
@@ -182,17 +182,17 @@ impl Document {
     /// [`SpecError`] names file and line: not Gherkin, a scenario outside a Rule, a Rule without
     /// exactly one id, an id twice.
     pub fn read(path: &Path) -> Result<Self, SpecError> {
-        Ok(Self::read_together(&[path.to_owned()], Root::CURRENT)?.remove(0))
+        Ok(Self::read_together(&[path.to_owned()], BaseFolder::CURRENT)?.remove(0))
     }
 
     /// Reads the files of one system. Each may use the definitions of all.
-    fn read_together(paths: &[PathBuf], root: &Root) -> Result<Vec<Self>, SpecError> {
-        let files: Vec<Written> =
-            paths.iter().map(|path| Written::read(path, root)).collect::<Result<_, _>>()?;
+    fn read_together(paths: &[PathBuf], root: &BaseFolder) -> Result<Vec<Self>, SpecError> {
+        let files: Vec<FeatureFile> =
+            paths.iter().map(|path| FeatureFile::read(path, root)).collect::<Result<_, _>>()?;
 
         let mut definitions = Vec::new();
         for file in &files {
-            definitions.extend(Definition::all_in(file)?);
+            definitions.extend(Definition::all_in_file(file)?);
         }
         for file in &files {
             file.require_no_lost_step(&definitions, root)?;
@@ -206,7 +206,7 @@ impl Document {
     }
 
     fn from_file(
-        Written { file, feature }: Written,
+        FeatureFile { file, feature }: FeatureFile,
         definitions: &[Definition],
     ) -> Result<Self, SpecError> {
         require_definitions_outside_rules(&feature, &file)?;
@@ -262,18 +262,18 @@ impl Document {
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
     pub fn read_all(path: &Path) -> Result<Vec<Self>, SpecError> {
-        Ok(Self::read_all_with_remarks(path, Root::CURRENT)?.0)
+        Ok(Self::read_all_with_remarks(path, BaseFolder::CURRENT)?.0)
     }
 
     /// Like [`Self::read_all`], but also returns a remark on each path that was skipped.
     pub(crate) fn read_all_with_remarks(
         path: &Path,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<(Vec<Self>, Vec<String>), SpecError> {
         if path.under(root).is_file() {
             return Ok((Self::read_together(&[path.to_owned()], root)?, Vec::new()));
         }
-        let listing = files::Listing::of(path, root)?;
+        let listing = files::FeatureListing::scan(path, root)?;
         if listing.files.is_empty() {
             return Err(SpecError::Empty(path.into()));
         }
@@ -281,8 +281,8 @@ impl Document {
     }
 
     /// The line of the Rule with this id.
-    pub(crate) fn place_of(&self, id: &str, root: &Root) -> Result<Place, SpecError> {
-        let rules = Written::read(&self.path, root)?.feature.rules;
+    pub(crate) fn place_of(&self, id: &str, root: &BaseFolder) -> Result<Place, SpecError> {
+        let rules = FeatureFile::read(&self.path, root)?.feature.rules;
         let rule = rules.iter().find(|rule| rule.tags.iter().any(|tag| tag == id));
         Ok(place_in(&self.path, rule.map(|rule| rule.position).unwrap_or_default()))
     }
@@ -408,7 +408,7 @@ fn build_scenarios(
 
 fn has_check(steps: &StepList) -> bool {
     steps.with_roles().any(|(step, role)| {
-        role == gherkin::StepType::Then && !Property::BeginsRecommendations.is_of(step)
+        role == gherkin::StepType::Then && !Property::BeginsRecommendations.applies_to(step)
     })
 }
 
@@ -552,7 +552,7 @@ mod tests {
         };
         assert_eq!([0, 3, 6].map(lines), [vec![12, 4], vec![13, 5, 8], vec![15]]);
         assert_eq!(
-            (0..7).filter(|index| scenario.continues(*index)).collect::<Vec<_>>(),
+            (0..7).filter(|index| scenario.continues_previous_step(*index)).collect::<Vec<_>>(),
             [1, 3, 5]
         );
     }

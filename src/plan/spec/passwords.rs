@@ -6,7 +6,7 @@ use cucumber::gherkin;
 
 impl Document {
     /// Makes the passwords of its steps, and the name of its file, known to a redactor.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
         redactor.learn_names(self.path.iter().filter_map(|part| part.to_str()));
         for scenario in self.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {
             for step in &scenario.steps {

@@ -124,28 +124,29 @@ pub(crate) struct Declaration {
 }
 
 /// The keyword and pattern of a step function, registered by `#[given]`, `#[when]` or `#[then]`.
-pub(crate) struct Wording {
+pub(crate) struct StepWording {
     /// The path of the step function.
     pub(crate) function: &'static str,
     pub(crate) keyword: StepType,
     pub(crate) pattern: &'static LazyLock<Regex>,
 }
 
-impl Wording {
+impl StepWording {
     fn matches(&self, step: &Step) -> bool {
         self.keyword == step.ty && self.pattern.is_match(&step.value)
     }
 }
 
 inventory::collect!(Declaration);
-inventory::collect!(Wording);
+inventory::collect!(StepWording);
 
-static WORDINGS: LazyLock<BTreeMap<Property, Vec<&Wording>>> = LazyLock::new(wordings_by_property);
+static WORDINGS: LazyLock<BTreeMap<Property, Vec<&StepWording>>> =
+    LazyLock::new(wordings_by_property);
 
-fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
+fn wordings_by_property() -> BTreeMap<Property, Vec<&'static StepWording>> {
     let mut by_property = BTreeMap::<_, Vec<_>>::new();
     for declaration in inventory::iter::<Declaration> {
-        let wordings: Vec<_> = inventory::iter::<Wording>
+        let wordings: Vec<_> = inventory::iter::<StepWording>
             .into_iter()
             .filter(|wording| wording.function == declaration.function)
             .collect();
@@ -162,13 +163,13 @@ fn wordings_by_property() -> BTreeMap<Property, Vec<&'static Wording>> {
 }
 
 /// Whether a built-in function has this step's keyword and text.
-pub(crate) fn has_function(step: &Step) -> bool {
-    inventory::iter::<Wording>.into_iter().any(|wording| wording.matches(step))
+pub(crate) fn has_step_function(step: &Step) -> bool {
+    inventory::iter::<StepWording>.into_iter().any(|wording| wording.matches(step))
 }
 
 impl Property {
     /// Whether the step has this property.
-    pub(crate) fn is_of(self, step: &Step) -> bool {
+    pub(crate) fn applies_to(self, step: &Step) -> bool {
         self.wording(step).is_some()
     }
 
@@ -199,7 +200,7 @@ impl Property {
     /// The check that the step [`Self::Implies`].
     pub(crate) fn implied_by(step: &Step) -> Option<String> {
         WORDINGS.keys().find_map(|&property| match property {
-            Self::Implies(check) if property.is_of(step) => {
+            Self::Implies(check) if property.applies_to(step) => {
                 Some(check.replace("{}", property.first_argument(step).unwrap_or_default()))
             }
             _ => None,
@@ -213,7 +214,7 @@ impl Property {
         Some(groups.iter().skip(1).flatten().map(|group| group.as_str()).collect())
     }
 
-    fn wording(self, step: &Step) -> Option<&'static Wording> {
+    fn wording(self, step: &Step) -> Option<&'static StepWording> {
         WORDINGS.get(&self)?.iter().copied().find(|wording| wording.matches(step))
     }
 }
@@ -234,7 +235,7 @@ mod tests {
         #[case] text: &str,
         #[case] expected: bool,
     ) {
-        assert_eq!(Property::DisturbsCluster.is_of(&when(text)), expected);
+        assert_eq!(Property::DisturbsCluster.applies_to(&when(text)), expected);
     }
 
     #[rstest::rstest]

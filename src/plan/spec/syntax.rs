@@ -96,7 +96,7 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
     };
 
     let line = lines[index].text.trim();
-    (index + 1, format!("{} {}", quoted(line), remedy(line, valid_ends == 0)))
+    (index + 1, format!("{} {}", quote_for_message(line), remedy(line, valid_ends == 0)))
 }
 
 fn can_parse_first_lines(text: &str, count: usize) -> bool {
@@ -106,7 +106,7 @@ fn can_parse_first_lines(text: &str, count: usize) -> bool {
 
 /// Quotes a line for a message, up to its first value. The value may be a password, and passwords
 /// cannot be redacted yet.
-pub(super) fn quoted(line: &str) -> String {
+pub(super) fn quote_for_message(line: &str) -> String {
     let before_value = line.split_inclusive(['"', '“', '\'', '|', '=']).next().unwrap_or_default();
     let shown: String = before_value.chars().take(MAX_QUOTED_CHARS).collect();
     format!("`{shown}{}`", if shown == line { "" } else { "…" })

@@ -2,7 +2,7 @@
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::kustomization_in,
     plan::built_in::{BuiltIn, BuiltIns},
 };
@@ -44,20 +44,20 @@ impl System {
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
-    pub(crate) fn among(
+    pub(crate) fn resolve(
         built_ins: BuiltIns,
         name: &str,
         home: &Path,
         manifests: Option<&Path>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Result<Self, SystemError> {
         if let Some(built_in) = built_ins.find(name) {
             let reference = home.join("k8s").join(name);
             let tree = tree_at(manifests.unwrap_or(&reference), root);
             let features = home.join("features").join(name);
             let (mut documents, _remarks) = Document::read_all_with_remarks(&features, root)?;
-            Conditions::of(&tree, &reference, root)?.select(&mut documents);
-            let manifests = built_in.applied_part(&tree, root);
+            Conditions::for_tree(&tree, &reference, root)?.select(&mut documents);
+            let manifests = built_in.path_to_apply(&tree, root);
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
 
@@ -78,7 +78,7 @@ impl System {
 impl BuiltIn {
     /// Returns the kustomization that the system's document applies, if these manifests have it.
     /// Manifests with another layout are applied as a whole.
-    pub(crate) fn applied_part(&self, manifests: &Path, root: &Root) -> PathBuf {
+    pub(crate) fn path_to_apply(&self, manifests: &Path, root: &BaseFolder) -> PathBuf {
         let tree = tree_at(manifests, root);
         let entry = tree.join(self.entry);
         if self.entry != "." && entry.under(root).is_dir() { entry } else { tree }
@@ -87,7 +87,7 @@ impl BuiltIn {
 
 /// Returns the folder of the manifests. At the top of a repository that is `k8s/`: the template and
 /// the other overlays are not meant to be applied.
-fn tree_at(path: &Path, root: &Root) -> PathBuf {
+fn tree_at(path: &Path, root: &BaseFolder) -> PathBuf {
     let has_folder = |folder: &str| path.join(folder).under(root).is_dir();
     let has_other_variants = has_folder("template/k8s") || has_folder("k8s/overlays/dev");
     let is_repository =

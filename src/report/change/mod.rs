@@ -10,8 +10,8 @@ use super::{
     json::{SCHEMA, exit, tool},
     problem_list::{Detail, WHOLE_REPORT},
     rule_edits,
-    shared::{self, Numbers, Shared},
-    style::{Paint, harmless, inert, plural},
+    shared::{self, FindingGroup, FindingNumbers},
+    style::{Paint, escape_ci_commands, plural, strip_control_chars},
 };
 use crate::verdicts::{
     Ending, Exit, Reported, Standing,
@@ -25,8 +25,8 @@ use std::{
     fmt::Write as _,
     path::PathBuf,
 };
-pub(super) use tables::turned;
-use tables::{Row, Table, breaks_many, is_unchanged, is_untested};
+pub(super) use tables::describe_change;
+use tables::{ChangeRow, ChangeTable, breaks_many, is_unchanged, is_untested};
 
 /// Marks the comment, so that the next run can find and replace it.
 const COMMENT_MARKER: &str = "<!-- redis-conformance gate -->";
@@ -87,7 +87,9 @@ pub(super) fn is_green(changes: &Changes) -> bool {
 fn paint(turn: Turn) -> Paint {
     match turn {
         Turn::Worse => Paint::Bad,
-        Turn::Unknown | Turn::Gone | Turn::NewAndBad | Turn::AsBad | Turn::Accepted => Paint::Odd,
+        Turn::Unknown | Turn::Gone | Turn::NewAndBad | Turn::AsBad | Turn::Accepted => {
+            Paint::Warning
+        }
         Turn::Better | Turn::New => Paint::Good,
         Turn::Same => Paint::Quiet,
     }
@@ -192,7 +194,7 @@ fn accept_entries(compared: &Compared) -> Vec<String> {
 fn yaml_scalar(text: &str) -> String {
     let is_plain = text.starts_with(char::is_alphabetic)
         && text.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
-    if is_plain { text.to_owned() } else { fenced(&json!(text).to_string()) }
+    if is_plain { text.to_owned() } else { escape_for_fence(&json!(text).to_string()) }
 }
 
 fn accept_block(entries: &[String]) -> String {
@@ -255,7 +257,7 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
 
     let mut out = String::new();
     write_edits(&mut out, changes, style);
-    for table in Table::all(changes, &shown, &numbers, detail) {
+    for table in ChangeTable::build_all(changes, &shown, &numbers, detail) {
         write_table(&mut out, &table, style);
     }
 
@@ -263,13 +265,13 @@ fn text_with(compared: &Compared, detail: Detail, style: &Style) -> String {
     if detail == Detail::Verbose {
         out.push_str(&left_out::text(changes, &shown, style));
     } else if let Some(line) = old_findings(compared) {
-        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, harmless(&line)));
+        let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, strip_control_chars(&line)));
     }
 
     write_notes(&mut out, changes, style);
     out.push_str(&accept_text(compared, detail));
     write_verdict(&mut out, compared, style);
-    inert(&out)
+    escape_ci_commands(&out)
 }
 
 /// Writes the edits to the manifests and to the Rules.
@@ -278,27 +280,27 @@ fn write_edits(out: &mut String, changes: &Changes, style: &Style) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, CHANGES_HEADING));
     }
     for line in &changes.changed {
-        let _ = writeln!(out, "  {}", harmless(line));
+        let _ = writeln!(out, "  {}", strip_control_chars(line));
     }
 
     if !changes.rules.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, RULES_HEADING));
     }
     for (heading, diff) in rule_edits::listed(&changes.rules) {
-        let _ = writeln!(out, "  {}", harmless(&heading));
+        let _ = writeln!(out, "  {}", strip_control_chars(&heading));
         for line in &diff {
-            let _ = writeln!(out, "    {}", harmless(line));
+            let _ = writeln!(out, "    {}", strip_control_chars(line));
         }
     }
 }
 
-fn write_table(out: &mut String, table: &Table, style: &Style) {
-    let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, harmless(&table.title())));
+fn write_table(out: &mut String, table: &ChangeTable, style: &Style) {
+    let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, strip_control_chars(&table.title())));
 
     let width = table
         .rows
         .iter()
-        .map(|row| row.what.chars().count())
+        .map(|row| row.label.chars().count())
         .filter(|width| *width <= MAX_LABEL_WIDTH)
         .max()
         .unwrap_or(0);
@@ -308,49 +310,53 @@ fn write_table(out: &mut String, table: &Table, style: &Style) {
             why if row.findings.is_empty() => format!(": {why}"),
             references => format!(" {references}"),
         };
-        let words = harmless(&format!("{}{why}", row.words)).replace('\n', "\n    ");
+        let words = strip_control_chars(&format!("{}{why}", row.result)).replace('\n', "\n    ");
         let result = style.paint(paint(row.turn), words);
         // A long label gets its own line.
-        let gap = if row.what.chars().count() > width { "\n    " } else { "  " };
-        let _ = writeln!(out, "  {:width$}{gap}{result}", harmless(&row.what));
+        let gap = if row.label.chars().count() > width { "\n    " } else { "  " };
+        let _ = writeln!(out, "  {:width$}{gap}{result}", strip_control_chars(&row.label));
     }
 
     for line in &table.unchanged {
-        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, harmless(line)));
+        let _ = writeln!(out, "  {}", style.paint(Paint::Quiet, strip_control_chars(line)));
     }
 }
 
 /// Writes what did not run, what could not be tested, and the remarks.
 fn write_notes(out: &mut String, changes: &Changes, style: &Style) {
     for line in overview::coverage(changes) {
-        let _ = writeln!(out, "\n{}", harmless(&line));
+        let _ = writeln!(out, "\n{}", strip_control_chars(&line));
     }
 
     for reason in &changes.undecided {
         let has_finding =
             changes.findings.iter().any(|reported| reason.ends_with(&reported.finding.text));
         if !has_finding {
-            let label = style.paint(Paint::Odd, "not tested:");
-            let _ = writeln!(out, "\n{label} {}", harmless(reason));
+            let label = style.paint(Paint::Warning, "not tested:");
+            let _ = writeln!(out, "\n{label} {}", strip_control_chars(reason));
         }
     }
 
     if !changes.remarks.is_empty() {
         let _ = writeln!(out, "\nRemarks");
         for remark in &changes.remarks {
-            let _ = writeln!(out, "  {}", harmless(remark).replace('\n', "\n    "));
+            let _ = writeln!(out, "  {}", strip_control_chars(remark).replace('\n', "\n    "));
         }
     }
 }
 
 fn write_verdict(out: &mut String, compared: &Compared, style: &Style) {
-    let _ =
-        writeln!(out, "\n{} compared with {}", harmless(&compared.head), harmless(&compared.base));
+    let _ = writeln!(
+        out,
+        "\n{} compared with {}",
+        strip_control_chars(&compared.head),
+        strip_control_chars(&compared.base)
+    );
 
     let ending = compared.changes.exit(compared.strict);
     let paint = super::terminal::paint_of(ending.exit, is_green(&compared.changes));
-    let ending = Ending { reason: harmless(&ending.reason), ..ending };
-    let _ = writeln!(out, "{}", ending.line(|words| style.paint(paint, words)));
+    let ending = Ending { reason: strip_control_chars(&ending.reason), ..ending };
+    let _ = writeln!(out, "{}", ending.summary_line(|words| style.paint(paint, words)));
 }
 
 fn without_repeated_excerpts(mut findings: Vec<Reported>) -> Vec<Reported> {
@@ -373,12 +379,12 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
         _ => "⚠️",
     };
     let heading = Style::cut(&overview::heading(changes, &ending), LONGEST_HEADING);
-    let mut out = format!("{COMMENT_MARKER}\n### {sign} Redis: {}\n", plain(&heading));
+    let mut out = format!("{COMMENT_MARKER}\n### {sign} Redis: {}\n", escape_markdown(&heading));
 
     write_markdown_edits(&mut out, changes);
     if changes.error.is_some() {
         let extent = if changes.changes.is_empty() { "not tested" } else { "tested only in part" };
-        let _ = writeln!(out, "\nThe change was {extent}: {}", plain(&ending.reason));
+        let _ = writeln!(out, "\nThe change was {extent}: {}", escape_markdown(&ending.reason));
     }
     write_markdown_accepted(&mut out, changes);
     write_markdown_results(&mut out, compared);
@@ -393,9 +399,9 @@ pub(super) fn markdown(compared: &Compared, _: &Style) -> String {
     let _ = writeln!(
         out,
         "\n{} compared with {}. Try it yourself:\n\n```sh\n{}\n```",
-        plain(&compared.head),
-        plain(&compared.base),
-        fenced(&compared.command)
+        escape_markdown(&compared.head),
+        escape_markdown(&compared.base),
+        escape_for_fence(&compared.command)
     );
     out
 }
@@ -406,16 +412,16 @@ fn write_markdown_edits(out: &mut String, changes: &Changes) {
         let _ = writeln!(out, "\n**{CHANGES_HEADING}**\n");
     }
     for line in &changes.changed {
-        let _ = writeln!(out, "* {}", plain(line));
+        let _ = writeln!(out, "* {}", escape_markdown(line));
     }
 
     if !changes.rules.is_empty() {
         let _ = writeln!(out, "\n**{RULES_HEADING}**\n");
     }
     for (heading, diff) in rule_edits::listed(&changes.rules) {
-        let _ = writeln!(out, "* {}", plain(&heading));
+        let _ = writeln!(out, "* {}", escape_markdown(&heading));
         if !diff.is_empty() {
-            let lines: Vec<String> = diff.iter().map(|line| fenced(line)).collect();
+            let lines: Vec<String> = diff.iter().map(|line| escape_for_fence(line)).collect();
             let _ = writeln!(out, "  ```diff\n  {}\n  ```", lines.join("\n  "));
         }
     }
@@ -427,9 +433,9 @@ fn write_markdown_accepted(out: &mut String, changes: &Changes) {
             let _ = writeln!(
                 out,
                 "\n**Accepted** for {}: {}, because: {}",
-                plain(&finding.subject),
-                plain(&finding.id),
-                plain(reason)
+                escape_markdown(&finding.subject),
+                escape_markdown(&finding.id),
+                escape_markdown(reason)
             );
         }
     }
@@ -440,7 +446,7 @@ fn write_markdown_results(out: &mut String, compared: &Compared) {
     let shown = shown_findings(compared);
     let findings = findings_at(&compared.changes, &shown);
     let numbers = shared::numbers(&findings);
-    let tables = Table::all(&compared.changes, &shown, &numbers, Detail::Usual);
+    let tables = ChangeTable::build_all(&compared.changes, &shown, &numbers, Detail::Usual);
     out.push_str(&markdown_table(&tables, &findings, &numbers));
 
     if !shown.is_empty() {
@@ -451,7 +457,7 @@ fn write_markdown_results(out: &mut String, compared: &Compared) {
         out.push_str("\n</details>\n");
     }
     if let Some(line) = old_findings(compared) {
-        let _ = writeln!(out, "\n{}", plain(&line));
+        let _ = writeln!(out, "\n{}", escape_markdown(&line));
     }
 }
 
@@ -473,16 +479,16 @@ fn write_markdown_unchanged(out: &mut String, changes: &Changes) {
 /// Writes what did not run, what could not be decided, and the remarks.
 fn write_markdown_notes(out: &mut String, changes: &Changes) {
     for line in overview::coverage(changes) {
-        let _ = writeln!(out, "\n{}", plain(&line));
+        let _ = writeln!(out, "\n{}", escape_markdown(&line));
     }
     for reason in &changes.undecided {
-        let _ = writeln!(out, "\nNot decided: {}", plain(reason));
+        let _ = writeln!(out, "\nNot decided: {}", escape_markdown(reason));
     }
 
     if !changes.remarks.is_empty() {
         out.push_str("\n<details><summary>Remarks</summary>\n\n");
         for remark in &changes.remarks {
-            let _ = writeln!(out, "* {}", plain(remark));
+            let _ = writeln!(out, "* {}", escape_markdown(remark));
         }
         out.push_str("\n</details>\n");
     }
@@ -503,16 +509,25 @@ fn truncate_comment(out: &mut String) {
     out.push_str("\nThis comment is cut short. The log of the job has the whole report.\n");
 }
 
-fn markdown_table(tables: &[Table], findings: &[Reported], numbers: &Numbers) -> String {
+fn markdown_table(
+    tables: &[ChangeTable],
+    findings: &[Reported],
+    numbers: &FindingNumbers,
+) -> String {
     let mut out = String::new();
     let mut named = BTreeSet::new();
     for table in tables {
         for (index, row) in table.rows.iter().enumerate() {
-            let name = if index == 0 { plain(&table.title()) } else { String::new() };
-            let words = plain(&row.words);
+            let name = if index == 0 { escape_markdown(&table.title()) } else { String::new() };
+            let words = escape_markdown(&row.result);
             let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };
             let why = reason_with_titles(row, findings, numbers, &mut named);
-            let _ = writeln!(out, "| {name} | {} | {words} | {} |", plain(&row.what), plain(&why));
+            let _ = writeln!(
+                out,
+                "| {name} | {} | {words} | {} |",
+                escape_markdown(&row.label),
+                escape_markdown(&why)
+            );
         }
     }
     if out.is_empty() {
@@ -524,9 +539,9 @@ fn markdown_table(tables: &[Table], findings: &[Reported], numbers: &Numbers) ->
 
 /// A finding has its title and location in its first row, and only its number once it is `named`.
 fn reason_with_titles(
-    row: &Row,
+    row: &ChangeRow,
     findings: &[Reported],
-    numbers: &Numbers,
+    numbers: &FindingNumbers,
     named: &mut BTreeSet<usize>,
 ) -> String {
     let by_number: BTreeMap<usize, &Reported> =
@@ -548,22 +563,22 @@ fn reason_with_titles(
     if parts.is_empty() { row.why.clone() } else { parts.join(" ") }
 }
 
-fn markdown_finding(fault: &Shared<'_>, number: usize) -> String {
+fn markdown_finding(fault: &FindingGroup<'_>, number: usize) -> String {
     let mut finding = fault.first.finding.clone();
     let values = finding.fix.as_mut().and_then(|fix| fix.values.take());
     let mut out = format!(
         "* **{}**<br>{}",
-        plain(&shared::headline(fault.first, Some(&number))),
-        plain(&finding.to_string())
+        escape_markdown(&shared::headline(fault.first, Some(&number))),
+        escape_markdown(&finding.to_string())
     );
 
     let others = fault.other_locations();
     if !others.is_empty() {
-        let _ = write!(out, "<br>Also {}", plain(&others.join(", ")));
+        let _ = write!(out, "<br>Also {}", escape_markdown(&others.join(", ")));
     }
     // YAML must keep its lines.
     if let Some(values) = values {
-        let lines: Vec<String> = values.lines().map(fenced).collect();
+        let lines: Vec<String> = values.lines().map(escape_for_fence).collect();
         let _ = write!(out, "\n  ```yaml\n  {}\n  ```", lines.join("\n  "));
     }
     out + "\n"
@@ -599,9 +614,9 @@ pub(super) fn json(compared: &Compared, _: &Style) -> String {
 
 /// Escapes text for Markdown, also inside a table, so that it creates no link, markup or `@name`
 /// mention.
-fn plain(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let mut safe = String::new();
-    for letter in harmless(text).chars() {
+    for letter in strip_control_chars(text).chars() {
         match letter {
             '\n' | '\t' => safe.push(' '),
             '|' | '*' | '_' | '`' | '<' | '>' | '\\' | '[' | ']' | '~' | '&' | '!' => {
@@ -626,8 +641,8 @@ fn plain(text: &str) -> String {
 }
 
 /// Makes text safe inside a code fence: it becomes one line that cannot close the fence.
-fn fenced(command: &str) -> String {
-    harmless(command).replace('\n', " ").replace("```", "'''")
+fn escape_for_fence(command: &str) -> String {
+    strip_control_chars(command).replace('\n', " ").replace("```", "'''")
 }
 
 #[cfg(test)]

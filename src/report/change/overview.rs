@@ -1,7 +1,7 @@
 //! Writes the sentences about a comparison as a whole: the heading of its comment, and the list of
 //! tests that did not run.
 
-use super::tables::{folder_list, turned, what};
+use super::tables::{describe_change, folder_list, row_label};
 use crate::{
     report::style::plural,
     verdicts::{
@@ -21,7 +21,7 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     let first_unblocked = guarantees.iter().find(|change| !changes.is_blocked(change));
     let worse = if let Some(first) = first_unblocked.or(guarantees.first()) {
         let others = guarantees.len() - 1;
-        what(changes, first) + &and_more(others, &plural(others, "more guarantee"))
+        row_label(changes, first) + &and_more(others, &plural(others, "more guarantee"))
     } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
         let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
         let others = subjects.len() - 1;
@@ -52,8 +52,8 @@ fn has_only_old_faults(changes: &Changes) -> bool {
 
 /// Describes how an event got worse for a Redis.
 fn harm(changes: &Changes, change: &Change) -> String {
-    let redis = changes.worded(&change.system, &change.subject);
-    let event = what(changes, change);
+    let redis = changes.in_input_terms(&change.system, &change.subject);
+    let event = row_label(changes, change);
     if change.after == Some(Found::Fate(Fate::Loses)) && change.fate_got_worse() {
         return format!("{redis} loses writes ({event})");
     }
@@ -65,7 +65,7 @@ fn harm(changes: &Changes, change: &Change) -> String {
         .map(|index| &changes.findings[*index].finding);
     match new.min_by_key(|finding| finding.severity != Severity::Error) {
         Some(finding) => format!("{redis}: {}", finding.title()),
-        None => format!("{redis}: {} ({event})", turned(changes, change)),
+        None => format!("{redis}: {} ({event})", describe_change(changes, change)),
     }
 }
 

@@ -4,7 +4,7 @@ use crate::{
     report::{
         diagnostic::references_to,
         problem_list::{Detail, WHOLE_REPORT},
-        shared::Numbers,
+        shared::FindingNumbers,
         style::plural,
     },
     verdicts::{
@@ -22,9 +22,9 @@ const MOST_NAMES: usize = 8;
 const MOST_REASONS: usize = 3;
 
 /// The guarantees of a system, or the events of each Redis that has these results.
-pub(super) struct Table {
+pub(super) struct ChangeTable {
     owners: Vec<TableOwner>,
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<ChangeRow>,
     /// The lines for the results that need no row.
     pub(super) unchanged: Vec<String>,
 }
@@ -38,9 +38,9 @@ struct TableOwner {
 }
 
 /// Events or guarantees that have the same result for the same reason.
-pub(super) struct Row {
-    pub(super) what: String,
-    pub(super) words: String,
+pub(super) struct ChangeRow {
+    pub(super) label: String,
+    pub(super) result: String,
     /// The numbers of its findings, such as `[1] [2]`, or else the reason itself.
     pub(super) why: String,
     pub(super) turn: Turn,
@@ -48,12 +48,12 @@ pub(super) struct Row {
     pub(super) findings: Vec<usize>,
 }
 
-impl Table {
+impl ChangeTable {
     /// `shown` has the indices of the findings that the report shows, and `numbers` their numbers.
-    pub(super) fn all(
+    pub(super) fn build_all(
         changes: &Changes,
         shown: &[usize],
-        numbers: &Numbers,
+        numbers: &FindingNumbers,
         detail: Detail,
     ) -> Vec<Self> {
         let mut tables: Vec<Self> = Vec::new();
@@ -62,13 +62,13 @@ impl Table {
                 own.into_iter().partition(|change| is_unchanged(changes, change));
             let mut rows = Vec::new();
             for change in &differing {
-                let row = Row::new(changes, change, shown, numbers);
+                let row = ChangeRow::new(changes, change, shown, numbers);
                 add_row(&mut rows, row, changes, change, detail);
             }
 
             let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
             if is_one_result && let [row] = rows.as_mut_slice() {
-                row.what = "every event".into();
+                row.label = "every event".into();
             }
 
             let table = Self { owners: vec![owner], rows, unchanged: unchanged(changes, &same) };
@@ -83,7 +83,7 @@ impl Table {
 
     fn reads_like(&self, other: &Self) -> bool {
         self.unchanged == other.unchanged
-            && self.rows.iter().map(Row::cells).eq(other.rows.iter().map(Row::cells))
+            && self.rows.iter().map(ChangeRow::cells).eq(other.rows.iter().map(ChangeRow::cells))
     }
 
     /// `Deployment shop/redis in k8s/{dev, prod}`.
@@ -119,8 +119,8 @@ pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> St
     parts.join(", ")
 }
 
-impl Row {
-    fn new(all: &Changes, change: &Change, shown: &[usize], numbers: &Numbers) -> Self {
+impl ChangeRow {
+    fn new(all: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
         if change.turn == Turn::Unknown && !change.is_loss() {
@@ -130,11 +130,11 @@ impl Row {
             _ if !findings.is_empty() => references_to(&findings, numbers),
             Turn::Gone | Turn::Better => String::new(),
             Turn::AsBad if !change.findings.is_empty() => String::new(),
-            _ => all.worded(&change.system, &change.why.join("; ")),
+            _ => all.in_input_terms(&change.system, &change.why.join("; ")),
         };
         Self {
-            what: what(all, change),
-            words: turned(all, change),
+            label: row_label(all, change),
+            result: describe_change(all, change),
             why,
             turn: change.turn,
             findings,
@@ -142,7 +142,7 @@ impl Row {
     }
 
     fn cells(&self) -> [&String; 3] {
-        [&self.what, &self.words, &self.why]
+        [&self.label, &self.result, &self.why]
     }
 }
 
@@ -156,23 +156,30 @@ pub(super) fn breaks_many(changes: &Changes, system: &str) -> bool {
 }
 
 /// Adds a row, or merges it into an existing row with the same result and reason.
-fn add_row(rows: &mut Vec<Row>, mut row: Row, changes: &Changes, change: &Change, detail: Detail) {
-    let position =
-        |row: &Row| rows.iter().position(|known| known.words == row.words && known.why == row.why);
+fn add_row(
+    rows: &mut Vec<ChangeRow>,
+    mut row: ChangeRow,
+    changes: &Changes,
+    change: &Change,
+    detail: Detail,
+) {
+    let position = |row: &ChangeRow| {
+        rows.iter().position(|known| known.result == row.result && known.why == row.why)
+    };
     let is_further_reason =
-        position(&row).is_none() && rows.iter().any(|known| known.words == row.words);
+        position(&row).is_none() && rows.iter().any(|known| known.result == row.result);
     let is_one_of_many =
         change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
     if is_one_of_many && detail != Detail::Verbose {
         let why = format!("{WHOLE_REPORT} in the evidence folder says why");
-        row = Row { what: change.subject.clone(), why, findings: Vec::new(), ..row };
+        row = ChangeRow { label: change.subject.clone(), why, findings: Vec::new(), ..row };
     }
 
     match position(&row) {
         Some(index) if change.is_of_guarantee() => {
-            rows[index].what += &format!("; {}", change.subject);
+            rows[index].label += &format!("; {}", change.subject);
         }
-        Some(index) => rows[index].what += &format!(", {}", row.what),
+        Some(index) => rows[index].label += &format!(", {}", row.label),
         None => rows.push(row),
     }
 }
@@ -183,7 +190,7 @@ fn by_owner(changes: &Changes) -> Vec<(TableOwner, Vec<&Change>)> {
         let redis = match change.subject.as_str() {
             _ if change.is_of_guarantee() => None,
             "" => Some("Redis".to_owned()),
-            subject => Some(changes.worded(&change.system, subject)),
+            subject => Some(changes.in_input_terms(&change.system, subject)),
         };
         let owner = TableOwner { redis, system: change.system.clone() };
         match groups.iter_mut().find(|(known, _)| *known == owner) {
@@ -195,16 +202,16 @@ fn by_owner(changes: &Changes) -> Vec<(TableOwner, Vec<&Change>)> {
 }
 
 /// Returns the label of a row: the event, or the id and text of the guarantee.
-pub(super) fn what(all: &Changes, change: &Change) -> String {
+pub(super) fn row_label(all: &Changes, change: &Change) -> String {
     if change.is_of_guarantee() {
         format!("{} {}", change.subject, change.what)
     } else {
-        all.worded(&change.system, &change.what)
+        all.in_input_terms(&change.system, &change.what)
     }
 }
 
 /// Describes how a result differs from that of the base: `keeps all writes → LOSES writes`.
-pub(in crate::report) fn turned(all: &Changes, change: &Change) -> String {
+pub(in crate::report) fn describe_change(all: &Changes, change: &Change) -> String {
     let before = result_label(change, change.before);
     let after =
         if all.is_blocked(change) { "BLOCKED".into() } else { result_label(change, change.after) };
@@ -292,7 +299,7 @@ fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
     for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
         let Some(first) = all.first() else { continue };
         let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
-        let names: Vec<String> = all.iter().map(|change| what(changes, change)).collect();
+        let names: Vec<String> = all.iter().map(|change| row_label(changes, change)).collect();
         lines.push(format!(
             "{label}: {}",
             if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }

@@ -28,7 +28,7 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
             if let Some(log) = fetch(evidence, &stem, target.logs(&container, false)).await {
                 evidence.file(&format!("{stem}.log"), log);
             }
-            if ContainerStatus::of(pod, name).restarts > 0
+            if ContainerStatus::for_container(pod, name).restarts > 0
                 && let Some(log) = fetch(evidence, &stem, target.logs(&container, true)).await
             {
                 evidence.file(&format!("{stem}.previous.log"), log);
@@ -85,8 +85,8 @@ mod tests {
         assert_eq!(names, ["init", "redis"]);
         assert_eq!(
             (
-                ContainerStatus::of(&pod, "redis").restarts,
-                ContainerStatus::of(&pod, "init").restarts
+                ContainerStatus::for_container(&pod, "redis").restarts,
+                ContainerStatus::for_container(&pod, "init").restarts
             ),
             (2, 0)
         );

@@ -3,7 +3,7 @@
 
 use super::{
     Clock, EvidenceError,
-    writer::{self, Message},
+    writer::{self, WriterMessage},
 };
 use crate::{
     base::{
@@ -29,7 +29,7 @@ pub struct Evidence {
     folder: Arc<PathBuf>,
     clock: Clock,
     redactor: Redactor,
-    writer: Sender<Message>,
+    writer: Sender<WriterMessage>,
 }
 
 impl Evidence {
@@ -60,12 +60,12 @@ impl Evidence {
         let milliseconds = (self.clock.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut line = json!({"ms": milliseconds, "at": rfc3339(self.clock.wall()), "kind": kind});
         line["detail"] = detail;
-        self.send(Message::Line(line));
+        self.send(WriterMessage::Line(line));
     }
 
     /// Stores a file. A name that is taken gets a number, and a file over 1 MiB loses its middle.
     pub fn file(&self, name: &str, bytes: impl Into<Vec<u8>>) {
-        self.send(Message::File { name: name.into(), bytes: bytes.into() });
+        self.send(WriterMessage::File { name: name.into(), bytes: bytes.into() });
     }
 
     /// Keeps objects as a JSON file, without their passwords.
@@ -126,12 +126,12 @@ impl Evidence {
             |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
         let result = serde_json::to_value(result).map_err(|error| lost(error.into()))?;
         let (done, answer) = oneshot::channel();
-        self.send(Message::Finish { result, done });
+        self.send(WriterMessage::Finish { result, done });
         answer.await.map_err(|_| lost(std::io::Error::other("its writer has ended before")))??;
         Ok(self.folder.to_path_buf())
     }
 
-    fn send(&self, message: Message) {
+    fn send(&self, message: WriterMessage) {
         // Evidence that arrives after `close`, such as a late log, is dropped.
         if self.writer.send(message).is_err() {
             tracing::debug!(folder = %self.folder.display(), "evidence came after the end");
@@ -141,7 +141,7 @@ impl Evidence {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::writer::MOST, *};
+    use super::{super::writer::MAX_FILE_BYTES, *};
     use crate::verdicts::Outcome;
     use std::fs;
 
@@ -200,7 +200,7 @@ mod tests {
     async fn a_cut_is_declared_in_the_file_and_in_the_index() {
         let root = tempfile::tempdir().expect("a temporary folder");
         let evidence = begin(root.path());
-        evidence.file("big", vec![b'x'; MOST + 5]);
+        evidence.file("big", vec![b'x'; MAX_FILE_BYTES + 5]);
         let folder =
             evidence.close(&ScenarioResult::sample("A-1", Outcome::Passed)).await.expect("written");
         let text = fs::read_to_string(folder.join("big")).expect("read");
@@ -208,7 +208,7 @@ mod tests {
         let index: Value =
             serde_json::from_slice(&fs::read(folder.join("manifest.json")).expect("read"))
                 .expect("JSON");
-        assert_eq!(index["files"][1]["cut_from_bytes"], MOST + 5);
+        assert_eq!(index["files"][1]["cut_from_bytes"], MAX_FILE_BYTES + 5);
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ pub use folder::Evidence;
 pub use recorded::Recorded;
 pub use slug::slug;
 use std::{io, path::PathBuf};
-pub(crate) use store::{Contents, redact, redact_finding, replacement_for, reserve_run};
+pub(crate) use store::{EvidenceContents, redact, redact_finding, replacement_for, reserve_run};
 pub use store::{Store, free_mebibytes};
 
 /// Evidence cannot be kept.

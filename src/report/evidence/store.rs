@@ -101,7 +101,7 @@ pub(crate) fn reserve_run(root: &Path, clock: Clock) -> Result<String, EvidenceE
 
 /// The contents of a folder of evidence. `latest` links to the newest one with scenarios.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Contents {
+pub(crate) enum EvidenceContents {
     Scenarios,
     ReportOnly,
 }
@@ -114,11 +114,11 @@ impl Store {
     /// [`EvidenceError`] when the folder is read-only, its disk is full, or something else stands
     /// in the way.
     pub fn open(root: &Path, run_id: &str, clock: Clock) -> Result<Self, EvidenceError> {
-        Self::open_for(Contents::Scenarios, root, run_id, clock)
+        Self::open_for(EvidenceContents::Scenarios, root, run_id, clock)
     }
 
     pub(crate) fn open_for(
-        contents: Contents,
+        contents: EvidenceContents,
         root: &Path,
         run_id: &str,
         clock: Clock,
@@ -145,7 +145,7 @@ impl Store {
             .map_err(|(_, error)| unwritable(error.into()))?;
 
         let mut warnings = Vec::from_iter(prune(root, run_id).map_err(unwritable)?);
-        if contents == Contents::Scenarios
+        if contents == EvidenceContents::Scenarios
             && let Err(error) = update_latest_link(root, run_id)
         {
             warnings.push(format!(

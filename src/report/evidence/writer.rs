@@ -16,11 +16,11 @@ use std::{
 use tokio::sync::oneshot;
 
 /// The maximum size of a file, in bytes. A longer file loses its middle.
-pub(super) const MOST: usize = 1 << 20;
+pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
 /// Most bytes of a timeline.
 const MAX_TIMELINE_BYTES: u64 = 8 << 20;
 
-pub(super) enum Message {
+pub(super) enum WriterMessage {
     Line(Value),
     File { name: String, bytes: Vec<u8> },
     Finish { result: Value, done: oneshot::Sender<Result<(), EvidenceError>> },
@@ -39,7 +39,10 @@ struct EvidenceWriter {
 }
 
 /// Starts the thread. It ends when the last sender is dropped.
-pub(super) fn start(folder: &Path, redactor: Redactor) -> Result<Sender<Message>, EvidenceError> {
+pub(super) fn start(
+    folder: &Path,
+    redactor: Redactor,
+) -> Result<Sender<WriterMessage>, EvidenceError> {
     let unwritable = |cause| EvidenceError::Unwritable { path: folder.to_path_buf(), cause };
     fs::create_dir_all(folder).map_err(unwritable)?;
     let timeline = BufWriter::new(File::create(folder.join("timeline.jsonl")).map_err(unwritable)?);
@@ -64,12 +67,12 @@ pub(super) fn start(folder: &Path, redactor: Redactor) -> Result<Sender<Message>
 
 impl EvidenceWriter {
     #[expect(clippy::needless_pass_by_value, reason = "the thread owns its end of the channel")]
-    fn run(mut self, messages: Receiver<Message>) {
+    fn run(mut self, messages: Receiver<WriterMessage>) {
         while let Ok(message) = messages.recv() {
             match message {
-                Message::Line(line) => self.line(line),
-                Message::File { name, bytes } => self.file(&name, &bytes),
-                Message::Finish { result, done } => {
+                WriterMessage::Line(line) => self.line(line),
+                WriterMessage::File { name, bytes } => self.file(&name, &bytes),
+                WriterMessage::Finish { result, done } => {
                     self.close(Some(result));
                     let result = self.first_error.take().map_or(Ok(()), Err);
                     // The receiver is gone if the run is being torn down.
@@ -98,7 +101,7 @@ impl EvidenceWriter {
         let name = self.free_name(name);
         let clean = self.redactor.bytes(bytes);
         let kept = truncate_middle(&clean);
-        let original_size = if clean.len() > MOST { Some(clean.len()) } else { None };
+        let original_size = if clean.len() > MAX_FILE_BYTES { Some(clean.len()) } else { None };
 
         let path = self.folder.join(&name);
         let result =
@@ -194,12 +197,12 @@ fn hex(hash: Sha256) -> String {
 
 /// Replaces the middle of an overlong file with a line that says how much is missing.
 fn truncate_middle(bytes: &[u8]) -> Vec<u8> {
-    if bytes.len() <= MOST {
+    if bytes.len() <= MAX_FILE_BYTES {
         return bytes.to_vec();
     }
-    let missing = bytes.len() - MOST;
-    let mut kept = bytes[..MOST / 2].to_vec();
+    let missing = bytes.len() - MAX_FILE_BYTES;
+    let mut kept = bytes[..MAX_FILE_BYTES / 2].to_vec();
     kept.extend_from_slice(format!("\n[... {missing} bytes cut here ...]\n").as_bytes());
-    kept.extend_from_slice(&bytes[bytes.len() - MOST / 2..]);
+    kept.extend_from_slice(&bytes[bytes.len() - MAX_FILE_BYTES / 2..]);
     kept
 }

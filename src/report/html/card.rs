@@ -2,18 +2,17 @@
 //! evidence folded.
 
 use super::{
-    row::Row,
+    row::PageRow,
     text::{facts, place, prose, sentence},
 };
 use crate::{
     manifest::Place,
     report::{
-        Style,
+        Style, capitalize,
         causes::{Reason, reasons},
-        first_large,
-        mark::Mark,
-        problems::{Problem, Results, Source, Urgency, urgency_of_finding},
-        shared::Shared,
+        mark::OutcomeMark,
+        problems::{ProblemInputs, ProblemSource, ReportedProblem, Urgency, urgency_of_finding},
+        shared::FindingGroup,
     },
     verdicts::{Guarantee, Outcome, ScenarioResult, finding::Finding, id_order},
 };
@@ -60,13 +59,13 @@ struct CardNotes {
 
 /// Returns a card for each problem, in the order in which to fix them, and one for each reason why
 /// something was not tested.
-pub(super) fn of_run<'a>(results: &'a Results<'a>) -> Vec<Card<'a>> {
+pub(super) fn cards_for_run<'a>(results: &'a ProblemInputs<'a>) -> Vec<Card<'a>> {
     let problems = results.problems();
     let mut untested = reasons(&results.guarantees);
     untested.retain(|reason| !problems.iter().any(|problem| problem.ends(reason.scenario)));
 
-    let mut cards: Vec<Card<'a>> = problems.into_iter().map(Card::of_problem).collect();
-    cards.extend(untested.iter().map(Card::of_untested));
+    let mut cards: Vec<Card<'a>> = problems.into_iter().map(Card::from_problem).collect();
+    cards.extend(untested.iter().map(Card::from_untested));
     by_urgency(numbered(cards))
 }
 
@@ -75,8 +74,8 @@ pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
     cards
 }
 
-pub(super) fn of_faults<'a>(faults: &[Shared<'a>]) -> Vec<Card<'a>> {
-    numbered(faults.iter().map(|fault| Card::of_fault(fault, &[])).collect())
+pub(super) fn cards_for_faults<'a>(faults: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
+    numbered(faults.iter().map(|fault| Card::from_fault(fault, &[])).collect())
 }
 
 fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -102,24 +101,24 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn mark(&self) -> Mark {
+    fn mark(&self) -> OutcomeMark {
         match self.urgency {
-            Urgency::Blocker | Urgency::Error => Mark::Violated,
-            Urgency::NoVerdict => Mark::NoVerdict,
-            Urgency::NotTested => Mark::NotTested,
-            Urgency::Warning => Mark::Warning,
+            Urgency::Blocker | Urgency::Error => OutcomeMark::Violated,
+            Urgency::NoVerdict => OutcomeMark::NoVerdict,
+            Urgency::NotTested => OutcomeMark::NotTested,
+            Urgency::Warning => OutcomeMark::Warning,
         }
     }
 
-    fn of_problem(problem: Problem<'a, 'a>) -> Self {
+    fn from_problem(problem: ReportedProblem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
-            Source::Finding(fault) => Self::of_fault(fault, &problem.affected),
-            Source::Failure(Reason { scenario, .. }) | Source::Crash(scenario) => {
-                Self::of_scenario(&problem, scenario)
+            ProblemSource::Finding(fault) => Self::from_fault(fault, &problem.affected),
+            ProblemSource::Failure(Reason { scenario, .. }) | ProblemSource::Crash(scenario) => {
+                Self::from_scenario(&problem, scenario)
             }
         };
         for source in problem.sources() {
-            if let Source::Failure(reason) = source {
+            if let ProblemSource::Failure(reason) = source {
                 card.failures.push(reason.scenario);
             }
         }
@@ -138,7 +137,7 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn of_scenario(problem: &Problem<'_, '_>, scenario: &'a ScenarioResult) -> Self {
+    fn from_scenario(problem: &ReportedProblem<'_, '_>, scenario: &'a ScenarioResult) -> Self {
         let mut details = Vec::new();
         details.extend(scenario.cause.iter().map(|cause| ("log", cause.last_words.join("\n"))));
         for excerpt in scenario.errors().filter_map(|error| error.excerpt.as_ref()) {
@@ -148,14 +147,14 @@ impl<'a> Card<'a> {
         details.extend(scenario.causes().map(|cause| ("rule", cause.id.clone())));
         let card = Self::new(problem.urgency, problem.source.title(), problem.text());
         Self {
-            places: scenario.lines().collect(),
+            places: scenario.lines_to_edit().collect(),
             findings: scenario.errors().collect(),
             details,
             ..card
         }
     }
 
-    fn of_fault(fault: &Shared<'a>, affected: &[&Guarantee<'_>]) -> Self {
+    fn from_fault(fault: &FindingGroup<'a>, affected: &[&Guarantee<'_>]) -> Self {
         let reported = fault.first;
         let finding = &reported.finding;
 
@@ -186,7 +185,7 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn of_untested(reason: &Reason<'a, 'a>) -> Self {
+    fn from_untested(reason: &Reason<'a, 'a>) -> Self {
         let title = match &reason.scenario.outcome {
             Outcome::Unsupported { capability, .. } => format!("The target lacks `{capability}`"),
             _ => reason.scenario.title(),
@@ -203,23 +202,23 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn ends_a_scenario_of(&self, row: &Row<'_>) -> bool {
+    fn ends_a_scenario_of(&self, row: &PageRow<'_>) -> bool {
         self.failures
             .iter()
-            .any(|failure| row.scenarios.iter().any(|scenario| scenario.ends_like(failure)))
+            .any(|failure| row.scenarios.iter().any(|scenario| scenario.has_same_cause_as(failure)))
     }
 
-    pub(super) fn concerns(&self, row: &Row<'_>) -> bool {
+    pub(super) fn concerns(&self, row: &PageRow<'_>) -> bool {
         self.ends_a_scenario_of(row)
-            || self.guarantees.iter().any(|guarantee| row.is_of(guarantee))
+            || self.guarantees.iter().any(|guarantee| row.shows_guarantee(guarantee))
             || self.indices.iter().any(|index| row.findings.contains(index))
     }
 
     fn kind(&self) -> &'static str {
         match self.mark() {
-            Mark::Violated => "Error",
-            Mark::Warning => "Warning",
-            Mark::NoVerdict => "No verdict",
+            OutcomeMark::Violated => "Error",
+            OutcomeMark::Warning => "Warning",
+            OutcomeMark::NoVerdict => "No verdict",
             _ => "Not tested",
         }
     }
@@ -259,7 +258,7 @@ impl<'a> Card<'a> {
         CardNotes { shown, folded }
     }
 
-    fn render(&self, rows: &[&Row<'_>]) -> Markup {
+    fn render(&self, rows: &[&PageRow<'_>]) -> Markup {
         // A longer text is only in the fold.
         let lead = self
             .text
@@ -278,7 +277,9 @@ impl<'a> Card<'a> {
         let mut concerned: Vec<_> = rows.iter().copied().filter(|row| self.concerns(row)).collect();
         concerned.sort_by_cached_key(|row| row.guarantee.map(|guarantee| id_order(&guarantee.id)));
         let (blocked, affected): (Vec<_>, Vec<_>) = concerned.into_iter().partition(|row| {
-            row.mark == Mark::Blocked && self.urgency.is_error() && self.ends_a_scenario_of(row)
+            row.mark == OutcomeMark::Blocked
+                && self.urgency.is_error()
+                && self.ends_a_scenario_of(row)
         });
 
         html! {
@@ -288,7 +289,7 @@ impl<'a> Card<'a> {
                 @if says_more { p { (sentence(lead)) } }
                 @if let Some(citation) = added { p { (sentence(&citation.to_string())) } }
                 @for (name, text) in &shown {
-                    p { b { (first_large(name)) ":" } " " (prose(text)) }
+                    p { b { (capitalize(name)) ":" } " " (prose(text)) }
                 }
                 @if let Some(snippet) = &self.snippet { pre { (snippet) } }
                 p.affects {
@@ -306,7 +307,7 @@ impl<'a> Card<'a> {
 }
 
 /// Renders links to rows after `verb`. The link to a single guarantee also quotes its text.
-fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
+fn links(verb: &str, rows: &[&PageRow<'_>]) -> Markup {
     html! {
         @if !rows.is_empty() {
             span {
@@ -328,7 +329,7 @@ fn links(verb: &str, rows: &[&Row<'_>]) -> Markup {
 /// fold.
 pub(super) fn section(
     cards: &[Card<'_>],
-    rows: &[&Row<'_>],
+    rows: &[&PageRow<'_>],
     shown: usize,
     hints: Option<&str>,
 ) -> Markup {

@@ -3,7 +3,7 @@
 
 use super::{
     Page, markdown,
-    row::Row,
+    row::PageRow,
     text::{plain, prose},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 use maud::{Markup, html};
 
 /// Returns every document of the run as (element id, system, document).
-pub(super) fn each(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {
+pub(super) fn with_ids(coverage: &[Coverage]) -> impl Iterator<Item = (String, &str, &Markdown)> {
     let documents = coverage.iter().flat_map(|coverage| {
         coverage.documents.iter().map(|document| (coverage.system.as_str(), document))
     });
@@ -32,9 +32,9 @@ pub(super) fn title(document: &Markdown) -> String {
     }
 }
 
-pub(super) fn all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
+pub(super) fn render_all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
     html! {
-        @for (id, system, document) in each(coverage) {
+        @for (id, system, document) in with_ids(coverage) {
             section.document id=(id) {
                 h2 { "Document " small { (nearby(&document.path)) " · " (summary(document)) } }
                 div.card {
@@ -53,7 +53,8 @@ fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> 
     let row = |id: &str| find_row(page, system, id);
     let not_run: Vec<&str> =
         section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
-    let is_covered_by_parent = section.guarantees.is_empty() && document.covering(index).is_some();
+    let is_covered_by_parent =
+        section.guarantees.is_empty() && document.covering_section(index).is_some();
     html! {
         div.part.uncovered[document.is_uncovered(index)].covered[is_covered_by_parent] {
             div.text {
@@ -74,7 +75,7 @@ fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> 
 }
 
 /// Returns the row of a guarantee, or `None` if the guarantee was not selected for this run.
-fn find_row<'p, 'a>(page: &'p Page<'a>, system: &str, id: &str) -> Option<&'p Row<'a>> {
+fn find_row<'p, 'a>(page: &'p Page<'a>, system: &str, id: &str) -> Option<&'p PageRow<'a>> {
     page.rows().find(|row| {
         row.guarantee.is_some_and(|guarantee| guarantee.system == system && guarantee.id == id)
     })
@@ -82,7 +83,7 @@ fn find_row<'p, 'a>(page: &'p Page<'a>, system: &str, id: &str) -> Option<&'p Ro
 
 /// Renders a guarantee's verdict in one line. The browser cuts a long line at its end, so the
 /// qualifiers come before the guarantee's text.
-fn verdict(row: &Row<'_>) -> Markup {
+fn verdict(row: &PageRow<'_>) -> Markup {
     let mut parts: Vec<&str> = row.qualifiers.iter().map(String::as_str).collect();
     parts.push(&row.text);
     let text = parts.join(" · ");

@@ -5,11 +5,11 @@ use super::{
     text::{prose, sentence},
 };
 use crate::{
-    manifest::{LoadOptions, Revision, sources},
+    manifest::{GitRevision, LoadOptions, sources},
     plan::spec::System,
     report::{
-        Extras, first_large,
-        mark::Mark,
+        Extras, capitalize,
+        mark::OutcomeMark,
         style::{plural, seconds},
         survival,
     },
@@ -24,16 +24,16 @@ const COMMIT_DIGITS: usize = 10;
 
 /// Where a system comes from.
 #[derive(Debug)]
-pub(crate) struct Origin {
+pub(crate) struct SystemOrigin {
     system: String,
     /// The titles of the documents that its guarantees cite.
     documents: Vec<String>,
-    revision: Option<Revision>,
+    revision: Option<GitRevision>,
 }
 
-impl Origin {
+impl SystemOrigin {
     /// `supplied` are the files of `--with` and `--values`.
-    pub(crate) fn of<'p>(
+    pub(crate) fn new<'p>(
         system: &System,
         options: &LoadOptions,
         supplied: impl Iterator<Item = &'p PathBuf>,
@@ -50,7 +50,7 @@ impl Origin {
         if is_stored {
             let mut files = sources(&system.manifests, options);
             files.extend(supplied.cloned());
-            revision = Revision::of(&system.manifests, &files);
+            revision = GitRevision::for_files(&system.manifests, &files);
         }
         Self { system: system.name.clone(), documents, revision }
     }
@@ -74,17 +74,17 @@ pub(super) fn frame(
     facts: &Markup,
 ) -> Markup {
     let mark = match ending.exit {
-        Exit::Conformant if is_whole => Mark::Holds,
-        Exit::Conformant => Mark::Warning,
-        Exit::Violated => Mark::Violated,
-        Exit::Unusable | Exit::Bug => Mark::NoVerdict,
-        _ => Mark::Undecided,
+        Exit::Conformant if is_whole => OutcomeMark::Holds,
+        Exit::Conformant => OutcomeMark::Warning,
+        Exit::Violated => OutcomeMark::Violated,
+        Exit::Unusable | Exit::Bug => OutcomeMark::NoVerdict,
+        _ => OutcomeMark::Undecided,
     };
     html! {
         header class=(mark.class()) {
             div.title {
                 div { small { "Redis conformance report" } h1 { (name) } }
-                p.verdict { (mark.sign()) " " (first_large(verdict)) }
+                p.verdict { (mark.sign()) " " (capitalize(verdict)) }
             }
             p.reason { (sentence(&ending.reason)) }
             (facts)
@@ -92,7 +92,7 @@ pub(super) fn frame(
     }
 }
 
-pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
+pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     let run = page.run;
     let ending = run.exit();
     let redis: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
@@ -113,8 +113,8 @@ pub(super) fn of_run(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     };
 
     let is_whole = run.verdict.is_fully_tested()
-        && page.rows().all(|row| matches!(row.mark, Mark::Holds | Mark::Warning));
-    frame(&name(&page.systems()), &ending.exit.words(), &ending, is_whole, &facts)
+        && page.rows().all(|row| matches!(row.mark, OutcomeMark::Holds | OutcomeMark::Warning));
+    frame(&name(&page.systems()), &ending.exit.label(), &ending, is_whole, &facts)
 }
 
 /// Renders a named value, or nothing if the value is empty.
@@ -125,10 +125,11 @@ fn fact(name: &str, value: &Markup) -> Markup {
 /// Links to the documents on the page. A system without any has the titles that its guarantees
 /// cite.
 fn documents(extras: Extras<'_>) -> Markup {
-    let shown = document::each(extras.coverage)
+    let shown = document::with_ids(extras.coverage)
         .map(|(id, _, text)| html! { a href={ "#" (id) } { (document::title(text)) } });
-    let is_shown =
-        |origin: &&Origin| extras.coverage.iter().any(|coverage| coverage.system == origin.system);
+    let is_shown = |origin: &&SystemOrigin| {
+        extras.coverage.iter().any(|coverage| coverage.system == origin.system)
+    };
     let cited = extras
         .origins
         .iter()
@@ -141,8 +142,8 @@ fn documents(extras: Extras<'_>) -> Markup {
 }
 
 /// Renders one commit if all systems share it, or else the commit of each system.
-fn revisions(origins: &[Origin]) -> Markup {
-    let known: Vec<(&str, &Revision)> = origins
+fn revisions(origins: &[SystemOrigin]) -> Markup {
+    let known: Vec<(&str, &GitRevision)> = origins
         .iter()
         .filter_map(|origin| Some((origin.system.as_str(), origin.revision.as_ref()?)))
         .collect();
@@ -175,7 +176,7 @@ fn to_float(count: usize) -> f64 {
 fn bar(page: &Page<'_>) -> Markup {
     let counts = page.counts();
     let (guarantees, events) = page.sizes();
-    let share = |count: usize| svg::x(to_float(count) / to_float(guarantees + events));
+    let share = |count: usize| svg::percent(to_float(count) / to_float(guarantees + events));
 
     let sizes = [
         (guarantees, "guarantee"),

@@ -11,22 +11,22 @@ mod svg;
 mod text;
 
 use super::{
-    Extras, Predicted, Run, Style,
-    causes::in_order,
+    Extras, Predicted, RunReport, Style,
+    causes::sorted_guarantees,
     caveats, command_line, diagnostic,
-    mark::Mark,
+    mark::OutcomeMark,
     nearby,
-    problems::{Results, SHOWN_WHOLE},
+    problems::{ProblemInputs, SHOWN_WHOLE},
     shared,
-    style::{harmless, plural},
+    style::{plural, strip_control_chars},
     terminal::common_notes,
 };
 use crate::verdicts::{Ending, Guarantee, Reported};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use card::Card;
-pub(crate) use header::Origin;
+pub(crate) use header::SystemOrigin;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use row::{Group, Row};
+use row::{PageRow, RowGroup};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use text::{facts, plain, prose};
@@ -36,20 +36,20 @@ const SCRIPT: &str = include_str!("page.js");
 
 /// The data from which all parts of the page are rendered.
 struct Page<'a> {
-    run: &'a Run,
-    groups: Vec<Group<'a>>,
+    run: &'a RunReport,
+    groups: Vec<RowGroup<'a>>,
     cards: Vec<Card<'a>>,
     /// Notes that are reported once.
     common: BTreeSet<String>,
 }
 
 impl<'a> Page<'a> {
-    fn rows(&self) -> impl Iterator<Item = &Row<'a>> {
+    fn rows(&self) -> impl Iterator<Item = &PageRow<'a>> {
         self.groups.iter().flat_map(|group| &group.rows)
     }
 
     /// How many rows have each mark.
-    fn counts(&self) -> BTreeMap<Mark, usize> {
+    fn counts(&self) -> BTreeMap<OutcomeMark, usize> {
         let mut counts = BTreeMap::new();
         for row in self.rows() {
             *counts.entry(row.mark).or_default() += 1;
@@ -77,26 +77,26 @@ impl<'a> Page<'a> {
 }
 
 /// Writes the page of `verify` and `demo`.
-pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
-    let guarantees = in_order(&run.verdict);
-    let results = Results::of(&run.verdict);
+pub(super) fn render(run: &RunReport, extras: Extras<'_>) -> String {
+    let guarantees = sorted_guarantees(&run.verdict);
+    let results = ProblemInputs::new(&run.verdict);
     let page = Page {
         run,
         groups: row::groups(run, &guarantees, &results.findings),
-        cards: card::of_run(&results),
+        cards: card::cards_for_run(&results),
         common: common_notes(&guarantees),
     };
     let rows = Vec::from_iter(page.rows());
     let hints = diagnostic::hints(&run.verdict.hints());
     let body = html! {
         (svg::patterns())
-        (header::of_run(&page, extras))
+        (header::render(&page, extras))
         main {
             (card::section(&page.cards, &rows, SHOWN_WHOLE, hints.as_deref()))
             (row::section(&page))
             (super::exemptions::html(&run.verdict.exemptions))
             (caveats(&page, &guarantees))
-            (document::all(&page, extras.coverage))
+            (document::render_all(&page, extras.coverage))
         }
         (footer(&page))
     };
@@ -106,7 +106,7 @@ pub(super) fn render(run: &Run, extras: Extras<'_>) -> String {
 /// Writes the page of `check`.
 pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
     let ending = predicted.exit();
-    let cards = card::of_faults(&shared::group(&predicted.findings));
+    let cards = card::cards_for_faults(&shared::group(&predicted.findings));
     let deployments: Vec<&str> =
         predicted.deployments.iter().map(|deployment| deployment.name.as_str()).collect();
     let name = header::name(&deployments);
@@ -127,9 +127,9 @@ pub(super) fn comparison(
     findings: &[Reported],
     report: &str,
 ) -> String {
-    let cards = card::by_urgency(card::of_faults(&shared::group(findings)));
+    let cards = card::by_urgency(card::cards_for_faults(&shared::group(findings)));
     let body = html! {
-        (header::frame(name, &ending.exit.words(), ending, is_green, &html! {}))
+        (header::frame(name, &ending.exit.label(), ending, is_green, &html! {}))
         main {
             (card::section(&cards, &[], cards.len(), None))
             section { h2 { "The whole report" } div.card { pre { (report.trim()) } } }
@@ -152,11 +152,11 @@ fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
                 meta charset="utf-8";
                 meta http-equiv="Content-Security-Policy" content=(policy);
                 meta name="viewport" content="width=device-width";
-                title { (harmless(&plain(&format!("{name}: {}", ending.reason)))) }
+                title { (strip_control_chars(&plain(&format!("{name}: {}", ending.reason)))) }
                 style { (PreEscaped(STYLE)) }
             }
             body {
-                (PreEscaped(with_line_breaks(&harmless(&body.0)))) script { (PreEscaped(SCRIPT)) }
+                (PreEscaped(with_line_breaks(&strip_control_chars(&body.0)))) script { (PreEscaped(SCRIPT)) }
             }
         }
     };
@@ -190,8 +190,8 @@ fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     let sections = Vec::from_iter(caveats::sections(guarantees));
     let link = |guarantee: &Guarantee<'_>| {
         page.rows()
-            .find(|row| row.is_of(guarantee))
-            .map_or_else(|| html! { (guarantee.id) }, Row::link)
+            .find(|row| row.shows_guarantee(guarantee))
+            .map_or_else(|| html! { (guarantee.id) }, PageRow::link)
     };
     html! {
         @if !sections.is_empty() {

@@ -20,7 +20,7 @@ const LETTER_WIDTH: f64 = 7.0;
 /// The width of a bold letter, as in the label of a fault. Labels are truncated for this width.
 const BOLD_LETTER_WIDTH: f64 = 8.0;
 /// The gap between a line and its label, in points.
-pub(super) const BESIDE: f64 = 7.0;
+pub(super) const LABEL_GAP: f64 = 7.0;
 /// The most steps on the time axis, so that their labels fit.
 const MAX_AXIS_STEPS: u128 = 6;
 /// A longer name, such as the generated one of a pod, leaves no room to say what happens to it.
@@ -36,23 +36,23 @@ pub(super) struct Picture {
     /// The number of rows that the events' labels take.
     pub(super) flag_rows: usize,
     /// A histogram for each outcome of the writes.
-    pub(super) fates: Vec<Fate>,
+    pub(super) histograms: Vec<WriteHistogram>,
     /// RPO, RTO and the limit.
-    pub(super) measures: Vec<Measure>,
+    pub(super) measures: Vec<MeasuredSpan>,
     /// One lane for each server.
     pub(super) servers: Vec<Lane>,
     /// The period in which two masters accepted writes at once.
-    pub(super) two_masters: Option<Measure>,
+    pub(super) two_masters: Option<MeasuredSpan>,
     /// The time since the first fault.
-    pub(super) ticks: Vec<Tick>,
+    pub(super) ticks: Vec<AxisTick>,
 }
 
 /// A text at a horizontal position.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Label {
+pub(super) struct ChartLabel {
     pub(super) at: f64,
     /// Whether the text ends at the position. Otherwise it starts there.
-    pub(super) ends: bool,
+    pub(super) is_right_aligned: bool,
     pub(super) text: String,
 }
 
@@ -60,56 +60,56 @@ pub(super) struct Label {
 #[derive(Debug, PartialEq)]
 pub(super) struct Flag {
     pub(super) kind: EventKind,
-    pub(super) label: Label,
+    pub(super) label: ChartLabel,
     pub(super) row: usize,
 }
 
 /// A histogram over time of the writes with one outcome.
 #[derive(Debug, PartialEq)]
-pub(super) struct Fate {
+pub(super) struct WriteHistogram {
     /// `acknowledged`, `lost`, `refused` or `unknown`.
     pub(super) name: &'static str,
     pub(super) text: String,
     /// The heights of the bars, from 0 to 1. Together the bars span the whole width.
     pub(super) columns: Vec<f64>,
     /// The periods in which clients were writing.
-    pub(super) went_on: Vec<Part>,
+    pub(super) active_periods: Vec<XRange>,
 }
 
 /// A horizontal range, in fractions of the width.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Part {
+pub(super) struct XRange {
     pub(super) from: f64,
     pub(super) until: f64,
 }
 
 /// A period that is drawn as a labelled bracket.
 #[derive(Debug, PartialEq)]
-pub(super) struct Measure {
+pub(super) struct MeasuredSpan {
     /// `rto`, `rpo`, `limit` or `two`.
     pub(super) name: &'static str,
-    pub(super) part: Part,
+    pub(super) part: XRange,
     /// Whether the period lasts beyond the end of the chart.
     pub(super) open: bool,
-    pub(super) label: Label,
+    pub(super) label: ChartLabel,
 }
 
 /// The states of a server over time.
 #[derive(Debug, PartialEq)]
 pub(super) struct Lane {
     pub(super) name: String,
-    pub(super) stood: Vec<(State, Part)>,
+    pub(super) states: Vec<(State, XRange)>,
 }
 
 /// A labelled mark on the time axis.
 #[derive(Debug, PartialEq)]
-pub(super) struct Tick {
+pub(super) struct AxisTick {
     pub(super) at: f64,
     pub(super) text: String,
 }
 
 impl Picture {
-    pub(super) fn of(history: &History) -> Self {
+    pub(super) fn from_history(history: &History) -> Self {
         let scale = Scale(history.span);
         let (flags, flag_rows) = flags(&history.events, scale);
         let two_masters = history.two_masters.as_ref().map(|period| {
@@ -121,7 +121,7 @@ impl Picture {
             summary: summary(history),
             flags,
             flag_rows,
-            fates: history.writes.iter().flat_map(|writes| fates(writes, scale)).collect(),
+            histograms: history.writes.iter().flat_map(|writes| fates(writes, scale)).collect(),
             measures: recovery_measures(history, scale),
             servers: history.servers.iter().map(|server| lane(server, scale)).collect(),
             two_masters,
@@ -131,7 +131,7 @@ impl Picture {
 }
 
 /// Returns the brackets for the lost writes (RPO), the outage (RTO) and the recovery limit.
-fn recovery_measures(history: &History, scale: Scale) -> Vec<Measure> {
+fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
     let mut measures = Vec::new();
     if let Some(loss) = &history.loss {
         let text = if loss.total {
@@ -168,35 +168,35 @@ impl Scale {
         (since / self.0.time().as_secs_f64().max(0.001)).clamp(0.0, 1.0)
     }
 
-    fn part(self, span: Span) -> Part {
-        Part { from: self.at(span.from), until: self.at(span.until) }
+    fn part(self, span: Span) -> XRange {
+        XRange { from: self.at(span.from), until: self.at(span.until) }
     }
 
-    fn measure(self, name: &'static str, span: Span, open: bool, text: String) -> Measure {
+    fn measure(self, name: &'static str, span: Span, open: bool, text: String) -> MeasuredSpan {
         let part = self.part(span);
-        let label_width = (width(&text) + BESIDE) / MIN_CHART_WIDTH;
+        let label_width = (width(&text) + LABEL_GAP) / MIN_CHART_WIDTH;
         // The label has its row to itself. It starts with the bracket if it fits, else it ends with
         // the bracket, else it starts at the left edge.
         let (at, ends) = match part {
-            Part { from, .. } if from + label_width <= 1.0 => (from, false),
-            Part { until, .. } if label_width <= until => (until, true),
+            XRange { from, .. } if from + label_width <= 1.0 => (from, false),
+            XRange { until, .. } if label_width <= until => (until, true),
             _ => (0.0, false),
         };
-        Measure {
+        MeasuredSpan {
             name,
             part,
             open: open || span.until > self.0.until,
-            label: Label { at, ends, text },
+            label: ChartLabel { at, is_right_aligned: ends, text },
         }
     }
 }
 
-impl Label {
+impl ChartLabel {
     /// Puts a text to the right of a position if it fits there, or else on the side with more
     /// space. A text that is still too long is truncated.
     fn at(at: f64, text: &str) -> Self {
-        let right = (1.0 - at) * MIN_CHART_WIDTH - BESIDE;
-        let left = at * MIN_CHART_WIDTH - BESIDE;
+        let right = (1.0 - at) * MIN_CHART_WIDTH - LABEL_GAP;
+        let left = at * MIN_CHART_WIDTH - LABEL_GAP;
         let ends = width(text) > right && left > right;
         let room = if ends { left } else { right };
         #[expect(
@@ -207,16 +207,16 @@ impl Label {
         let letters = (room / BOLD_LETTER_WIDTH).max(1.0) as usize;
         Self {
             at,
-            ends,
+            is_right_aligned: ends,
             text: if width(text) > room { Style::cut(text, letters) } else { text.to_owned() },
         }
     }
 
     /// Returns the range of points that the label covers on the narrowest screen.
-    fn takes(&self) -> RangeInclusive<f64> {
+    fn extent(&self) -> RangeInclusive<f64> {
         let at = self.at * MIN_CHART_WIDTH;
-        let width = width(&self.text) + BESIDE;
-        if self.ends { at - width..=at } else { at..=at + width }
+        let width = width(&self.text) + LABEL_GAP;
+        if self.is_right_aligned { at - width..=at } else { at..=at + width }
     }
 }
 
@@ -226,7 +226,7 @@ fn width(text: &str) -> f64 {
 }
 
 /// Returns Sentinel's own name for an event, or `None` if it is not a Sentinel event.
-pub(super) fn sentinels_word(kind: EventKind) -> Option<&'static str> {
+pub(super) fn sentinel_event_name(kind: EventKind) -> Option<&'static str> {
     match kind {
         EventKind::Fault | EventKind::Healed | EventKind::Writable | EventKind::Ready => None,
         EventKind::SubjectivelyDown => Some("+sdown"),
@@ -260,7 +260,7 @@ fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
     let mut flags: Vec<Flag> = Vec::new();
     let mut row_count: usize = 0;
     for event in events {
-        let label = Label::at(scale.at(event.at), &flag_text(event));
+        let label = ChartLabel::at(scale.at(event.at), &flag_text(event));
         let is_free = |row: &usize| flags.iter().all(|other| is_clear_of(&label, *row, other));
         let row = (0..row_count).find(is_free).unwrap_or(row_count);
 
@@ -272,10 +272,10 @@ fn flags(events: &[Event], scale: Scale) -> (Vec<Flag>, usize) {
 
 /// Whether `label` can go into `row` without touching `other`. A line runs down from each label,
 /// and must not cross a label in a lower row.
-fn is_clear_of(label: &Label, row: usize, other: &Flag) -> bool {
-    let extent = label.takes();
+fn is_clear_of(label: &ChartLabel, row: usize, other: &Flag) -> bool {
+    let extent = label.extent();
     let line = label.at * MIN_CHART_WIDTH;
-    let other_extent = other.label.takes();
+    let other_extent = other.label.extent();
     let other_line = other.label.at * MIN_CHART_WIDTH;
 
     match other.row.cmp(&row) {
@@ -288,8 +288,8 @@ fn is_clear_of(label: &Label, row: usize, other: &Flag) -> bool {
 }
 
 /// Returns a histogram of the acknowledged writes, and one for each other outcome that occurred.
-fn fates(writes: &Writes, scale: Scale) -> Vec<Fate> {
-    let went_on: Vec<Part> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
+fn fates(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
+    let went_on: Vec<XRange> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
     let mut histograms = vec![histogram(
         "acknowledged",
         &writes.acknowledged,
@@ -313,10 +313,10 @@ fn fates(writes: &Writes, scale: Scale) -> Vec<Fate> {
     histograms
 }
 
-fn histogram(name: &'static str, bins: &[u32], text: String, went_on: &[Part]) -> Fate {
+fn histogram(name: &'static str, bins: &[u32], text: String, went_on: &[XRange]) -> WriteHistogram {
     let full_height = f64::from(peak(bins).max(1));
     let columns = bins.iter().map(|count| f64::from(*count) / full_height).collect();
-    Fate { name, text, columns, went_on: went_on.to_vec() }
+    WriteHistogram { name, text, columns, active_periods: went_on.to_vec() }
 }
 
 fn acknowledged_caption(writes: &Writes) -> String {
@@ -342,15 +342,15 @@ fn total(bins: &[u32]) -> u32 {
 fn lane(server: &Server, scale: Scale) -> Lane {
     // Pods differ at the ends of their names, so a long name loses its start.
     let reversed = |text: &str| text.chars().rev().collect::<String>();
-    let name = reversed(&Label::at(0.0, &reversed(&server.name)).text);
+    let name = reversed(&ChartLabel::at(0.0, &reversed(&server.name)).text);
     Lane {
         name,
-        stood: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect(),
+        states: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect(),
     }
 }
 
 /// Returns the ticks of the time axis: whole steps before and after the first fault.
-fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
+fn ticks(history: &History, scale: Scale) -> Vec<AxisTick> {
     let zero = history.fault();
     let step = tick_step(history.span.time());
     let mut ticks = Vec::new();
@@ -360,7 +360,7 @@ fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
         && time >= history.span.from
     {
         let text = format!("\u{2212}{}", tick_text(step, steps_before));
-        ticks.push(Tick { at: scale.at(time), text });
+        ticks.push(AxisTick { at: scale.at(time), text });
         steps_before += 1;
     }
     ticks.reverse();
@@ -368,7 +368,7 @@ fn ticks(history: &History, scale: Scale) -> Vec<Tick> {
     let mut steps_after: u32 = 0;
     while zero + step * steps_after <= history.span.until {
         let text = if steps_after == 0 { "0".into() } else { tick_text(step, steps_after) };
-        ticks.push(Tick { at: scale.at(zero + step * steps_after), text });
+        ticks.push(AxisTick { at: scale.at(zero + step * steps_after), text });
         steps_after += 1;
     }
     ticks
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn what_was_kept_shows_how_long_redis_was_missed_beside_the_limit() {
-        let picture = Picture::of(&kept());
+        let picture = Picture::from_history(&kept());
         assert_eq!(names(&picture), ["down 1.50 s (RTO)", "limit 60 s"]);
         let limit = &picture.measures[1];
         assert!(
@@ -446,7 +446,7 @@ mod tests {
             "it ends beyond the picture: {limit:?}"
         );
         assert_eq!(
-            picture.fates.iter().map(|fate| fate.text.as_str()).collect::<Vec<_>>(),
+            picture.histograms.iter().map(|fate| fate.text.as_str()).collect::<Vec<_>>(),
             ["4250 acknowledged, up to 500 a second", "50 refused"]
         );
         assert_eq!(
@@ -465,12 +465,12 @@ mod tests {
         let mut history = kept();
         history.loss = Some(Loss { span: span(1800, 2000), writes: 90, total: false });
         history.writes.as_mut().expect("writes").lost = vec![0, 90, 0, 0, 0, 0, 0, 0, 0, 0];
-        let picture = Picture::of(&history);
+        let picture = Picture::from_history(&history);
         assert_eq!(names(&picture)[0], "RPO 200 ms, 90 lost");
         assert!(
-            picture.fates.iter().any(|fate| fate.text == "90 of them lost"),
+            picture.histograms.iter().any(|fate| fate.text == "90 of them lost"),
             "{:?}",
-            picture.fates
+            picture.histograms
         );
         assert!(picture.summary.ends_with("90 acknowledged writes lost"), "{}", picture.summary);
     }
@@ -481,7 +481,7 @@ mod tests {
             loss: Some(Loss { span: span(1300, 2000), writes: 300, total: true }),
             ..kept()
         };
-        assert_eq!(names(&Picture::of(&history))[0], "total loss of 300 writes");
+        assert_eq!(names(&Picture::from_history(&history))[0], "total loss of 300 writes");
     }
 
     #[rstest]
@@ -502,7 +502,7 @@ mod tests {
             servers: vec![Server { name: "redis-0".into(), stood }],
             ..kept()
         };
-        let picture = Picture::of(&history);
+        let picture = Picture::from_history(&history);
         assert_eq!(
             picture.two_masters.expect("a band").label.text,
             "two writable masters for 812 ms"
@@ -516,7 +516,7 @@ mod tests {
 
     #[test]
     fn without_an_outage_there_is_no_bracket() {
-        let picture = Picture::of(&History { outage: None, limit: None, ..kept() });
+        let picture = Picture::from_history(&History { outage: None, limit: None, ..kept() });
         assert_eq!(names(&picture), Vec::<&str>::new());
         assert!(picture.summary.contains("clients are never without Redis"), "{}", picture.summary);
     }
@@ -534,8 +534,8 @@ mod tests {
             .collect();
         let (flags, rows) = flags(&events, Scale(span(0, 10_000)));
         let takes = |flag: &Flag| {
-            let (at, width) = (flag.label.at * wide, width(&flag.label.text) + BESIDE);
-            if flag.label.ends { (at - width, at) } else { (at, at + width) }
+            let (at, width) = (flag.label.at * wide, width(&flag.label.text) + LABEL_GAP);
+            if flag.label.is_right_aligned { (at - width, at) } else { (at, at + width) }
         };
         for (number, one) in flags.iter().enumerate() {
             assert!(one.row < rows && takes(one).0 >= 0.0 && takes(one).1 <= wide, "{one:?}");

@@ -8,25 +8,25 @@ use super::{
     text::{prose, unstressed},
 };
 use crate::{
-    report::{Run, first_large, mark::Mark, style::seconds, survival, terminal::notes},
+    report::{RunReport, capitalize, mark::OutcomeMark, style::seconds, survival, terminal::notes},
     verdicts::{Guarantee, REFUTED, Reported, ScenarioResult, is_generic, survival::Survivals},
 };
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
 /// The guarantees of a feature, or the events of a Redis.
-pub(super) struct Group<'a> {
+pub(super) struct RowGroup<'a> {
     title: String,
     system: &'a str,
-    pub(super) rows: Vec<Row<'a>>,
+    pub(super) rows: Vec<PageRow<'a>>,
     /// Lines below the rows.
     remarks: Vec<String>,
 }
 
 /// A guarantee or an event.
-pub(super) struct Row<'a> {
+pub(super) struct PageRow<'a> {
     anchor: String,
-    pub(super) mark: Mark,
+    pub(super) mark: OutcomeMark,
     /// `HA-4`, or `Pod deleted`.
     name: String,
     /// The text of the guarantee, or what happened to the writes.
@@ -46,11 +46,11 @@ pub(super) struct Row<'a> {
 /// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the
 /// test of some events, and has no row.
 pub(super) fn groups<'a>(
-    run: &'a Run,
+    run: &'a RunReport,
     guarantees: &'a [Guarantee<'a>],
     findings: &[Reported],
-) -> Vec<Group<'a>> {
-    let mut groups: Vec<Group<'a>> =
+) -> Vec<RowGroup<'a>> {
+    let mut groups: Vec<RowGroup<'a>> =
         run.verdict.survivals().iter().map(|redis| events(run, redis, findings)).collect();
     let is_only_events = |guarantee: &Guarantee<'_>| {
         is_generic(&guarantee.id)
@@ -58,13 +58,13 @@ pub(super) fn groups<'a>(
     };
     for guarantee in guarantees.iter().filter(|guarantee| !is_only_events(guarantee)) {
         let system = guarantee.system;
-        let row = Row::from_guarantee(guarantee);
+        let row = PageRow::from_guarantee(guarantee);
         match groups
             .iter_mut()
             .find(|group| group.system == system && group.title == guarantee.feature)
         {
             Some(group) => group.rows.push(row),
-            None => groups.push(Group {
+            None => groups.push(RowGroup {
                 title: guarantee.feature.to_owned(),
                 system,
                 rows: vec![row],
@@ -83,7 +83,7 @@ pub(super) fn groups<'a>(
     groups
 }
 
-fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Group<'a> {
+fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) -> RowGroup<'a> {
     let table = survival::rows(redis, findings);
     let share_a_row = table.len() < redis.results.len();
     let mut rows = Vec::new();
@@ -102,11 +102,11 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
             .iter()
             .map(|scenario| scenario.outcome.standing())
             .fold(result.standing, Ord::max);
-        rows.push(Row {
+        rows.push(PageRow {
             anchor: anchor(&[redis.system, redis.redis, event.name()]),
-            mark: Mark::of(standing, &scenarios),
-            name: if result.compose.is_some() { row.event } else { first_large(&row.event) },
-            text: first_large(&unstressed(&row.words)),
+            mark: OutcomeMark::for_scenarios(standing, &scenarios),
+            name: if result.compose.is_some() { row.event } else { capitalize(&row.event) },
+            text: capitalize(&unstressed(&row.words)),
             qualifiers: Vec::new(),
             measured: row.details.iter().map(|line| unstressed(line)).collect(),
             down: row.down,
@@ -115,7 +115,7 @@ fn events<'a>(run: &'a Run, redis: &Survivals<'a>, findings: &[Reported]) -> Gro
             findings: row.findings,
         });
     }
-    Group {
+    RowGroup {
         title: survival::name(redis),
         system: redis.system,
         rows,
@@ -129,7 +129,7 @@ fn anchor(parts: &[&str]) -> String {
     parts.join("-").replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
 }
 
-impl<'a> Row<'a> {
+impl<'a> PageRow<'a> {
     fn from_guarantee(guarantee: &'a Guarantee<'a>) -> Self {
         let scenarios = guarantee.scenarios.clone();
         let mut qualifiers = guarantee.qualifiers();
@@ -149,7 +149,7 @@ impl<'a> Row<'a> {
         });
         Self {
             anchor: anchor(&[guarantee.system, &guarantee.id]),
-            mark: Mark::of(guarantee.standing, &scenarios),
+            mark: OutcomeMark::for_scenarios(guarantee.standing, &scenarios),
             name: guarantee.id.clone(),
             text: guarantee.promise.to_owned(),
             qualifiers,
@@ -161,7 +161,7 @@ impl<'a> Row<'a> {
         }
     }
 
-    pub(super) fn is_of(&self, guarantee: &Guarantee<'_>) -> bool {
+    pub(super) fn shows_guarantee(&self, guarantee: &Guarantee<'_>) -> bool {
         self.guarantee
             .is_some_and(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
@@ -192,7 +192,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
                             " " small { (group.system) }
                         }
                     }
-                    @for row in &group.rows { (details(page, row, guarantees <= scenario::FEW)) }
+                    @for row in &group.rows { (details(page, row, guarantees <= scenario::MAX_EXPANDED)) }
                     @if !group.remarks.is_empty() {
                         ul { @for remark in &group.remarks { li { (prose(remark)) } } }
                     }
@@ -205,7 +205,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
 
 /// Renders the filter bar, which is hidden until the script shows it.
 fn filter(page: &Page<'_>) -> Markup {
-    let mut marks: Vec<Mark> = page.counts().into_keys().collect();
+    let mut marks: Vec<OutcomeMark> = page.counts().into_keys().collect();
     marks.dedup_by_key(|mark| mark.class());
     html! {
         div.filter role="search" hidden {
@@ -215,7 +215,7 @@ fn filter(page: &Page<'_>) -> Markup {
             @if marks.len() > 1 {
                 @for mark in &marks {
                     button aria-pressed="false" data-outcome=(mark.class()) {
-                        (first_large(mark.word()))
+                        (capitalize(mark.word()))
                     }
                 }
             }
@@ -227,7 +227,7 @@ fn filter(page: &Page<'_>) -> Markup {
 
 /// Renders a row with its collapsed scenarios. The id is inside the collapsed part, so that a
 /// browser expands it for a link even without the script.
-fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
+fn details(page: &Page<'_>, row: &PageRow<'_>, has_room: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted
         .max_by_key(|scenario| scenario::outage(scenario))
@@ -253,13 +253,13 @@ fn details(page: &Page<'_>, row: &Row<'_>, has_room: bool) -> Markup {
                 " " span.outage {
                     @if let Some(down) = &row.down {
                         (down)
-                        @if let Some(history) = history { (svg::sparkline(&Picture::of(history))) }
+                        @if let Some(history) = history { (svg::sparkline(&Picture::from_history(history))) }
                     }
                 }
                 " " span.word { (row.mark.word()) }
             }
             div.body id=(row.anchor) {
-                (scenario::all(page.run, &row.scenarios))
+                (scenario::render_all(page.run, &row.scenarios))
                 @if !notes.is_empty() {
                     details.fold {
                         summary { "Measurements and notes" }

@@ -1,14 +1,14 @@
 //! The scenarios below a row: what each expected and saw, the chart of its fault, and its steps.
 
 use super::{
-    picture::{Picture, sentinels_word},
+    picture::{Picture, sentinel_event_name},
     svg,
     text::{facts, place, prose, sentence},
 };
 use crate::{
     report::{
-        Run, causes::step_and_message, command_line, effects, mark::Mark, nearby, style::seconds,
-        violation,
+        RunReport, causes::step_and_message, command_line, effects, mark::OutcomeMark, nearby,
+        style::seconds, violation,
     },
     verdicts::{
         History, Outcome, ScenarioResult, Standing,
@@ -20,9 +20,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 /// A page with no more guarantees or scenarios than this, such as that of a demo, has room to
 /// unfold them.
-pub(super) const FEW: usize = 5;
+pub(super) const MAX_EXPANDED: usize = 5;
 
-pub(super) fn all(run: &Run, scenarios: &[&ScenarioResult]) -> Markup {
+pub(super) fn render_all(run: &RunReport, scenarios: &[&ScenarioResult]) -> Markup {
     html! {
         @for repetitions in group_repetitions(scenarios) {
             @for scenario in representatives(&repetitions) {
@@ -80,24 +80,24 @@ pub(super) fn outage(scenario: &ScenarioResult) -> Option<Duration> {
 
 /// Renders one of the `repetitions` of a scenario.
 fn render_scenario(
-    run: &Run,
+    run: &RunReport,
     scenario: &ScenarioResult,
     repetitions: &[&ScenarioResult],
 ) -> Markup {
     let (standing, failed_step) = ending(scenario);
     let alike = repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
-    let mark = Mark::of(standing, &[scenario]);
+    let mark = OutcomeMark::for_scenarios(standing, &[scenario]);
 
     // The cause and the fix are in the list of problems.
     let mut seen = violation::rows(scenario);
-    let has_own_failure = matches!(mark, Mark::Violated | Mark::NoVerdict);
+    let has_own_failure = matches!(mark, OutcomeMark::Violated | OutcomeMark::NoVerdict);
     seen.retain(|(name, _)| {
         let describes_failure =
             matches!(*name, "document" | "expected" | "seen" | "step" | "because");
         *name == "feature" || (has_own_failure && describes_failure)
     });
 
-    let has_room = run.verdict.scenarios.len() <= FEW;
+    let has_room = run.verdict.scenarios.len() <= MAX_EXPANDED;
     let only_steps_show_the_result =
         scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
 
@@ -139,7 +139,7 @@ fn render_scenario(
 }
 
 /// Where the scenario and its evidence are, and how to repeat it if it did not pass.
-fn location_rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
+fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let mut rows =
         vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
     rows.extend(scenario.evidence.iter().map(|folder| ("evidence folder", nearby(folder))));
@@ -156,7 +156,7 @@ fn location_rows(run: &Run, scenario: &ScenarioResult) -> Vec<(&'static str, Str
 
 /// Renders the chart of a fault with a caption and a timeline. The text has all facts of the chart.
 fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup {
-    let picture = Picture::of(history);
+    let picture = Picture::from_history(history);
     let mut states: Vec<State> =
         history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
     states.sort_unstable();
@@ -183,7 +183,7 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
                             span { (since(event.at)) }
                             div {
                                 (prose(&event.what))
-                                @if let Some(word) = sentinels_word(event.kind) { " (" (word) ")" }
+                                @if let Some(word) = sentinel_event_name(event.kind) { " (" (word) ")" }
                             }
                         }
                     }

@@ -2,7 +2,7 @@
 //! texts keep their size.
 
 use super::{
-    picture::{BESIDE, Fate, Flag, Label, Lane, Measure, Part, Picture},
+    picture::{ChartLabel, Flag, LABEL_GAP, Lane, MeasuredSpan, Picture, WriteHistogram, XRange},
     text::plain,
 };
 use crate::verdicts::history::{EventKind, State};
@@ -35,7 +35,7 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     };
     canvas.y += GAP;
     let top = canvas.y;
-    for fate in &picture.fates {
+    for fate in &picture.histograms {
         canvas.fate(fate);
     }
     for measure in &picture.measures {
@@ -50,7 +50,7 @@ pub(super) fn draw(picture: &Picture) -> Markup {
             title { "What happened over time" }
             desc { (plain(&picture.summary)) }
             @for tick in &picture.ticks {
-                line.grid x1=(x(tick.at)) x2=(x(tick.at)) y1=(top) y2=(bottom + 4) {}
+                line.grid x1=(percent(tick.at)) x2=(percent(tick.at)) y1=(top) y2=(bottom + 4) {}
             }
             @for shape in &canvas.shapes { (shape) }
             @for flag in &picture.flags { (flag_line(flag, bottom)) }
@@ -59,7 +59,7 @@ pub(super) fn draw(picture: &Picture) -> Markup {
             line.axis x1="0" x2="100%" y1=(bottom) y2=(bottom) {}
             @for tick in &picture.ticks {
                 @let anchor = tick_anchor(tick.at);
-                text.tick x=(x(tick.at)) y=(bottom + 4 + BASELINE) text-anchor=(anchor) {
+                text.tick x=(percent(tick.at)) y=(bottom + 4 + BASELINE) text-anchor=(anchor) {
                     (tick.text)
                 }
             }
@@ -80,9 +80,9 @@ fn tick_anchor(at: f64) -> &'static str {
 
 /// The acknowledged writes alone, small enough for a line of text.
 pub(super) fn sparkline(picture: &Picture) -> Markup {
-    let acknowledged = picture.fates.first().filter(|fate| !fate.columns.is_empty());
+    let acknowledged = picture.histograms.first().filter(|fate| !fate.columns.is_empty());
     html! {
-        @if let Some(Fate { columns, .. }) = acknowledged {
+        @if let Some(WriteHistogram { columns, .. }) = acknowledged {
             svg.spark width="72" height="16" viewBox={ "0 0 " (columns.len()) " 100" }
                 preserveAspectRatio="none" aria-hidden="true" {
                 path.acknowledged d=(outline(columns)) {}
@@ -95,18 +95,18 @@ pub(super) fn sparkline(picture: &Picture) -> Markup {
 pub(super) fn swatch(state: State) -> Markup {
     html! {
         svg.swatch width="26" height=(STRIP_HEIGHT) aria-hidden="true" {
-            (strip(state, Part { from: 0.0, until: 1.0 }, 0))
+            (strip(state, XRange { from: 0.0, until: 1.0 }, 0))
         }
     }
 }
 
 /// Formats a fraction of the width as a percentage.
-pub(super) fn x(share: f64) -> String {
+pub(super) fn percent(share: f64) -> String {
     format!("{:.2}%", share * 100.0)
 }
 
-fn width_percent(part: Part) -> String {
-    x((part.until - part.from).max(0.0))
+fn width_percent(part: XRange) -> String {
+    percent((part.until - part.from).max(0.0))
 }
 
 /// Defines the fill patterns for all charts of a page. Their lines keep their angle at any chart
@@ -130,12 +130,13 @@ pub(super) fn patterns() -> Markup {
 }
 
 impl Canvas {
-    fn text(&mut self, label: &Label, class: &str) {
-        let (anchor, offset) = if label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
+    fn text(&mut self, label: &ChartLabel, class: &str) {
+        let (anchor, offset) =
+            if label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };
         // A label at the left edge has no line beside it, so it needs no gap.
         let offset = if label.at == 0.0 { 0.0 } else { offset };
         self.texts.push(html! {
-            text class=(class) x=(x(label.at)) y=(self.y + BASELINE) dx=(offset)
+            text class=(class) x=(percent(label.at)) y=(self.y + BASELINE) dx=(offset)
                 text-anchor=(anchor) {
                 (label.text)
             }
@@ -144,10 +145,10 @@ impl Canvas {
     }
 
     fn name(&mut self, text: &str) {
-        self.text(&Label { at: 0.0, ends: false, text: text.to_owned() }, "name");
+        self.text(&ChartLabel { at: 0.0, is_right_aligned: false, text: text.to_owned() }, "name");
     }
 
-    fn fate(&mut self, fate: &Fate) {
+    fn fate(&mut self, fate: &WriteHistogram) {
         self.name(&fate.text);
         let height = if fate.name == "acknowledged" { 40 } else { 14 };
         let top = self.y;
@@ -163,18 +164,18 @@ impl Canvas {
                     path class=[class] d=(outline(&fate.columns)) fill=[fill] {}
                 }
             }
-            @for part in &fate.went_on {
-                line.went-on x1=(x(part.from)) x2=(x(part.until)) y1=(foot) y2=(foot) {}
+            @for part in &fate.active_periods {
+                line.went-on x1=(percent(part.from)) x2=(percent(part.until)) y1=(foot) y2=(foot) {}
             }
         });
         self.y = foot + GAP;
     }
 
-    fn measure(&mut self, measure: &Measure) {
+    fn measure(&mut self, measure: &MeasuredSpan) {
         self.text(&measure.label, measure.name);
 
-        let from = x(measure.part.from);
-        let until = x(measure.part.until);
+        let from = percent(measure.part.from);
+        let until = percent(measure.part.until);
         let top = self.y;
         let middle = top + 4;
         let foot = top + 8;
@@ -194,7 +195,7 @@ impl Canvas {
         self.y = foot + GAP;
     }
 
-    fn servers(&mut self, servers: &[Lane], two: Option<&Measure>) {
+    fn servers(&mut self, servers: &[Lane], two: Option<&MeasuredSpan>) {
         if let Some(two) = two {
             self.text(&two.label, "two");
         }
@@ -204,12 +205,12 @@ impl Canvas {
             self.name(&server.name);
             let y = self.y;
             strips
-                .push(html! { @for (state, part) in &server.stood { (strip(*state, *part, y)) } });
+                .push(html! { @for (state, part) in &server.states { (strip(*state, *part, y)) } });
             self.y += STRIP_HEIGHT + GAP;
         }
         if let Some(two) = two {
             self.shapes.push(html! {
-                rect.both x=(x(two.part.from)) width=(width_percent(two.part)) y=(top)
+                rect.both x=(percent(two.part.from)) width=(width_percent(two.part)) y=(top)
                     height=(self.y - top) {}
             });
         }
@@ -240,8 +241,8 @@ fn bar_top(fraction: f64) -> u8 {
 }
 
 /// Draws one state of a server. Height and fill distinguish the states; colour only helps.
-fn strip(state: State, part: Part, y: u32) -> Markup {
-    let from = x(part.from);
+fn strip(state: State, part: XRange, y: u32) -> Markup {
+    let from = percent(part.from);
     let wide = width_percent(part);
     html! {
         @match state {
@@ -251,7 +252,7 @@ fn strip(state: State, part: Part, y: u32) -> Markup {
             State::Replica => rect.replica x=(from) width=(wide) y=(y + 4) height="4" {},
             State::Unlinked => rect.framed x=(from) width=(wide) y=(y + 3) height="6"
                 fill="url(#unlinked)" {},
-            State::Silent => line.silent x1=(from) x2=(x(part.until))
+            State::Silent => line.silent x1=(from) x2=(percent(part.until))
                 y1=(y + STRIP_HEIGHT / 2) y2=(y + STRIP_HEIGHT / 2) {},
         }
     }
@@ -274,7 +275,7 @@ fn flag_top(flag: &Flag) -> u32 {
 }
 
 fn flag_line(flag: &Flag, bottom: u32) -> Markup {
-    let at = x(flag.label.at);
+    let at = percent(flag.label.at);
     html! {
         line class=(marker(flag.kind).0) x1=(at) x2=(at) y1=(flag_top(flag) + 7) y2=(bottom) {}
     }
@@ -283,9 +284,10 @@ fn flag_line(flag: &Flag, bottom: u32) -> Markup {
 /// Draws an event's marker and label at the top of its line.
 fn flag_label(flag: &Flag) -> Markup {
     let (class, sign) = marker(flag.kind);
-    let (anchor, offset) = if flag.label.ends { ("end", -BESIDE) } else { ("start", BESIDE) };
+    let (anchor, offset) =
+        if flag.label.is_right_aligned { ("end", -LABEL_GAP) } else { ("start", LABEL_GAP) };
     html! {
-        svg class=(class) x=(x(flag.label.at)) y=(flag_top(flag) + 7) width="1" height="1"
+        svg class=(class) x=(percent(flag.label.at)) y=(flag_top(flag) + 7) width="1" height="1"
             overflow="visible" {
             path d=(sign) {}
             text x=(offset) y="4.5" text-anchor=(anchor) { (plain(&flag.label.text)) }

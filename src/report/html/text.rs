@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::Place,
-    report::{first_large, nearby},
+    report::{capitalize, nearby},
     verdicts::title::capitalized,
 };
 use maud::{Markup, html};
@@ -60,7 +60,7 @@ pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
     html! {
         @if !rows.is_empty() {
             dl.facts { @for same in rows.chunk_by(|one, next| one.0 == next.0) {
-                dt { (first_large(same[0].0)) }
+                dt { (capitalize(same[0].0)) }
                 @for (name, text) in same {
                     dd { @match *name {
                         "log" | "values" | "source" | "run again" => pre { (text) },

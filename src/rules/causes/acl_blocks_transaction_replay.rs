@@ -1,11 +1,11 @@
 //! Redis drops the transactions in its append-only file, because the default user may not run them.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "acl-blocks-transaction-replay",
     title: "An ACL makes Redis drop the transactions in its append-only file",
     explanation: "Redis checks the transactions in its append-only file against the ACL of the \
@@ -14,10 +14,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Give the default user all permissions and keep it disabled: `user default off ~* &* \
           +@all`.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
     let denial = context.new_log()?.find(Logged::ReplayDenied)?;
 

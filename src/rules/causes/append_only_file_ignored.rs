@@ -1,8 +1,8 @@
 //! A change turns off the append-only file, which has the only copy of the data.
 
-use crate::rules::{Category, Rule, context::Context, explanation::Explanation, logs};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation, logs};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "append-only-file-ignored",
     title: "The change turns off the append-only file, which has the only copy of the data",
     category: Category::DataLeftBehind,
@@ -11,10 +11,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Before the rollout, run `CONFIG SET save '3600 1'` on every Redis, so that it saves a \
           snapshot when it stops.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let is_turned_off = old.persistence.append_only && !new.persistence.append_only;
     if !is_turned_off {

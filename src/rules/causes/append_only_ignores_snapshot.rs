@@ -2,11 +2,13 @@
 //! only a snapshot.
 
 use crate::{
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::{events::Needs, wordings::Logged},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::{events::EventNeeds, wordings::Logged},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "append-only-ignores-snapshot",
     title: "Redis starts without loading its snapshot",
     category: Category::DataLeftBehind,
@@ -23,11 +25,11 @@ pub(super) const RULE: Rule = Rule {
          /data/dump.rdb], volumeMounts: [{name: data, mountPath: /data}]}]}\nredis.conf: \
          appendonly no",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let is_restore = context.observation.event?.spec().needs == Needs::Restore;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let is_restore = context.observation.event?.spec().needs == EventNeeds::Restore;
     if is_restore {
         let shard = context.shard()?;
         let snapshot_name = shard.config.get("dbfilename").map_or("dump.rdb", String::as_str);
@@ -50,9 +52,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(place).quote(log.find(Logged::AppendOnlyCreated)))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (append_only, _) = facts.persistence()?;
-    let snapshot_name = facts.known("dbfilename", "dump.rdb")?;
+    let snapshot_name = facts.known_setting("dbfilename", "dump.rdb")?;
     let explanation = explain_ignored_backup(facts, append_only, snapshot_name)?;
     Some(explanation.fails(facts.start_source()))
 }
@@ -60,7 +62,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// Explains why a Redis with these settings does not load the snapshot that the manifests restore.
 /// Returns `None` if they restore none, or if Redis loads it.
 fn explain_ignored_backup(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     append_only: bool,
     snapshot_name: &str,
 ) -> Option<Explanation> {
@@ -84,5 +86,5 @@ fn explain_ignored_backup(
 
     let why = format!("Redis ignores the {} that {} restores: {reason}", restore.file, restore.by);
     let evidence = vec![format!("the restore is at {}", restore.place)];
-    Some(Explanation { evidence, ..facts.warn_of(setting, why).fix(fix) })
+    Some(Explanation { evidence, ..facts.warn_at_setting(setting, why).fix(fix) })
 }

@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::result::SymptomKind,
     verdicts::{finding::Finding, rule_ids},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_EVERYSEC,
     title: "A power cut loses the writes since the last sync",
     category: Category::DataRisk,
@@ -16,17 +18,21 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `appendfsync always` if no write may be lost. Each write then waits for the disk.",
     confirm,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "appendfsync everysec loses the writes since the last sync at a power cut, up to 2 s";
-    unsynced(context, "everysec", why)
+    explain_unsynced_writes(context, "everysec", why)
 }
 
 /// Explains writes that a power cut lost because they were not synced yet. Returns `None` unless
 /// `appendfsync` is set to `policy`.
-pub(super) fn unsynced(context: &Context<'_>, policy: &str, why: &str) -> Option<Explanation> {
+pub(super) fn explain_unsynced_writes(
+    context: &SymptomContext<'_>,
+    policy: &str,
+    why: &str,
+) -> Option<Explanation> {
     let shard = context.shard()?;
     let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
     if !shard.persistence.append_only || !is_lost_in_flight {
@@ -44,6 +50,6 @@ pub(super) fn unsynced(context: &Context<'_>, policy: &str, why: &str) -> Option
     Some(Explanation { evidence, ..context.explain(why).at(place) })
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("appendfsync", "always")
 }

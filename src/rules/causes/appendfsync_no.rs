@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::APPENDFSYNC_NO,
     title: "Redis leaves it to the kernel when writes reach the disk",
     category: Category::DataRisk,
@@ -19,15 +21,15 @@ pub(super) const RULE: Rule = Rule {
     confirm,
     example: Some(["redis.conf: appendfsync no", "redis.conf: appendfsync everysec"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let why = "appendfsync no never syncs, so a power cut loses up to 30 s of writes";
-    super::appendfsync_everysec::unsynced(context, "no", why)
+    super::appendfsync_everysec::explain_unsynced_writes(context, "no", why)
 }
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let config = &facts.redis.server.config;
     if !config.is_on("appendonly", false) {
         return Vec::new();
@@ -36,20 +38,20 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     match config.value("appendfsync") {
         Some("no") => {
             let why = "a power cut may lose 30 s of writes: appendfsync is no";
-            vec![facts.warn_of("appendfsync", why).of_event(Event::PowerCut)]
+            vec![facts.warn_at_setting("appendfsync", why).for_event(Event::PowerCut)]
         }
         Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
             // No event can refute this, because none cuts the power during a save.
             let why = "a power cut during a save may lose writes in spite of appendfsync always: \
                        no-appendfsync-on-rewrite is on";
             let fix = "Set `no-appendfsync-on-rewrite no`.";
-            vec![facts.warn_of("no-appendfsync-on-rewrite", why).fix(fix)]
+            vec![facts.warn_at_setting("no-appendfsync-on-rewrite", why).fix(fix)]
         }
         _ => Vec::new(),
     }
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     match facts.redis.server.config.value("appendfsync") {
         Some("always") => facts.configure("no-appendfsync-on-rewrite", "no"),
         _ => facts.configure("appendfsync", "always"),

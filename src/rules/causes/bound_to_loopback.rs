@@ -1,17 +1,17 @@
 //! Redis listens only inside its own pod.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{
-        Container, Source,
+        Container, FactSource,
         compose::is_loopback,
         roles::{Server, Setting},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::State,
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::view::MemberState,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "bound-to-loopback",
     title: "Redis listens only inside its own pod",
     explanation: "With `bind 127.0.0.1`, as in the example redis.conf, Redis accepts no \
@@ -20,12 +20,12 @@ pub(super) const RULE: Rule = Rule {
     confirm,
     check,
     example: Some(["redis.conf: bind 127.0.0.1 -::1", "redis.conf: bind 0.0.0.0"]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let member = context.member()?;
-    let is_unreachable = context.is_down() && matches!(member.state, State::Silent(_));
+    let is_unreachable = context.is_down() && matches!(member.state, MemberState::Silent(_));
     if !is_unreachable {
         return None;
     }
@@ -36,11 +36,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
 
     let text = "its own clients may reach it there, but the test client has another address";
-    let assumption = Assumption::hindering(Kind::Invented, "the test client", text);
-    Some(explanation.rests_on(Source::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")))
+    let assumption = Assumption::hindering(AssumptionKind::Invented, "the test client", text);
+    Some(explanation.rests_on(FactSource::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let explanation = explain(server)?;
     if has_local_clients(facts, server) {
@@ -74,7 +74,7 @@ pub(crate) fn loopback_bind(server: &Server) -> Option<&Setting> {
 }
 
 /// Whether clients may reach the server from a sidecar, from the host or through a Unix socket.
-fn has_local_clients(facts: &Facts<'_>, server: &Server) -> bool {
+fn has_local_clients(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let Some(workload) = facts.workload(server) else { return false };
     if workload.containers().any(|container| may_be_client_sidecar(&container, server)) {
         return true;

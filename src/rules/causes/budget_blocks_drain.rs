@@ -2,10 +2,10 @@
 
 use crate::{
     manifest::{Object, Workload, selector},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "budget-blocks-drain",
     title: "A PodDisruptionBudget allows no eviction",
     explanation: "A node with such a pod cannot be drained. Cluster upgrades wait, or kill the \
@@ -16,10 +16,10 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {minAvailable: 3}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {minAvailable: 2}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let mut budgets = facts.redis.budgets.iter().filter_map(|key| facts.set.get(key));
     let budget = budgets.find(|budget| allows_no_eviction(facts, budget))?;
 
@@ -28,9 +28,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Whether the budget needs every pod that it selects. `false` if their number is not known.
-fn allows_no_eviction<'a>(facts: &Facts<'a>, budget: &'a Object) -> bool {
+fn allows_no_eviction<'a>(facts: &ManifestFacts<'a>, budget: &'a Object) -> bool {
     let spec = &budget.json["spec"];
-    let candidates = facts.set.candidates(budget);
+    let candidates = facts.set.selectable_workloads(budget);
     let selected = candidates
         .iter()
         .filter(|workload| selector::matches(&spec["selector"], workload.labels()));

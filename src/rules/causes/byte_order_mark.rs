@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "byte-order-mark",
     title: "A config file begins with a byte-order mark",
     explanation: "Some editors begin a UTF-8 file with an invisible byte-order mark. Redis takes \
@@ -16,13 +16,13 @@ pub(super) const RULE: Rule = Rule {
     check,
     example: Some(["redis.conf: \"\\ufeffmaxmemory 1gb\"", "redis.conf: maxmemory 1gb"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = super::container_does_not_start::refused(context, BYTE_ORDER_MARK)?;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let crash = super::container_does_not_start::explain_refused_line(context, BYTE_ORDER_MARK)?;
     Some(Explanation {
         why: "Redis does not start: its config file begins with a byte-order mark".into(),
         evidence: vec![crash.why],
@@ -30,14 +30,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     })
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let setting =
         facts.redis.server.config.names().find(|name| name.starts_with(BYTE_ORDER_MARK))?;
     let why = "Redis would refuse to start: its config file begins with a byte-order mark";
-    Some(facts.warn_of(setting, why).fails(facts.start_source()))
+    Some(facts.warn_at_setting(setting, why).fails(facts.start_source()))
 }
 
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let marked_line = check(facts).and_then(|explanation| explanation.place);
     let place = marked_line.or_else(|| finding.place.clone())?;
     Some(vec![Edit::replace(&place, "", BYTE_ORDER_MARK, "")])

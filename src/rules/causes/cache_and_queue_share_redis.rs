@@ -1,9 +1,9 @@
 //! One Redis with an eviction policy serves both as a cache and as a queue.
 
-use super::eviction_drops_data::{evicting_policy, is_shared};
-use crate::rules::{Category, Facts, Rule, explanation::Explanation};
+use super::eviction_drops_data::{evicting_policy, is_cache_and_queue};
+use crate::rules::{Category, CauseRule, ManifestFacts, explanation::Explanation};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cache-and-queue-share-redis",
     title: "One Redis that evicts serves as a cache and as a queue",
     category: Category::Eviction,
@@ -17,19 +17,19 @@ pub(super) const RULE: Rule = Rule {
         "application: {CACHE_URL: 'redis://redis/0', CELERY_BROKER_URL: \
          'amqp://rabbit'}\nredis.conf: |\n  maxmemory 1gb\n  maxmemory-policy allkeys-lru",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some(policy) = evicting_policy(facts) else { return Vec::new() };
-    if !is_shared(facts) {
+    if !is_cache_and_queue(facts) {
         return Vec::new();
     }
 
     let why = format!(
         "a cache that fills this Redis would evict the jobs of its queue: the policy is {policy}"
     );
-    let mut explanation = facts.warn_of("maxmemory-policy", why);
+    let mut explanation = facts.warn_at_setting("maxmemory-policy", why);
     if let Some(cache) = &facts.usage.cache {
         explanation.evidence.push(format!("Redis is used as {cache}"));
     }

@@ -3,13 +3,13 @@
 use crate::{
     manifest::{
         Edit,
-        applications::{Origin, Use},
+        applications::{Use, UseOrigin},
     },
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cache-without-eviction",
     title: "A full cache refuses writes",
     category: Category::CacheNeed,
@@ -23,24 +23,24 @@ pub(super) const RULE: Rule = Rule {
          maxmemory-policy allkeys-lru",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let refuses_writes_when_full = facts.redis.maxmemory().flatten().is_some()
-        && facts.known("maxmemory-policy", "noeviction") == Some("noeviction");
+        && facts.known_setting("maxmemory-policy", "noeviction") == Some("noeviction");
     if !refuses_writes_when_full || facts.usage.kind() != Some(Use::Cache) {
         return Vec::new();
     }
 
     let why = "a full cache would refuse writes: its maxmemory-policy is noeviction";
-    let policy_line = Facts::setting(&facts.redis.server, "maxmemory-policy");
-    vec![facts.warn_of("maxmemory", why).at(policy_line)]
+    let policy_line = ManifestFacts::setting(&facts.redis.server, "maxmemory-policy");
+    vec![facts.warn_at_setting("maxmemory", why).at(policy_line)]
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let use_is_guessed =
-        facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Name);
+        facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == UseOrigin::Name);
     // Even if the use is stated, another client may keep jobs in this Redis.
     if facts.usage.needs_data() || use_is_guessed {
         return None;

@@ -1,12 +1,14 @@
 //! The official image starts as root, and the container drops a capability that root needs.
 
 use crate::{
-    manifest::{Container, Family, ImageRef, Source, compose::has_owner_of_image, json::text},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{
+        Container, FactSource, ImageFamily, ImageRef, compose::has_owner_of_image, json::text,
+    },
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, wordings::Logged},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "capability-dropped",
     title: "The image needs a capability that the container drops",
     explanation: "The entry point of the official images starts as root, looks through the data \
@@ -22,7 +24,7 @@ pub(super) const RULE: Rule = Rule {
         "container: {securityContext: {capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE, \
          SETGID, SETUID]}}}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const CAPABILITIES_FIELD: &str = "securityContext/capabilities";
@@ -33,7 +35,7 @@ struct CapabilityProblem {
     exits_at_first_start: bool,
 }
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = find_problem(context.facts)?;
     if context.server().id != context.facts.redis.server.id {
         return None;
@@ -47,9 +49,9 @@ fn is_permission_error(line: &str) -> bool {
     Logged::NotPermitted.is_in(line) || line.to_lowercase().contains("operation not permitted")
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let problem = find_problem(facts)?;
-    let explanation = facts.warn_at(CAPABILITIES_FIELD, problem.why);
+    let explanation = facts.warn_at_field(CAPABILITIES_FIELD, problem.why);
     if !problem.exits_at_first_start {
         return Some(explanation);
     }
@@ -58,16 +60,16 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let source = if facts.is_compose(server) {
         let [_, newest_version] = server.id.image.versions();
         let is_known_build = newest_version <= (7, 2);
-        Source::written_if(is_known_build, "this build of the image always switches its user")
+        FactSource::written_if(is_known_build, "this build of the image always switches its user")
     } else {
-        Source::inferred("the cluster assigns no user to the pod")
+        FactSource::inferred("the cluster assigns no user to the pod")
     };
     Some(explanation.fails(source))
 }
 
 /// Returns the problem that the container's capabilities cause in an official image, if any.
-fn find_problem(facts: &Facts<'_>) -> Option<CapabilityProblem> {
-    facts.value(CAPABILITIES_FIELD)?;
+fn find_problem(facts: &ManifestFacts<'_>) -> Option<CapabilityProblem> {
+    facts.field_value(CAPABILITIES_FIELD)?;
     let server = &facts.redis.server;
     let image = &server.id.image;
     let container = facts.container(server)?;
@@ -77,7 +79,7 @@ fn find_problem(facts: &Facts<'_>) -> Option<CapabilityProblem> {
 
     let [_, (newest_major, _)] = image.versions();
     let always_switches_user = entry_point_starts_server(&container, image)
-        && (image.family() == Some(Family::Valkey) || newest_major < 8);
+        && (image.family() == Some(ImageFamily::Valkey) || newest_major < 8);
     let can_switch_user = container.has_capability("SETUID") && container.has_capability("SETGID");
     if always_switches_user && !can_switch_user {
         let why = "its entry point exits, because it cannot switch from root without the \
@@ -100,7 +102,7 @@ fn find_problem(facts: &Facts<'_>) -> Option<CapabilityProblem> {
         return Some(CapabilityProblem { why, exits_at_first_start: false });
     }
 
-    let stays_root = !can_switch_user && image.family() == Some(Family::Redis);
+    let stays_root = !can_switch_user && image.family() == Some(ImageFamily::Redis);
     let writes_to_data = facts.redis.data.dir == "/data" && (append_only || saves_snapshots);
     if !stays_root || !writes_to_data {
         return None;
@@ -118,11 +120,13 @@ fn entry_point_starts_server(container: &Container<'_>, image: &ImageRef) -> boo
         || first_argument.starts_with('-')
         || first_argument.ends_with(".conf");
     // Valkey's entry point knows the server only by its own name.
-    let is_alias = image.family() == Some(Family::Valkey) && first_argument == "redis-server";
+    let is_alias = image.family() == Some(ImageFamily::Valkey) && first_argument == "redis-server";
     !replaces_entry_point && is_for_server && !is_alias
 }
 
-fn starts_as_root(facts: &Facts<'_>) -> bool {
-    facts.value("securityContext/runAsUser").is_none_or(|user| *user == 0)
-        && facts.value("securityContext/runAsNonRoot").is_none_or(|non_root| *non_root == false)
+fn starts_as_root(facts: &ManifestFacts<'_>) -> bool {
+    facts.field_value("securityContext/runAsUser").is_none_or(|user| *user == 0)
+        && facts
+            .field_value("securityContext/runAsNonRoot")
+            .is_none_or(|non_root| *non_root == false)
 }

@@ -2,12 +2,12 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, capacity::size, result::Limit, wordings::Logged},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "claim-too-small",
     title: "The claim cannot hold a full data set and its rewrite",
     explanation: "Redis writes a new snapshot or append-only file before it deletes the old one. \
@@ -19,30 +19,30 @@ pub(super) const RULE: Rule = Rule {
     confirm,
     example: Some(["redis.conf: maxmemory 2gb", "redis.conf: maxmemory 256mb"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const GIBIBYTE: u64 = 1 << 30;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let capacity = context.limit(Limit::Claim)?;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let capacity = context.capacity_at_limit(CapacityLimit::Claim)?;
     let (claim_bytes, place) = context.redis()?.claim_size(context.facts.set)?;
     let log_line = context.observation.logged(Logged::NoSpace);
 
     let maxmemory_note = match capacity.maxmemory_bytes {
-        Some(bytes) => format!("; maxmemory is {}", size(bytes)),
+        Some(bytes) => format!("; maxmemory is {}", format_size(bytes)),
         None => String::new(),
     };
     let why = format!(
         "the claim of {} cannot hold the data set and its rewrite{maxmemory_note}",
-        size(claim_bytes)
+        format_size(claim_bytes)
     );
     let error = capacity.reply.as_deref().or(log_line);
     let is_predicted = capacity.predicted_for_bytes.is_some();
     Some(context.explain(why).at(place).quote(error).predicted_if(is_predicted))
 }
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let redis = facts.redis;
     let Some(maxmemory) = redis.maxmemory().flatten() else { return Vec::new() };
     let Some((claim_bytes, place)) = redis.claim_size(facts.set) else { return Vec::new() };
@@ -55,14 +55,14 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 
     let why = format!(
         "the claim of {} may not hold a full data set and its rewrite: maxmemory is {}",
-        size(claim_bytes),
-        size(maxmemory)
+        format_size(claim_bytes),
+        format_size(maxmemory)
     );
-    vec![Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)]
+    vec![Explanation::new(&redis.server, why).at(place).for_event(Event::DiskFull)]
 }
 
 /// Makes the claim three times as large as the largest data set.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (claim_bytes, place) = facts.redis.claim_size(facts.set)?;
     let maxmemory = facts.redis.maxmemory().flatten();
     let data_bytes = maxmemory.or(facts.redis.memory_limit(facts.set)).unwrap_or(claim_bytes);

@@ -2,13 +2,13 @@
 //!
 //! The `gate` command detects this itself, so the rule has only its texts.
 
-use crate::{rules::Rule, verdicts::rule_ids};
+use crate::{rules::CauseRule, verdicts::rule_ids};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::CLIENT_LEAVES_DATA,
     title: "The change sends clients to another Redis or database",
     explanation: "A client gets another address or database, or its Service leads to another \
                   Redis. Its keys and queued jobs stay in the old one.",
     fix: "Copy the data first, or let the workers empty the old queue.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };

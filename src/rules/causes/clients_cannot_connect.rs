@@ -1,11 +1,11 @@
 //! Redis is healthy and clients cannot write to it.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation},
+    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "clients-cannot-connect",
     title: "Redis is healthy, but clients cannot write to it",
     category: Category::Client,
@@ -14,10 +14,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
     fix: "Check the Service's selector and `targetPort`, the announced addresses and the network \
           policies.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
     let route = &context.observation.route;
     let why = format!("Redis is running, but not reachable for writes through {route}");

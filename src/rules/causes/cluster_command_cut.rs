@@ -1,13 +1,15 @@
 //! A line break separates `redis-cli --cluster create` from its nodes.
 
-use super::cluster_not_formed::{blame, formed_by_run, name_of, setups};
+use super::cluster_not_formed::{
+    explain_formed_by_run, point_at_setup, setup_candidates, setup_name,
+};
 use crate::{
-    manifest::{Source, Workload, roles::Command},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{FactSource, Workload, roles::ScriptCommand},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-command-cut",
     title: "A line break cuts the command that forms the cluster",
     explanation: "A shell ends a command at a line break, and takes the next node for a program. \
@@ -22,44 +24,44 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: cluster-enabled yes\njob: |\n  redis-cli --cluster create \\\n  \
          redis-0.redis:6379 redis-1.redis:6379 redis-2.redis:6379",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// `redis-cli --cluster create` refuses fewer nodes.
 const MIN_CLUSTER_NODES: usize = 3;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::ClusterNotFormed {
         return None;
     }
     let facts = context.facts;
     let (job_name, _) = context.observation.failed_job.as_ref()?;
-    let is_cut = setups(facts)
+    let is_cut = setup_candidates(facts)
         .any(|setup| setup.object.name() == job_name && has_cut_command(facts, &setup));
     if !is_cut {
         return None;
     }
 
     // The command fails before it uses any address, so no assumption about addresses applies.
-    let explanation = formed_by_run(context)?;
+    let explanation = explain_formed_by_run(context)?;
     Some(Explanation { fix: None, sources: Vec::new(), ..explanation })
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.redis.is_cluster() {
         return None;
     }
-    let setup = setups(facts).find(|setup| has_cut_command(facts, setup))?;
+    let setup = setup_candidates(facts).find(|setup| has_cut_command(facts, setup))?;
 
     let why = format!(
         "{} would fail: a line break ends `redis-cli --cluster create` before its addresses",
-        name_of(&setup)
+        setup_name(&setup)
     );
-    Some(blame(facts.warn(why), &setup).fails(Source::Written))
+    Some(point_at_setup(facts.warn(why), &setup).fails(FactSource::Written))
 }
 
 /// Whether the workload has a Redis image, and a `--cluster create` that a line break cuts short.
-fn has_cut_command(facts: &Facts<'_>, setup: &Workload<'_>) -> bool {
+fn has_cut_command(facts: &ManifestFacts<'_>, setup: &Workload<'_>) -> bool {
     if setup.containers().all(|container| container.image().family().is_none()) {
         return false;
     }
@@ -67,7 +69,7 @@ fn has_cut_command(facts: &Facts<'_>, setup: &Workload<'_>) -> bool {
 }
 
 /// Whether `command` creates a cluster from too few nodes, and `next` begins with an address.
-fn is_cut_between(command: &Command, next: &Command) -> bool {
+fn is_cut_between(command: &ScriptCommand, next: &ScriptCommand) -> bool {
     // A variable may expand to further nodes.
     let has_variable = command.words.iter().any(|word| word.contains('$'));
     if !command.is_redis_cli() || has_variable {

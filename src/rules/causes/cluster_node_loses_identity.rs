@@ -1,11 +1,11 @@
 //! A cluster node restarts without its `nodes.conf`.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::View,
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::view::HealthView,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-node-loses-identity",
     title: "A cluster node forgets its identity at a restart",
     explanation: "`nodes.conf` holds the id, slots and peers of a node. Without it the node \
@@ -18,10 +18,10 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: cluster-enabled yes\nvolume: {emptyDir: {}, persistentVolumeClaim: null}",
         "redis.conf: cluster-enabled yes",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
@@ -37,23 +37,23 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         member.pod
     );
     let explanation = Explanation::new(server, why)
-        .at(Facts::setting(server, "cluster-config-file"))
-        .quote(context.cluster_down());
-    Some(explanation.roles(view).endangers_data())
+        .at(ManifestFacts::setting(server, "cluster-config-file"))
+        .quote(context.cluster_down_error());
+    Some(explanation.with_roles(view).endangers_data())
 }
 
 /// Whether any Redis in the view lists this node id in `CLUSTER NODES`.
-fn knows_node(view: &View, node_id: &str) -> bool {
+fn knows_node(view: &HealthView, node_id: &str) -> bool {
     view.redis().flat_map(|(_, redis)| &redis.cluster).any(|node| node.id == node_id)
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_cluster = facts.known("cluster-enabled", "no")? == "yes";
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let is_cluster = facts.known_setting("cluster-enabled", "no")? == "yes";
     if !is_cluster || facts.redis.data.volume.outlives_the_pod() {
         return None;
     }
     // An absolute path may lead out of the data directory, to another volume.
-    if facts.known("cluster-config-file", "")?.starts_with('/') {
+    if facts.known_setting("cluster-config-file", "")?.starts_with('/') {
         return None;
     }
 

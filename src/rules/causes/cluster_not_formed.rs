@@ -4,14 +4,14 @@
 //! is none, or if it fails, the test run forms the cluster itself and reports this finding.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
-    manifest::{Edit, Place, Source, Workload, roles::Command},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Log, result::SymptomKind},
+    base::assumption::{Assumption, AssumptionKind},
+    manifest::{Edit, FactSource, Place, Workload, roles::ScriptCommand},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::{observation::ContainerLog, result::SymptomKind},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-not-formed",
     title: "The nodes are not joined into a cluster",
     explanation: "Cluster nodes refuse all writes until they are joined and have slots. The run \
@@ -21,12 +21,12 @@ pub(super) const RULE: Rule = Rule {
           answers.",
     confirm,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     match context.symptom.kind {
-        SymptomKind::ClusterNotFormed => formed_by_run(context),
+        SymptomKind::ClusterNotFormed => explain_formed_by_run(context),
         SymptomKind::OutsideCluster { node } => {
             explain_node_outside_cluster(context, &context.observation.outside_cluster[node])
         }
@@ -34,7 +34,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
 }
 
-fn explain_node_outside_cluster(context: &Context<'_>, workload: &str) -> Option<Explanation> {
+fn explain_node_outside_cluster(
+    context: &SymptomContext<'_>,
+    workload: &str,
+) -> Option<Explanation> {
     let nodes = &context.facts.roles.redis;
     let node = nodes.iter().find(|redis| redis.server.id.workload.to_string() == workload)?;
 
@@ -45,7 +48,7 @@ fn explain_node_outside_cluster(context: &Context<'_>, workload: &str) -> Option
 }
 
 /// Explains why the test run had to form the cluster: there is no set-up, or the set-up failed.
-pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
+pub(super) fn explain_formed_by_run(context: &SymptomContext<'_>) -> Option<Explanation> {
     let view = &context.observation.before.view;
     let outcome = format!(
         "the run formed it as an administrator would, with {} masters and {} replicas",
@@ -58,8 +61,8 @@ pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
     };
 
     // The set-up may also run in the pods of the servers.
-    let setup = setups(context.facts)
-        .chain(context.facts.set.all.workloads())
+    let setup = setup_candidates(context.facts)
+        .chain(context.facts.set.manifests.workloads())
         .find(|setup| setup.object.name() == job_name)?;
     let commands = context.facts.set.commands(&setup);
 
@@ -67,9 +70,9 @@ pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
         Some(code) => format!(" exited with code {code} and"),
         None => String::new(),
     };
-    let why = format!("{}{exit_note} did not form the cluster, so {outcome}", name_of(&setup));
+    let why = format!("{}{exit_note} did not form the cluster, so {outcome}", setup_name(&setup));
     let last_line = log.lines.last().map(String::as_str);
-    let explanation = blame(context.explain(why), &setup)
+    let explanation = point_at_setup(context.explain(why), &setup)
         .quote(log.last_error().or(last_line))
         .rests_on(source_of_failure(&setup, &commands, log));
 
@@ -78,15 +81,17 @@ pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the workloads that may be a set-up: those that run neither Redis nor Sentinel.
-pub(super) fn setups<'a>(facts: &Facts<'a>) -> impl Iterator<Item = Workload<'a>> + use<'a> {
+pub(super) fn setup_candidates<'a>(
+    facts: &ManifestFacts<'a>,
+) -> impl Iterator<Item = Workload<'a>> + use<'a> {
     let roles = facts.roles;
-    facts.set.all.workloads().filter(move |workload| {
+    facts.set.manifests.workloads().filter(move |workload| {
         roles.servers().all(|server| server.id.workload != workload.object.key())
     })
 }
 
 /// Returns the name of the set-up for a message, such as `Job create-cluster`.
-pub(super) fn name_of(setup: &Workload<'_>) -> String {
+pub(super) fn setup_name(setup: &Workload<'_>) -> String {
     let object = setup.object;
     if object.is_of_compose() {
         format!("the {}", object.subject())
@@ -96,7 +101,7 @@ pub(super) fn name_of(setup: &Workload<'_>) -> String {
 }
 
 /// Points the explanation at the command line of the set-up's first container.
-pub(super) fn blame(explanation: Explanation, setup: &Workload<'_>) -> Explanation {
+pub(super) fn point_at_setup(explanation: Explanation, setup: &Workload<'_>) -> Explanation {
     let container = format!("{}/containers/0", setup.pod_spec());
     let has_command = setup.object.at(&format!("{container}/command")).is_some();
     let field = if has_command { "command" } else { "args" };
@@ -104,46 +109,53 @@ pub(super) fn blame(explanation: Explanation, setup: &Workload<'_>) -> Explanati
 }
 
 /// Returns how certain it is that the set-up also fails outside the test run.
-fn source_of_failure(setup: &Workload<'_>, commands: &[Command], log: &Log) -> Source {
+fn source_of_failure(
+    setup: &Workload<'_>,
+    commands: &[ScriptCommand],
+    log: &ContainerLog,
+) -> FactSource {
     if !setup.object.is_of_compose() {
-        return Source::Observed;
+        return FactSource::Observed;
     }
 
     if setup.object.shares_loopback() || uses_fixed_address(commands, log) {
         let assumption = Assumption::hindering(
-            Kind::Ignored,
+            AssumptionKind::Ignored,
             "fixed addresses",
             "it uses an address that no container has here",
         );
-        return Source::assumed(assumption, "To test it, give it the names of the services.");
+        return FactSource::assumed(assumption, "To test it, give it the names of the services.");
     }
 
     let waits_for_confirmation =
         log.lines.last().is_some_and(|line| line.contains("type 'yes' to accept"));
     if waits_for_confirmation {
-        return Source::inferred("it is not run by hand in a terminal");
+        return FactSource::inferred("it is not run by hand in a terminal");
     }
-    Source::Observed
+    FactSource::Observed
 }
 
 /// Whether the set-up's commands or its last error name a node other than by its Compose service.
-fn uses_fixed_address(commands: &[Command], log: &Log) -> bool {
+fn uses_fixed_address(commands: &[ScriptCommand], log: &ContainerLog) -> bool {
     let is_fixed = |host: &str| host == "localhost" || host.contains('.') || host.is_empty();
-    let mut hosts =
-        commands.iter().filter(|command| command.creates_cluster()).flat_map(Command::node_hosts);
+    let mut hosts = commands
+        .iter()
+        .filter(|command| command.creates_cluster())
+        .flat_map(ScriptCommand::node_hosts);
     hosts.any(is_fixed) || unreachable_host(log).is_some_and(is_fixed)
 }
 
 /// Returns the host that `redis-cli` could not connect to, if that is the last error in the log.
-fn unreachable_host(log: &Log) -> Option<&str> {
+fn unreachable_host(log: &ContainerLog) -> Option<&str> {
     let (_, address) = log.last_error()?.split_once("connect to Redis at ")?;
     address.split(':').next()
 }
 
 /// Makes the script of a Job wait for the last node that it names. A StatefulSet starts that node
 /// last.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let job = facts.set.all.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    let job =
+        facts.set.manifests.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
     let (pointer, script) = find_create_script(&Workload::of(job)?)?;
     if !script.contains('\n') {
         return None;

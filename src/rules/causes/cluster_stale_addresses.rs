@@ -2,13 +2,13 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::{ClusterNode, Member, View},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::view::{ClusterNode, HealthView, Member},
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "cluster-stale-addresses",
     title: "Cluster nodes look for each other at old addresses",
     explanation: "`nodes.conf` stores IP addresses. When all pods get new ones at once, no node \
@@ -17,10 +17,10 @@ pub(super) const RULE: Rule = Rule {
           stable address for each pod.",
     confirm,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
@@ -33,11 +33,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let place =
         context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"));
     let explanation = Explanation { evidence, ..context.explain(why) };
-    Some(explanation.at(place).quote(context.cluster_down()))
+    Some(explanation.at(place).quote(context.cluster_down_error()))
 }
 
 /// Returns the first member whose `CLUSTER NODES` lists a peer at an old address, and that entry.
-fn find_stale_peer<'v>(before: &View, now: &'v View) -> Option<(&'v Member, &'v ClusterNode)> {
+fn find_stale_peer<'v>(
+    before: &HealthView,
+    now: &'v HealthView,
+) -> Option<(&'v Member, &'v ClusterNode)> {
     for (member, redis) in now.redis() {
         for peer in &redis.cluster {
             if !peer.flags.contains("myself") && has_moved(peer, before, now) {
@@ -49,7 +52,7 @@ fn find_stale_peer<'v>(before: &View, now: &'v View) -> Option<(&'v Member, &'v 
 }
 
 /// Whether the peer is listed at an address from before the event, and now runs at another one.
-fn has_moved(peer: &ClusterNode, before: &View, now: &View) -> bool {
+fn has_moved(peer: &ClusterNode, before: &HealthView, now: &HealthView) -> bool {
     let is_old_address = before.members.iter().any(|member| member.ip == peer.ip);
     let mut elsewhere = now.redis().filter(|(member, _)| member.ip != peer.ip);
     is_old_address
@@ -57,16 +60,16 @@ fn has_moved(peer: &ClusterNode, before: &View, now: &View) -> bool {
 }
 
 /// Adds a `postStart` hook that runs `CLUSTER MEET` with the current address of each pod.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let first_pod = facts.pod_name(server, 0)?;
-    if facts.value("lifecycle/postStart").is_some() {
+    if facts.field_value("lifecycle/postStart").is_some() {
         return None;
     }
 
     let port = server.port;
     let peer = first_pod.replacen("-0.", "-$ordinal.", 1);
-    let last = facts.pods() - 1;
+    let last = facts.pod_count() - 1;
     let login = login_line(facts)?;
     let script = format!(
         "# Find the other nodes at their new addresses. A node that knows none is left alone.
@@ -90,7 +93,7 @@ done >/dev/null 2>&1 &
 
 /// Returns the shell line that gives `redis-cli` the password, or an empty string if Redis has
 /// none. Returns `None` if no variable of the container is known to hold the password.
-fn login_line(facts: &Facts<'_>) -> Option<String> {
+fn login_line(facts: &ManifestFacts<'_>) -> Option<String> {
     let Some(password) = &facts.redis.password else { return Some(String::new()) };
     if password.value.is_none() && password.source.is_none() {
         return None;

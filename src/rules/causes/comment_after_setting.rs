@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::{Edit, Place},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "comment-after-setting",
     title: "A config file has a comment behind a setting",
     explanation: "In a Redis config file, only a line that begins with `#` is a comment.",
@@ -18,24 +18,24 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: |\n  # every 15 minutes\n  save 900 1",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // Redis logs the refused line in single quotes, so the closing quote matches its end.
     lines_with_comment(context.facts).iter().find_map(|(line, _)| {
-        super::container_does_not_start::refused(context, &format!("{line}'"))
+        super::container_does_not_start::explain_refused_line(context, &format!("{line}'"))
     })
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (_, place) = lines_with_comment(facts).into_iter().next()?;
     let why = "Redis would refuse to start: it reads a comment behind a setting as further values";
     Some(facts.warn(why).at(place).fails(facts.start_source()))
 }
 
 /// Moves each comment to a line of its own, above its setting.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = Vec::new();
     for (line, place) in lines_with_comment(facts) {
         let Some((setting, comment)) = line.split_once(" #") else { continue };
@@ -46,7 +46,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 /// Returns the text and the location of each setting's line that ends with a comment.
-fn lines_with_comment(facts: &Facts<'_>) -> Vec<(String, Place)> {
+fn lines_with_comment(facts: &ManifestFacts<'_>) -> Vec<(String, Place)> {
     let server = &facts.redis.server;
     let config = &server.config;
 

@@ -2,12 +2,12 @@
 
 use crate::{
     manifest::{Edit, Object},
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
     survival::Event,
     verdicts::{finding::Finding, rule_ids},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::COMPOSE_NO_RESTART_POLICY,
     title: "The service stays down after a reboot",
     category: Category::CacheNeed,
@@ -16,10 +16,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `restart: unless-stopped`.",
     predict,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let service = facts.set.get(&server.id.workload);
     let Some(place) = service.and_then(Object::missing_restart_policy) else { return Vec::new() };
@@ -33,10 +33,10 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 
     let why = "Redis would stay down after a reboot of the host: the service has no restart \
                policy that starts it again";
-    vec![facts.warn(why).at(place).of_event(Event::NodeRebooted).hint_if(!matters)]
+    vec![facts.warn(why).at(place).for_event(Event::NodeRebooted).hint_if(!matters)]
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     const POLICY: &str = "unless-stopped";
     let service = facts.object()?;
 

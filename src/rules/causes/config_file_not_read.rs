@@ -5,16 +5,16 @@
 
 use crate::{
     manifest::{
-        Container, Edit, LooseEnd, Source, Workload, json, pointer,
-        roles::{Command, Server, Setting},
+        Container, Edit, FactSource, LooseEnd, Workload, json, pointer,
+        roles::{ScriptCommand, Server, Setting},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::observation::Observation,
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::observation::EventObservation,
     verdicts::{finding::Finding, survival::Cause},
 };
 use std::path::Path;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "config-file-not-read",
     title: "Redis does not read a config file that is meant for it",
     explanation: "Redis reads a config file only if its container mounts it, and its path is the \
@@ -30,7 +30,7 @@ pub(super) const RULE: Rule = Rule {
         "container: {args: [redis-server, /conf/redis.conf]}",
     ]),
     sketch: Some(sketch),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const MOUNT_FIX: &str = "Mount the volume in the container of Redis, and start Redis with that \
@@ -54,14 +54,14 @@ const COMMON_SETTINGS: &[&str] = &[
 const DATA_SETTINGS: &[&str] =
     &["appendonly", "dir", "dbfilename", "maxmemory", "replicaof", "slaveof"];
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     explain_missing_file(facts)
         .or_else(|| explain_file_not_passed(facts))
         .or_else(|| explain_unmounted_volume(facts))
 }
 
 /// Explains a crash at a config file that Redis cannot open.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let server = &context.facts.redis.server;
     if context.server().id != server.id {
@@ -75,7 +75,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
     let why = prediction.why.replacen("would not start", "does not start", 1);
     Some(Explanation {
-        released: Some(Cause { text: crash.text.clone(), place: crash.place.clone() }),
+        reported_cause: Some(Cause { text: crash.text.clone(), place: crash.place.clone() }),
         evidence: vec![crash.text.clone()],
         place: prediction.place,
         fix: prediction.fix,
@@ -84,7 +84,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Reports the masters whose `INFO` shows that they read no config file, although one exists.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for (shard, server) in facts.masters(observation) {
         if shard.config_file.as_deref() != Some("") {
@@ -102,7 +102,7 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 }
 
 /// Explains a ConfigMap that holds a config file, and that no pod mounts.
-fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
+fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::SpareConfig { holder, key } = end else { return None };
     let key_pointer = pointer::join("/data", key);
     if !is_redis_config(holder.str_at(&key_pointer)?) {
@@ -112,13 +112,13 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", holder.name());
     let fix = MOUNT_FIX.replace("the volume", "the ConfigMap");
     let explanation = facts.warn(why).about(holder, &key_pointer).fix(fix).endangers_data();
-    Some(explanation.rests_on(Source::inferred("no other manifests mount it")))
+    Some(explanation.rests_on(FactSource::inferred("no other manifests mount it")))
 }
 
 /// Explains a mounted config file that no argument of Redis names.
-fn explain_file_not_passed(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_file_not_passed(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let includes_are_unknown = facts.known("include", "").is_none();
+    let includes_are_unknown = facts.known_setting("include", "").is_none();
     if !server.config.files.is_empty() || includes_are_unknown {
         return None;
     }
@@ -128,16 +128,20 @@ fn explain_file_not_passed(facts: &Facts<'_>) -> Option<Explanation> {
     if facts.may_run(server, has_conf_argument) || !server.config.missing.is_empty() {
         return None;
     }
-    Some(explanation.rests_on(Facts::image_source(server)))
+    Some(explanation.rests_on(ManifestFacts::image_source(server)))
 }
 
-fn has_conf_argument(command: &Command) -> bool {
+fn has_conf_argument(command: &ScriptCommand) -> bool {
     command.arguments().iter().any(|word| word.ends_with(".conf"))
 }
 
 /// Explains the first mounted config file, if the server reads none of them. If it reads one, the
 /// other files may be meant for another role.
-fn explain_unread_file(facts: &Facts<'_>, server: &Server, proof: &str) -> Option<Explanation> {
+fn explain_unread_file(
+    facts: &ManifestFacts<'_>,
+    server: &Server,
+    proof: &str,
+) -> Option<Explanation> {
     let mut files = facts.set.mounted_files(&facts.container(server)?);
     files.retain(|file| is_config_file(&file.path, &file.content));
     let first_file = files.first()?;
@@ -156,7 +160,8 @@ fn explain_unread_file(facts: &Facts<'_>, server: &Server, proof: &str) -> Optio
 
     // If `sketch` can add the argument, the cautions that apply are derived from its edit.
     let endangers_data = sets_any(&first_file.content, DATA_SETTINGS);
-    let needs_cautions = endangers_data && facts.first_argument(server, &first_file.path).is_none();
+    let needs_cautions =
+        endangers_data && facts.insert_first_argument(server, &first_file.path).is_none();
     let advice = if needs_cautions {
         RULE.fix
     } else {
@@ -171,7 +176,7 @@ fn explain_unread_file(facts: &Facts<'_>, server: &Server, proof: &str) -> Optio
 
 /// Returns a sentence of advice for each line of a config file that works on a host, but stops
 /// Redis in a container. Each sentence begins with a space.
-fn advice_on_fatal_lines(facts: &Facts<'_>, server: &Server, content: &str) -> String {
+fn advice_on_fatal_lines(facts: &ManifestFacts<'_>, server: &Server, content: &str) -> String {
     let mut advice = String::new();
     if last_value(content, "daemonize ") == Some("yes") {
         advice.push_str(" Remove its `daemonize yes`, or the container exits at once.");
@@ -194,7 +199,7 @@ fn last_value<'c>(content: &'c str, prefix: &str) -> Option<&'c str> {
 }
 
 /// Whether the path is absolute, and neither on a volume nor in a folder that Redis may write to.
-fn is_outside_writable_folders(facts: &Facts<'_>, server: &Server, path: &str) -> bool {
+fn is_outside_writable_folders(facts: &ManifestFacts<'_>, server: &Server, path: &str) -> bool {
     const WRITABLE_FOLDERS: [&str; 4] = ["/data", "/tmp", "/dev", "/proc"];
     let is_writable = WRITABLE_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder))
         || facts.container(server).is_some_and(|container| is_on_volume(&container, path));
@@ -216,10 +221,10 @@ struct UnmountedConfig<'a> {
 }
 
 fn find_unmounted_config<'a>(
-    facts: &Facts<'a>,
+    facts: &ManifestFacts<'a>,
     workload: &Workload<'a>,
 ) -> Option<UnmountedConfig<'a>> {
-    for (volume_name, volume_pointer, volume) in workload.unmounted() {
+    for (volume_name, volume_pointer, volume) in workload.unmounted_volumes() {
         let files = facts.set.files_of_volume(workload, volume);
         if let Some(file) = files.into_iter().find(|file| is_redis_config(&file.content)) {
             return Some(UnmountedConfig { volume_name, volume_pointer, path: file.path });
@@ -230,7 +235,7 @@ fn find_unmounted_config<'a>(
 
 /// Explains a config file in a volume that no container mounts. Returns `None` if the pod mounts
 /// another config file, from which Redis may have its settings.
-fn explain_unmounted_volume(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_unmounted_volume(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let workload = facts.workload(server)?;
     let config = find_unmounted_config(facts, &workload)?;
@@ -251,7 +256,7 @@ fn explain_unmounted_volume(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Explains the first config file that Redis is given and cannot open, if the pod has that file
 /// elsewhere: in a volume that is not mounted, or at another path.
-fn explain_missing_file(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_missing_file(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let (path, argument_place) = server.config.missing.first()?;
     if !path.starts_with('/') || path.contains('$') || facts.is_compose(server) {
@@ -263,7 +268,7 @@ fn explain_missing_file(facts: &Facts<'_>) -> Option<Explanation> {
     let has_start_script = facts.has_start_script();
 
     let failure = format!("Redis would not start: it cannot open {path}");
-    let unmounted_volume = workload.unmounted().into_iter().find(|(_, _, volume)| {
+    let unmounted_volume = workload.unmounted_volumes().into_iter().find(|(_, _, volume)| {
         let files = facts.set.files_of_volume(&workload, volume);
         files.iter().any(|file| file.path == file_name)
     });
@@ -282,13 +287,13 @@ fn explain_missing_file(facts: &Facts<'_>) -> Option<Explanation> {
         facts.warn(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
     };
 
-    let script_source = Source::written_if(!has_start_script, "no script makes that file");
-    Some(explanation.fails(script_source.max(Facts::image_source(server))))
+    let script_source = FactSource::written_if(!has_start_script, "no script makes that file");
+    Some(explanation.fails(script_source.max(ManifestFacts::image_source(server))))
 }
 
 /// Returns the path of a mounted config file that has the folder or the name of the missing one.
 fn find_meant_file(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     container: &Container<'_>,
     missing_path: &str,
 ) -> Option<String> {
@@ -307,7 +312,7 @@ fn find_meant_file(
 }
 
 /// Starts Redis with its mounted config file, or mounts the volume that has one.
-fn sketch(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn sketch(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let container = facts.container(server)?;
     if finding.subject != server.id.workload.to_string() {
@@ -323,13 +328,13 @@ fn sketch(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
         if missing_folder.is_some() {
             return None;
         }
-        return Some(vec![facts.first_argument(server, &file.path)?]);
+        return Some(vec![facts.insert_first_argument(server, &file.path)?]);
     }
 
     let config = find_unmounted_config(facts, &container.workload)?;
     let folder = missing_folder.unwrap_or("/config");
     let mount = serde_json::json!({"name": config.volume_name, "mountPath": folder});
-    let add_mount = facts.push(&format!("{}/volumeMounts", container.pointer), mount)?;
+    let add_mount = facts.push_to_list(&format!("{}/volumeMounts", container.pointer), mount)?;
     if missing_folder.is_some() {
         // An argument names a file in that folder already.
         return Some(vec![add_mount]);
@@ -338,7 +343,7 @@ fn sketch(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if !server.config.files.is_empty() {
         return None;
     }
-    let add_argument = facts.first_argument(server, &format!("{folder}/{}", config.path))?;
+    let add_argument = facts.insert_first_argument(server, &format!("{folder}/{}", config.path))?;
     Some(vec![add_mount, add_argument])
 }
 

@@ -1,8 +1,8 @@
 //! A config file includes itself.
 
-use crate::rules::{Category, Rule, context::Context, explanation::Explanation};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "config-includes-itself",
     title: "A config file includes itself",
     category: Category::Start,
@@ -10,13 +10,13 @@ pub(super) const RULE: Rule = Rule {
                   message.",
     fix: "Remove the `include`, or name the file that was meant.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The exit code after SIGSEGV.
 const SEGMENTATION_FAULT: i32 = 139;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let (path, place) = context.server().config.include_cycle()?;
     let (reason, exit_code) = context.member()?.last_exit.as_ref()?;

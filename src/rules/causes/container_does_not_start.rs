@@ -5,7 +5,9 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
         view::ProblemKind,
         wordings::{Logged, refused_lines},
@@ -13,7 +15,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "container-does-not-start",
     title: "A container does not start",
     category: Category::Start,
@@ -23,10 +25,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "",
     confirm,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
 
@@ -35,7 +37,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the fix for a crash with this log, or `None` if the error is not a known one.
-fn advise(context: &Context<'_>, log: &str) -> Option<String> {
+fn advise(context: &SymptomContext<'_>, log: &str) -> Option<String> {
     if Logged::UnresolvedMaster.is_in(log) {
         let fix = "Check the master's name. A pod that is not ready has one only with \
                    `publishNotReadyAddresses`.";
@@ -50,7 +52,7 @@ fn advise(context: &Context<'_>, log: &str) -> Option<String> {
 }
 
 /// Returns the fix for a server that may not open its `logfile` in a missing Compose folder.
-fn log_folder_advice(context: &Context<'_>, log: &str) -> Option<String> {
+fn log_folder_advice(context: &SymptomContext<'_>, log: &str) -> Option<String> {
     let log_file = context.server().config.value("logfile")?;
     let cannot_open_log_file = log.contains("log file") && Logged::NotPermitted.is_in(log);
     if !cannot_open_log_file {
@@ -60,14 +62,20 @@ fn log_folder_advice(context: &Context<'_>, log: &str) -> Option<String> {
 }
 
 /// Explains the crash by its log, if the log has this message.
-pub(super) fn logged(context: &Context<'_>, message: Logged) -> Option<Explanation> {
+pub(super) fn explain_logged_crash(
+    context: &SymptomContext<'_>,
+    message: Logged,
+) -> Option<Explanation> {
     let crash = context.crash().filter(|crash| message.is_in(&crash.text))?;
     Some(context.explain(&crash.text).at(crash.place.clone()))
 }
 
 /// Explains the crash by its log, if the server refused a config line that begins with `prefix`.
-pub(super) fn refused(context: &Context<'_>, prefix: &str) -> Option<Explanation> {
-    let crash = logged(context, Logged::RefusedLine)?;
+pub(super) fn explain_refused_line(
+    context: &SymptomContext<'_>,
+    prefix: &str,
+) -> Option<Explanation> {
+    let crash = explain_logged_crash(context, Logged::RefusedLine)?;
     let is_that_line = refused_lines(&crash.why).any(|line| line.starts_with(prefix));
     is_that_line.then_some(crash)
 }
@@ -81,7 +89,7 @@ fn monitors_no_host(log: &str) -> bool {
 
 /// Makes the first Redis pod the default host in `sentinel monitor`. A script that looks for the
 /// master finds none at the first start, and leaves the host empty.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if !monitors_no_host(&finding.text) {
         return None;
     }

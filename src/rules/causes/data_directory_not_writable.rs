@@ -3,15 +3,15 @@
 use crate::{
     manifest::{
         Edit, gives_disks,
-        roles::{Command, Data, Volume},
+        roles::{Data, ScriptCommand, Volume},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, observation::Log, view::ProblemKind, wordings::Logged},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::{Event, observation::ContainerLog, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 use std::path::Path;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "data-directory-not-writable",
     title: "Redis cannot write to its data directory",
     explanation: "A new disk belongs to root. A Redis that runs as another user cannot save \
@@ -28,7 +28,7 @@ pub(super) const RULE: Rule = Rule {
         "pod: {securityContext: {runAsUser: 1000, fsGroup: 1000}}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const COMPOSE_FIX: &str = "Remove `user`: the image gives up root by itself. A new named volume \
@@ -38,7 +38,7 @@ const MOUNT_FIX: &str = "Mount a writable volume at the data directory.";
 /// The user that the official images run Redis as.
 const IMAGE_USER: u64 = 999;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let log = log_of_failed_server(context)?;
     let line = log
         .lines
@@ -48,7 +48,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let released =
         context.crash().map(|crash| Cause { text: crash.text.clone(), place: crash.place.clone() });
     let why = "Redis cannot write to its data directory";
-    let explanation = Explanation { released, ..context.explain(why).quote(line.as_str()) };
+    let explanation =
+        Explanation { reported_cause: released, ..context.explain(why).quote(line.as_str()) };
     if context.upgraded_shard().is_some() {
         return Some(explanation.fix(
             "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
@@ -61,13 +62,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the log that would show a failed save, or `None` if the symptom does not suggest one.
-fn log_of_failed_server<'a>(context: &Context<'a>) -> Option<&'a Log> {
+fn log_of_failed_server<'a>(context: &SymptomContext<'a>) -> Option<&'a ContainerLog> {
     if context.restarted_shard().is_some() {
         return context.old_log();
     }
 
-    let has_crashed = context.is(&[ProblemKind::Crash]) && context.is_down();
-    if has_crashed || context.refusal("MISCONF").is_some() {
+    let has_crashed = context.has_problem(&[ProblemKind::Crash]) && context.is_down();
+    if has_crashed || context.write_error_with_code("MISCONF").is_some() {
         context.logs().rfind(|log| !log.lines.is_empty())
     } else {
         None
@@ -76,7 +77,7 @@ fn log_of_failed_server<'a>(context: &Context<'a>) -> Option<&'a Log> {
 
 /// Adds the location and the fix that match the reason why the directory is not writable.
 fn add_fix(
-    context: &Context<'_>,
+    context: &SymptomContext<'_>,
     explanation: Explanation,
     data: &Data,
     log_line: &str,
@@ -115,9 +116,9 @@ fn add_fix(
 
 /// Returns the fix for a path that the server may not write to, if the path is on a bind mount
 /// whose folder is missing from the Compose project.
-pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option<String> {
+pub(super) fn missing_folder_advice(context: &SymptomContext<'_>, path: &str) -> Option<String> {
     let service = context.facts.set.get(&context.server().id.workload)?;
-    let lifecycle = service.life()?;
+    let lifecycle = service.compose_lifecycle()?;
     let folder =
         lifecycle.root_folders.iter().find(|folder| Path::new(path).starts_with(folder))?;
     Some(format!(
@@ -126,12 +127,12 @@ pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option
     ))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let Some(run_as_user) = facts.value("securityContext/runAsUser") else {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let Some(run_as_user) = facts.field_value("securityContext/runAsUser") else {
         return explain_lost_and_found(facts);
     };
     let user = run_as_user.as_u64()?;
-    if user == 0 || facts.value("securityContext/fsGroup").is_some() {
+    if user == 0 || facts.field_value("securityContext/fsGroup").is_some() {
         return None;
     }
 
@@ -142,7 +143,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
             return None;
         }
         let why = format!("user {user} would not be allowed to write to a new named volume");
-        return Some(facts.warn_at("securityContext/runAsUser", why).fix(COMPOSE_FIX));
+        return Some(facts.warn_at_field("securityContext/runAsUser", why).fix(COMPOSE_FIX));
     }
 
     let is_claim =
@@ -151,19 +152,19 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return None;
     }
     let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
-    Some(facts.warn_at("securityContext/runAsUser", why))
+    Some(facts.warn_at_field("securityContext/runAsUser", why))
 }
 
 /// A test run ends before the first snapshot is due, so it needs this prediction too.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     Vec::from_iter(explain_read_only_root(facts))
 }
 
 /// Explains a data directory that is on the container's read-only root file system.
-fn explain_read_only_root(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_read_only_root(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     const FIELD: &str = "securityContext/readOnlyRootFilesystem";
     let data = &facts.redis.data;
-    let is_read_only = facts.value(FIELD)?.as_bool() == Some(true);
+    let is_read_only = facts.field_value(FIELD)?.as_bool() == Some(true);
     let has_no_volume = data.volume == Volume::Container && facts.redis.unknown_dir.is_none();
     if !is_read_only || !has_no_volume {
         return None;
@@ -183,18 +184,19 @@ fn explain_read_only_root(facts: &Facts<'_>) -> Option<Explanation> {
     let (append_only, saves_snapshots) = facts.persistence()?;
     let effect = if append_only && data.below.is_empty() {
         "it would not start"
-    } else if saves_snapshots && facts.known("stop-writes-on-bgsave-error", "yes")? == "yes" {
+    } else if saves_snapshots && facts.known_setting("stop-writes-on-bgsave-error", "yes")? == "yes"
+    {
         "after the first snapshot fails, it refuses every write"
     } else {
         return None;
     };
     let why =
         format!("Redis cannot write to {}, which is on the read-only root: {effect}", data.dir);
-    Some(facts.warn_at(FIELD, why).fix(MOUNT_FIX))
+    Some(facts.warn_at_field(FIELD, why).fix(MOUNT_FIX))
 }
 
 /// Explains a new disk that the entry point of Redis 8 leaves to root, because it has `lost+found`.
-fn explain_lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_lost_and_found(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let workload = facts.workload(server)?;
@@ -210,7 +212,7 @@ fn explain_lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
         _ => return None,
     };
 
-    let sets_user = facts.value("securityContext/runAsUser").is_some();
+    let sets_user = facts.field_value("securityContext/runAsUser").is_some();
     let mounts_sub_path = workload.object.at(&format!("{}/subPath", data.mount)).is_some();
     if sets_user || mounts_sub_path {
         return None;
@@ -232,31 +234,31 @@ fn explain_lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
          directory with lost+found to root"
     );
     let fix = format!("Set `fsGroup: {group}` in the pod's `securityContext`.");
-    Some(facts.warn_at("image", why).fix(fix))
+    Some(facts.warn_at_field("image", why).fix(fix))
 }
 
 /// Whether the command changes permissions or deals with `lost+found`.
-fn prepares_disk(command: &Command) -> bool {
+fn prepares_disk(command: &ScriptCommand) -> bool {
     changes_permissions(command) || command.is_given("lost found")
 }
 
 /// Whether the command runs `chown` or `chmod`, itself or as an argument of `find` or `xargs`.
-fn changes_permissions(command: &Command) -> bool {
+fn changes_permissions(command: &ScriptCommand) -> bool {
     ["chown", "chmod"]
         .iter()
         .any(|program| command.program() == *program || command.has_argument(program))
 }
 
 /// Whether a script starts Redis. The entry point gives up root only if it starts Redis itself.
-fn starts_by_script(facts: &Facts<'_>) -> bool {
+fn starts_by_script(facts: &ManifestFacts<'_>) -> bool {
     let scripts = facts.scripts(&facts.redis.server);
     let Some(own_script) = scripts.last() else { return false };
     own_script.start.iter().any(|command| command.is_followed)
 }
 
 /// Sets `fsGroup`, which helps neither in Compose nor on a read-only root.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let set_fs_group = facts.fs_group()?;
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let set_fs_group = facts.set_fs_group()?;
     if facts.is_compose(&facts.redis.server) || explain_read_only_root(facts).is_some() {
         return None;
     }

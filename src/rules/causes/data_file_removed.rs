@@ -3,20 +3,20 @@
 use crate::{
     manifest::{
         Edit,
-        roles::{Command, Script},
+        roles::{Script, ScriptCommand},
     },
     rules::{
-        Facts, Rule,
-        context::Context,
-        data_files::{self, DataFiles, Effect},
+        CauseRule, ManifestFacts,
+        context::SymptomContext,
+        data_files::{self, DataFileEffect, DataFiles},
         explanation::Explanation,
         logs,
     },
-    survival::{Event, observation::Shard, wordings::Logged},
+    survival::{Event, observation::ShardRecord, wordings::Logged},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "data-file-removed",
     title: "A data file is gone at the next start",
     explanation: "Redis wrote its data, and the next process found no file to load. Usually an \
@@ -32,10 +32,10 @@ pub(super) const RULE: Rule = Rule {
          /data/temp-1.tmp'], volumeMounts: [{name: data, mountPath: /data}]}]}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     let log = context.new_log()?;
     let has_started = log.has(Logged::Initialized) && log.has(Logged::Ready);
@@ -75,20 +75,27 @@ fn is_listed(listing: Option<&[String]>, file: &str) -> bool {
 }
 
 /// Returns the first command of the pod's scripts that moves or removes this data file.
-fn command_that_moves(context: &Context<'_>, shard: &Shard, file: &str) -> Option<Command> {
+fn command_that_moves(
+    context: &SymptomContext<'_>,
+    shard: &ShardRecord,
+    file: &str,
+) -> Option<ScriptCommand> {
     let facts = context.facts;
     let server = context.server();
-    let mut names =
-        if shard.persistence.append_only { data_files::append_only(server) } else { Vec::new() };
+    let mut names = if shard.persistence.append_only {
+        data_files::append_only_files(server)
+    } else {
+        Vec::new()
+    };
     names.push(file.to_owned());
 
     facts.scripts(server).iter().find_map(|script| {
         let files = DataFiles::named(facts, server, &shard.persistence.directory, &names, script)?;
-        first_command_with(Effect::Moves, script, &files)
+        first_command_with(DataFileEffect::Moves, script, &files)
     })
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_persistent() {
         return None;
     }
@@ -97,7 +104,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Replaces the `rm` with `true`. The line must have only one `rm`, so that no other is replaced.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let command = command_that_removes(facts).filter(|command| command.program() == "rm")?;
     for (line, place) in facts.lines(&facts.redis.server) {
         if place.file != command.place.file || place.line != command.place.line {
@@ -119,16 +126,20 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 /// Returns the first command of the pod's scripts that removes a snapshot or an append-only file.
-fn command_that_removes(facts: &Facts<'_>) -> Option<Command> {
+fn command_that_removes(facts: &ManifestFacts<'_>) -> Option<ScriptCommand> {
     facts.scripts(&facts.redis.server).iter().find_map(|script| {
         let files = DataFiles::all(facts, script)?;
-        first_command_with(Effect::Removes, script, &files)
+        first_command_with(DataFileEffect::Removes, script, &files)
     })
 }
 
 /// Returns the first command of the start or the `preStop` hook that has at least this effect on
 /// the files.
-fn first_command_with(effect: Effect, script: &Script, files: &DataFiles) -> Option<Command> {
+fn first_command_with(
+    effect: DataFileEffect,
+    script: &Script,
+    files: &DataFiles,
+) -> Option<ScriptCommand> {
     script
         .at_start()
         .chain(&script.pre_stop)

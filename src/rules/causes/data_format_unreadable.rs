@@ -1,12 +1,12 @@
 //! The new Redis cannot read the files of the old one.
 
 use crate::{
-    manifest::{Readable, Source, roles::Redis},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{FactSource, FileCompatibility, roles::Redis},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, wordings::Logged},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "data-format-unreadable",
     title: "The new Redis cannot read the files of the old one",
     explanation: "Redis cannot read the RDB format of a newer version, which the append-only file \
@@ -15,10 +15,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Keep the old image. To change it, start the new Redis on an empty volume and copy the \
           keys with a client.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let place = context.facts.field(context.new_server(), "image");
     if context.is_down() {
@@ -50,11 +50,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Predicts from the image tags alone that the Redis under test cannot read the files of `old`.
 /// Returns `None` if it would not find those files.
-pub(super) fn by_tags(facts: &Facts<'_>, old: &Redis) -> Option<Explanation> {
+pub(super) fn predict_from_tags(facts: &ManifestFacts<'_>, old: &Redis) -> Option<Explanation> {
     let new = facts.redis;
     let new_image = &new.server.id.image;
     let old_image = &old.server.id.image;
-    let Readable::No { rdb, is_certain } = new_image.reads_files_of(old_image)? else {
+    let FileCompatibility::No { rdb, is_certain } = new_image.reads_files_of(old_image)? else {
         return None;
     };
 
@@ -66,7 +66,7 @@ pub(super) fn by_tags(facts: &Facts<'_>, old: &Redis) -> Option<Explanation> {
     };
     let finds_files = old.data.volume.outlives_the_pod() && old.data.volume == new.data.volume;
     let ignores_rdb_version = facts
-        .known("rdb-version-check", "strict")
+        .known_setting("rdb-version-check", "strict")
         .is_some_and(|mode| mode.eq_ignore_ascii_case("relaxed"));
     if !writes_rdb || !finds_files || ignores_rdb_version {
         return None;
@@ -77,6 +77,6 @@ pub(super) fn by_tags(facts: &Facts<'_>, old: &Redis) -> Option<Explanation> {
          {old_image}, which is {rdb} or higher"
     );
     let source =
-        Source::written_if(is_certain, format!("the newest version of {old_image} is running"));
-    Some(facts.warn_at("image", why).rests_on(source).of_event(Event::Upgrade))
+        FactSource::written_if(is_certain, format!("the newest version of {old_image} is running"));
+    Some(facts.warn_at_field("image", why).rests_on(source).for_event(Event::Upgrade))
 }

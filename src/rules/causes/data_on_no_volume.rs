@@ -1,14 +1,16 @@
 //! The data directory is on no volume, so its files are lost with the container.
 
 use crate::{
-    manifest::{Edit, Source, Workload, roles::Volume},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::persistence::Storage,
+    manifest::{Edit, FactSource, Workload, roles::Volume},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::persistence::StorageKind,
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "data-on-no-volume",
     title: "No volume holds the data directory",
     category: Category::NoVolume,
@@ -20,12 +22,12 @@ pub(super) const RULE: Rule = Rule {
     check: |facts| check(facts).map(Explanation::endangers_data),
     example: Some(["redis.conf: dir /var/lib/redis", "redis.conf: dir /data/redis"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let persistence = &context.restarted_shard()?.persistence;
-    if !matches!(persistence.storage, Storage::Container | Storage::BesideClaim) {
+    if !matches!(persistence.storage, StorageKind::Container | StorageKind::BesideClaim) {
         return None;
     }
     let container = context.facts.container(context.server())?;
@@ -43,7 +45,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         }
     }
 
-    let unused_claim_note = context.facts.unused_claim(context.server());
+    let unused_claim_note = context.facts.unused_claim_note(context.server());
     Some(context.explain(why + &unused_claim_note).endangers_data())
 }
 
@@ -56,7 +58,7 @@ fn claim_name<'a>(workload: &Workload<'a>, volume_name: &'a str) -> Option<&'a s
     }
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let container = facts.container(server)?;
@@ -86,7 +88,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let explanation = facts.warn(format!(
         "{lost} goes with the container: {} is on no volume{}",
         data.dir,
-        facts.unused_claim(server)
+        facts.unused_claim_note(server)
     ));
     let Some((volume_name, place)) = facts.unmounted_claim(server) else {
         return Some(explanation);
@@ -97,13 +99,13 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
          empty.",
         data.dir
     );
-    let source = Source::inferred("that volume is meant for the data");
+    let source = FactSource::inferred("that volume is meant for the data");
     Some(explanation.at(place).fix(fix).fails(source))
 }
 
 /// Puts the data directory on a claim: one that is mounted at another path, one that is not
 /// mounted, or else a new one.
-pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let workload = facts.workload(server)?;
     if let Some(mount_path) = claim_mount_pointer(facts) {
@@ -117,23 +119,24 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 fn mount_existing_claim(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     workload: &Workload<'_>,
     volume_name: &str,
 ) -> Option<Vec<Edit>> {
     // Several pods must not share a claim.
-    let has_claim_per_pod = facts.pods() == 1 || workload.claim_template(volume_name).is_some();
+    let has_claim_per_pod =
+        facts.pod_count() == 1 || workload.claim_template(volume_name).is_some();
     if !has_claim_per_pod {
         return None;
     }
 
     let mut edits = vec![mount_at_data_directory(facts, volume_name)?];
-    edits.extend(facts.recreate());
-    edits.extend(facts.fs_group());
+    edits.extend(facts.set_recreate_strategy());
+    edits.extend(facts.set_fs_group());
     Some(edits)
 }
 
-fn mount_new_claim(facts: &Facts<'_>, workload: &Workload<'_>) -> Option<Vec<Edit>> {
+fn mount_new_claim(facts: &ManifestFacts<'_>, workload: &Workload<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     if facts.is_compose(server) {
         return None;
@@ -144,8 +147,13 @@ fn mount_new_claim(facts: &Facts<'_>, workload: &Workload<'_>) -> Option<Vec<Edi
 
     let mut edits = vec![mount_at_data_directory(facts, volume_name)?];
     if workload.object.kind() == "StatefulSet" {
-        edits.push(facts.push("/spec/volumeClaimTemplates", Facts::new_claim(volume_name))?);
-        edits.extend(facts.fs_group());
+        edits.push(
+            facts.push_to_list(
+                "/spec/volumeClaimTemplates",
+                ManifestFacts::new_claim(volume_name),
+            )?,
+        );
+        edits.extend(facts.set_fs_group());
         return Some(edits);
     }
 
@@ -154,18 +162,18 @@ fn mount_new_claim(facts: &Facts<'_>, workload: &Workload<'_>) -> Option<Vec<Edi
         return None;
     }
     let (volume, claim_edits) = facts.claim_volume(volume_name)?;
-    edits.push(facts.push(&format!("{}/volumes", workload.pod_spec()), volume)?);
+    edits.push(facts.push_to_list(&format!("{}/volumes", workload.pod_spec()), volume)?);
     edits.extend(claim_edits);
     Some(edits)
 }
 
-fn mount_at_data_directory(facts: &Facts<'_>, volume_name: &str) -> Option<Edit> {
+fn mount_at_data_directory(facts: &ManifestFacts<'_>, volume_name: &str) -> Option<Edit> {
     let mount = json!({"name": volume_name, "mountPath": facts.redis.data.dir.as_str()});
-    facts.push(&format!("{}/volumeMounts", facts.redis.server.id.pointer), mount)
+    facts.push_to_list(&format!("{}/volumeMounts", facts.redis.server.id.pointer), mount)
 }
 
 /// Returns the JSON pointer to the `mountPath` of a claim that is meant for the data.
-fn claim_mount_pointer(facts: &Facts<'_>) -> Option<String> {
+fn claim_mount_pointer(facts: &ManifestFacts<'_>) -> Option<String> {
     let container = facts.container(&facts.redis.server)?;
     let (pointer, _) =
         container.items("volumeMounts").find(|(_, mount)| facts.is_mount_for_data(mount))?;

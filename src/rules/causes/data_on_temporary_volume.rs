@@ -2,18 +2,20 @@
 //! hostPath.
 
 use crate::{
-    manifest::{Edit, Source, roles::Volume},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, FactSource, roles::Volume},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
         events::Destroys,
-        observation::Shard,
-        persistence::Storage,
-        view::{Member, View},
+        observation::ShardRecord,
+        persistence::StorageKind,
+        view::{HealthView, Member},
     },
     verdicts::finding::Finding,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "data-on-temporary-volume",
     title: "The data is on a volume that can be lost or left behind",
     category: Category::NoVolume,
@@ -29,10 +31,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
          save \"\"",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     let old_master = context.member()?;
     let workload = context.facts.workload(context.server())?;
@@ -51,20 +53,20 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
     let is_ephemeral = volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object());
     let storage = match persistence.storage {
-        Storage::HostPath if has_moved => "a directory of its node (hostPath)",
-        Storage::Memory if is_pod_replaced || destroys == Destroys::Memory => {
+        StorageKind::HostPath if has_moved => "a directory of its node (hostPath)",
+        StorageKind::Memory if is_pod_replaced || destroys == Destroys::Memory => {
             "an emptyDir in memory"
         }
         // Any other volume lasts as long as its pod.
         _ if !is_pod_replaced => return None,
-        Storage::EmptyDir if workload.object.has_data_in_container() => "on no volume",
-        Storage::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
-        Storage::EmptyDir => "an emptyDir",
+        StorageKind::EmptyDir if workload.object.has_data_in_container() => "on no volume",
+        StorageKind::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
+        StorageKind::EmptyDir => "an emptyDir",
         _ if is_ephemeral => "a volume that is deleted with its pod",
         _ => return None,
     };
 
-    let unused_claim_note = context.facts.unused_claim(context.server());
+    let unused_claim_note = context.facts.unused_claim_note(context.server());
     let why = format!("the data directory {directory} is {storage}{unused_claim_note}");
     if let Some((path, place)) = workload.object.misplaced_volume() {
         let why = format!("{why}; the volume for the data is mounted at {path}");
@@ -75,14 +77,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Whether the Redis that was read after the event runs on another node than the old master did.
-fn has_moved_to_another_node(view: &View, shard: &Shard, old_master: &Member) -> bool {
+fn has_moved_to_another_node(view: &HealthView, shard: &ShardRecord, old_master: &Member) -> bool {
     let Some(read_back) = &shard.read_back else { return false };
     view.redis().any(|(member, _)| member.pod == read_back.pod && member.node != old_master.node)
 }
 
 /// Explains data that stayed on the old node, in the hostPath of this `PersistentVolume`.
-fn explain_left_on_node(context: &Context<'_>, directory: &str, volume_name: &str) -> Explanation {
-    let mut volumes = context.facts.set.all.of_kind("PersistentVolume");
+fn explain_left_on_node(
+    context: &SymptomContext<'_>,
+    directory: &str,
+    volume_name: &str,
+) -> Explanation {
+    let mut volumes = context.facts.set.manifests.of_kind("PersistentVolume");
     let volume = volumes.find(|volume| volume.name() == volume_name);
     let place = volume.map(|volume| volume.place_of("/spec/hostPath"));
 
@@ -99,7 +105,7 @@ fn mount_advice(directory: &str) -> String {
     format!("Mount this volume at {directory}. Copy the data first: the volume is empty.")
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let (append_only, saves_snapshots) = facts.persistence()?;
@@ -135,25 +141,25 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let why = format!(
         "{lost} goes with the pod: {} is on a temporary volume{}",
         data.dir,
-        facts.unused_claim(server)
+        facts.unused_claim_note(server)
     );
 
     let explanation = facts.warn(why).at(place);
     if facts.unmounted_claim(server).is_some() {
-        return Some(explanation.fails(Source::inferred("that volume is meant for the data")));
+        return Some(explanation.fails(FactSource::inferred("that volume is meant for the data")));
     }
     Some(explanation)
 }
 
 /// Replaces the volume of a single pod with a claim, or with a named volume in Compose.
-pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let object = facts.object()?;
     let data = &facts.redis.data;
-    if facts.pods() != 1 {
+    if facts.pod_count() != 1 {
         return None;
     }
     if object.is_of_compose() {
-        return object.named_volume(&data.dir, facts.set.root);
+        return object.edits_for_named_volume(&data.dir, facts.set.root);
     }
     // Only the cluster knows which node has the data of a claim.
     if matches!(data.volume, Volume::Claim { .. } | Volume::Template { .. }) {

@@ -1,8 +1,8 @@
 //! A change makes Redis look for its files elsewhere on the same volume.
 
-use crate::rules::{Category, Rule, context::Context, explanation::Explanation};
+use crate::rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "data-path-changed",
     title: "The change makes Redis look for its files in another place",
     category: Category::DataLeftBehind,
@@ -10,10 +10,10 @@ pub(super) const RULE: Rule = Rule {
                   Redis starts empty.",
     fix: "Keep the old path, or move the files in an init container before Redis starts.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
     let facts = context.facts;
     let server = context.new_server();

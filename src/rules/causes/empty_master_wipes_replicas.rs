@@ -4,18 +4,20 @@ use crate::{
     manifest::{
         Edit,
         applications::Use,
-        roles::{Command, Volume},
+        roles::{ScriptCommand, Volume},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
         Event,
-        view::{Member, View},
+        view::{HealthView, Member},
         wordings::Logged,
     },
     verdicts::{finding::Finding, rule_ids},
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: rule_ids::EMPTY_MASTER_WIPES_REPLICAS,
     title: "A master restarts without its data and the replicas copy that",
     category: Category::DataRisk,
@@ -31,10 +33,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: save \"\"",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
     let master = context.member()?;
     let resync = find_resync_line(context, master);
@@ -51,7 +53,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
                 format!("{cause_fix} Or delay the master's restart until a replica is promoted.");
             Explanation {
                 why: format!("{}; so {why}", cause.why),
-                released: Some(cause.cause()),
+                reported_cause: Some(cause.cause()),
                 fix: Some(fix),
                 ..cause
             }
@@ -62,7 +64,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the first other rule that explains why the master lost its data, with its explanation.
-fn find_root_cause(context: &Context<'_>) -> Option<(&'static Rule, Explanation)> {
+fn find_root_cause(context: &SymptomContext<'_>) -> Option<(&'static CauseRule, Explanation)> {
     super::RULES
         .iter()
         .filter(|rule| rule.id != RULE.id)
@@ -71,7 +73,7 @@ fn find_root_cause(context: &Context<'_>) -> Option<(&'static Rule, Explanation)
 
 /// Whether a replica that had the data has taken the replication id of a master that started after
 /// the event began.
-fn replica_follows_restarted_master(context: &Context<'_>, old_master: &Member) -> bool {
+fn replica_follows_restarted_master(context: &SymptomContext<'_>, old_master: &Member) -> bool {
     let before = &context.observation.before.view;
     for view in context.later_views() {
         for (master, _) in view.masters() {
@@ -87,26 +89,26 @@ fn replica_follows_restarted_master(context: &Context<'_>, old_master: &Member) 
 }
 
 /// Whether the same process was a replica of `master` in the view `before`.
-fn was_replica_of(before: &View, master: &Member, member: &Member) -> bool {
+fn was_replica_of(before: &HealthView, master: &Member, member: &Member) -> bool {
     member.run_id.is_some()
         && before.replicas_of(master).any(|(replica, _)| replica.run_id == member.run_id)
 }
 
 /// Whether the process started after the event began, and was never a connected replica. A replica
 /// would have got the data from another Redis.
-fn has_started_as_master(context: &Context<'_>, master: &Member) -> bool {
+fn has_started_as_master(context: &SymptomContext<'_>, master: &Member) -> bool {
     let before = &context.observation.before.view;
     if before.members.iter().any(|member| member.run_id == master.run_id) {
         return false;
     }
 
-    let mut replicas = context.later_views().flat_map(View::replicas);
+    let mut replicas = context.later_views().flat_map(HealthView::replicas);
     !replicas.any(|(replica, redis)| replica.run_id == master.run_id && redis.link_up)
 }
 
 /// Returns the log line of a full resync by which a replica gave up the old replication id. If the
 /// replica restarted too, only its log shows that it had the data.
-fn find_resync_line<'a>(context: &Context<'a>, old_master: &Member) -> Option<&'a str> {
+fn find_resync_line<'a>(context: &SymptomContext<'a>, old_master: &Member) -> Option<&'a str> {
     let old_id = &old_master.redis()?.replication_id;
     for log in context.observation.logs.iter().filter(|log| log.pod != old_master.pod) {
         let since_old_id = log.lines.iter().skip_while(|line| !line.contains(old_id));
@@ -120,22 +122,22 @@ fn find_resync_line<'a>(context: &Context<'a>, old_master: &Member) -> Option<&'
     None
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_watched() || !writes_nothing_to_disk(facts) {
         return None;
     }
     let why = "a master that restarts before the Sentinels notice would wipe its replicas: it \
                writes nothing to disk";
-    Some(facts.warn_of("save", why))
+    Some(facts.warn_at_setting("save", why))
 }
 
 /// Whether both the append-only file and snapshots are known to be off.
-fn writes_nothing_to_disk(facts: &Facts<'_>) -> bool {
+fn writes_nothing_to_disk(facts: &ManifestFacts<'_>) -> bool {
     facts.persistence() == Some((false, false))
 }
 
 /// The restart races with the failover, unless the start script waits or asks the Sentinels.
-fn race(facts: &Facts<'_>) -> Option<Explanation> {
+fn race(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let explanation = check(facts)?;
     let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
     let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
@@ -144,29 +146,29 @@ fn race(facts: &Facts<'_>) -> Option<Explanation> {
     let scripts = facts.scripts(&facts.redis.server);
     let own_script = scripts.last()?;
     let avoids_race = own_script.at_start().any(|command| {
-        may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command)
+        may_sleep_longer(command, down_after_ms) || super::second_master::queries_sentinel(command)
     });
     if avoids_race {
         return None;
     }
-    Some(explanation.of_event(Event::ContainerKilled))
+    Some(explanation.for_event(Event::ContainerKilled))
 }
 
 /// Whether the command is a `sleep` for longer than this time, or for an unknown time.
-fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
+fn may_sleep_longer(command: &ScriptCommand, milliseconds: u64) -> bool {
     command.program() == "sleep"
         && whole_seconds(command).is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
 }
 
 /// Parses the argument of `sleep`, such as `5`, `5s` or `5.5`, and drops the fraction.
-fn whole_seconds(sleep: &Command) -> Option<u64> {
+fn whole_seconds(sleep: &ScriptCommand) -> Option<u64> {
     let duration = sleep.arguments().first()?;
     duration.split(['.', 's']).next()?.parse().ok()
 }
 
 /// Turns on the append-only file. That helps only on a volume that outlives the pod, so any other
 /// volume is replaced too.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // A cache that turns all persistence off does so on purpose.
     if facts.usage.kind() == Some(Use::Cache) && writes_nothing_to_disk(facts) {
         return None;

@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::{Edit, applications::Use},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, WhenFull, capacity::size},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::{Event, WhenFull, capacity::format_size},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "eviction-drops-data",
     title: "A full Redis evicts keys that are meant to be kept",
     category: Category::Eviction,
@@ -22,10 +24,10 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: |\n  maxmemory 1gb\n  maxmemory-policy noeviction",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard()?;
     let capacity = context.observation.capacity.as_ref()?;
     let maxmemory = capacity.maxmemory_bytes?;
@@ -36,16 +38,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let policy = shard.config.get("maxmemory-policy").map_or("allkeys", String::as_str);
     let why = format!(
         "Redis evicts keys at its maxmemory of {}: the policy is {policy}",
-        size(maxmemory)
+        format_size(maxmemory)
     );
     let place = context.facts.setting_or_mention(context.server(), "maxmemory-policy");
     Some(context.explain(why).at(place))
 }
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some(policy) = evicting_policy(facts) else { return Vec::new() };
     // The rule `cache-and-queue-share-redis` reports this case.
-    if is_shared(facts) {
+    if is_cache_and_queue(facts) {
         return Vec::new();
     }
 
@@ -61,22 +63,22 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     } else {
         return Vec::new();
     };
-    vec![facts.warn_of("maxmemory-policy", why).of_event(Event::MemoryFull)]
+    vec![facts.warn_at_setting("maxmemory-policy", why).for_event(Event::MemoryFull)]
 }
 
 /// Returns the `maxmemory-policy`, if Redis has a `maxmemory` and evicts keys when it reaches it.
-pub(super) fn evicting_policy<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+pub(super) fn evicting_policy<'a>(facts: &ManifestFacts<'a>) -> Option<&'a str> {
     let has_maxmemory = facts.redis.maxmemory().flatten().is_some();
-    let policy = facts.known("maxmemory-policy", "noeviction")?;
+    let policy = facts.known_setting("maxmemory-policy", "noeviction")?;
     let evicts = has_maxmemory && !policy.eq_ignore_ascii_case("noeviction");
     evicts.then_some(policy)
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("maxmemory-policy", "noeviction")
 }
 
 /// Whether clients use this Redis both as a queue and as a cache.
-pub(super) fn is_shared(facts: &Facts<'_>) -> bool {
+pub(super) fn is_cache_and_queue(facts: &ManifestFacts<'_>) -> bool {
     facts.usage.kind() == Some(Use::Queue) && facts.usage.cache.is_some()
 }

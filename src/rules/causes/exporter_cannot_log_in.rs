@@ -1,11 +1,11 @@
 //! Redis requires a password, and the metrics exporter in its pod has none.
 
 use crate::{
-    manifest::roles::{Command, Script, Variable},
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::roles::{Script, ScriptCommand, Variable},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "exporter-cannot-log-in",
     title: "The exporter cannot log in to Redis",
     explanation: "An exporter that cannot log in still serves metrics, but none of Redis. Alerts \
@@ -18,10 +18,10 @@ pub(super) const RULE: Rule = Rule {
         "sidecar: {name: exporter, image: oliver006/redis_exporter:v1.81.0, env: [{name: \
          REDIS_PASSWORD, value: example}]}\nredis.conf: requirepass example",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     facts.redis.password.as_ref()?;
     let server = &facts.redis.server;
     let exporters = &facts.roles.exporters;
@@ -34,7 +34,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     if has_env_from || facts.set.environment(&container).iter().any(may_hold_password) {
         return None;
     }
-    let scripts = Script::up_to(facts.set, &container);
+    let scripts = Script::read_up_to(facts.set, &container);
     if scripts.last()?.at_start().any(may_pass_password) {
         return None;
     }
@@ -51,7 +51,7 @@ fn may_hold_password(variable: &Variable) -> bool {
     may_be_in_address || is_password_option(&variable.name)
 }
 
-fn may_pass_password(command: &Command) -> bool {
+fn may_pass_password(command: &ScriptCommand) -> bool {
     let is_unread_script = !command.is_followed && command.program().ends_with("sh");
     is_unread_script || command.words.iter().any(|word| may_be_password_argument(word))
 }

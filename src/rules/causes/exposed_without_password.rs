@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::{ManifestSet, Object, Workload, json},
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
 };
 use serde_json::Value;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "exposed-without-password",
     title: "A Redis without a password is reachable from other machines",
     category: Category::OpenPort,
@@ -18,7 +18,7 @@ pub(super) const RULE: Rule = Rule {
         "service: {type: LoadBalancer}",
         "service: {type: LoadBalancer}\nredis.conf: requirepass example",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The kinds that route external traffic to a Service, besides those with `Route` in their name.
@@ -33,7 +33,7 @@ const GATEWAY_KINDS: [&str; 8] = [
     "HTTPProxy",
 ];
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let is_tls_only = server.tls.is_some() && server.port == 0;
     let needs_certificate = is_tls_only && server.config.is_on("tls-auth-clients", true);
@@ -57,13 +57,13 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Returns the first exposure of the Redis under test: by one of its Services, or else by its pod.
-fn find_exposure<'a>(facts: &Facts<'a>) -> Option<Exposure<'a>> {
+fn find_exposure<'a>(facts: &ManifestFacts<'a>) -> Option<Exposure<'a>> {
     let server = &facts.redis.server;
     let pod_services = server.pod_services(facts.set);
     let services = server.services.iter().chain(pod_services.iter().map(|(_, service)| service));
     for service in services {
         if let Some(object) = facts.set.get(&service.key)
-            && let Some(exposure) = Exposure::of_service(facts.set.all, object)
+            && let Some(exposure) = Exposure::for_service(facts.set.manifests, object)
         {
             return Some(exposure);
         }
@@ -90,7 +90,7 @@ impl<'set> Exposure<'set> {
     }
 
     /// Returns the first exposure of a Service: its type, its external IPs, or a route to it.
-    pub(crate) fn of_service(set: &'set ManifestSet, service: &'set Object) -> Option<Self> {
+    pub(crate) fn for_service(set: &'set ManifestSet, service: &'set Object) -> Option<Self> {
         if let Some(kind @ ("LoadBalancer" | "NodePort")) = service.str_at("/spec/type") {
             return Some(Self::new(service, "/spec/type", &format!("is of type {kind}")));
         }

@@ -2,10 +2,10 @@
 
 use crate::{
     manifest::ImageRef,
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "floating-image-tag",
     title: "The image has no version",
     category: Category::DataRisk,
@@ -14,10 +14,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Name the version that runs now, which `INFO server` shows, in the tag of the same image.",
     check,
     example: Some(["container: {image: redis:latest}", "container: {image: redis:7.4}"]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let image = &facts.redis.server.id.image;
     let has_no_number = image.is_official() && image.digest.is_none() && image.major().is_none();
     let is_floating = image.is_latest() || has_no_number;
@@ -30,7 +30,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
     let why = "a restart may bring another major version, whose files the old one cannot read: \
                the image has no version";
-    Some(facts.warn_at("image", why).hint_if(is_started_by_hand).fix(pinning_advice(image)))
+    Some(facts.warn_at_field("image", why).hint_if(is_started_by_hand).fix(pinning_advice(image)))
 }
 
 /// Returns the advice to pin the version that runs now. It suggests no other image, which would

@@ -2,9 +2,9 @@
 //!
 //! The `gate` command detects this itself, so the rule has only its texts.
 
-use crate::{rules::Rule, verdicts::rule_ids};
+use crate::{rules::CauseRule, verdicts::rule_ids};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::FLUX_VARIABLE_UNSET,
     title: "The change uses a Flux variable that has no value",
     explanation: "Since Flux 2.9, a variable without a value or a default stops its \
@@ -12,5 +12,5 @@ pub(super) const RULE: Rule = Rule {
                   nothing.",
     fix: "Set the variable in `postBuild`, give it a default with `${NAME:=}`, or write \
           `$${NAME}` if it is meant for a shell.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };

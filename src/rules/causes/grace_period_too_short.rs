@@ -2,13 +2,15 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{Event, capacity::size, result::Limit, wordings::Logged},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
+    },
+    survival::{Event, capacity::format_size, result::CapacityLimit, wordings::Logged},
     verdicts::finding::Finding,
 };
 use serde_json::Value;
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "grace-period-too-short",
     title: "The grace period ends before Redis has saved",
     category: Category::DataRisk,
@@ -24,11 +26,11 @@ pub(in crate::rules) const RULE: Rule = Rule {
          300}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The cause that is reported when Redis is killed before its final save.
-pub(super) const KILLED: &str =
+pub(super) const KILLED_BEFORE_SAVE: &str =
     "Redis was killed before it could save: SIGTERM did not end it within its grace period";
 
 /// How fast a fast core saves a data set of small keys.
@@ -40,8 +42,8 @@ const DEFAULT_GRACE_SECONDS: u64 = 30;
 /// The shortest grace period that a repair sets.
 const MIN_REPAIRED_GRACE_SECONDS: u64 = 60;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if context.limit(Limit::GracePeriod).is_some() {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if context.capacity_at_limit(CapacityLimit::GracePeriod).is_some() {
         let why = "the grace period may end before Redis has saved a full data set";
         return Some(point_at_grace_period(context, context.explain(why).predicted()));
     }
@@ -62,11 +64,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
 
     let line = log.find(Logged::FinalSave).or_else(|| log.find(Logged::Sigterm))?;
-    Some(point_at_grace_period(context, context.explain(KILLED).quote(line)))
+    Some(point_at_grace_period(context, context.explain(KILLED_BEFORE_SAVE).quote(line)))
 }
 
 /// Adds the line of the grace period, and for Compose a fix that uses its name for the field.
-fn point_at_grace_period(context: &Context<'_>, explanation: Explanation) -> Explanation {
+fn point_at_grace_period(context: &SymptomContext<'_>, explanation: Explanation) -> Explanation {
     let explanation = explanation.at(context.field("terminationGracePeriodSeconds"));
     if context.facts.is_compose(context.server()) {
         explanation.fix("Raise `stop_grace_period`.")
@@ -75,7 +77,7 @@ fn point_at_grace_period(context: &Context<'_>, explanation: Explanation) -> Exp
     }
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let maxmemory = facts.redis.maxmemory().flatten()?;
     let (append_only, saves_snapshots) = facts.persistence()?;
     let needs_final_save = facts.is_persistent() && saves_snapshots && !append_only;
@@ -84,20 +86,22 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return None;
     }
 
-    let why =
-        format!("the grace period of {grace} s may end before Redis has saved {}", size(maxmemory));
-    Some(facts.warn_at("terminationGracePeriodSeconds", why))
+    let why = format!(
+        "the grace period of {grace} s may end before Redis has saved {}",
+        format_size(maxmemory)
+    );
+    Some(facts.warn_at_field("terminationGracePeriodSeconds", why))
 }
 
 /// Triples the grace period, or the estimated time of a full save if that is longer.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let save_seconds = facts.redis.maxmemory().flatten().unwrap_or(0) / SAVED_BYTES_PER_SECOND;
     let tripled = grace_seconds(facts).max(save_seconds).saturating_mul(3);
     let new_grace = tripled.max(MIN_REPAIRED_GRACE_SECONDS);
     Some(vec![facts.set_in_pod("terminationGracePeriodSeconds", new_grace)?])
 }
 
-fn grace_seconds(facts: &Facts<'_>) -> u64 {
-    let written = facts.value("terminationGracePeriodSeconds").and_then(Value::as_u64);
+fn grace_seconds(facts: &ManifestFacts<'_>) -> u64 {
+    let written = facts.field_value("terminationGracePeriodSeconds").and_then(Value::as_u64);
     written.unwrap_or(DEFAULT_GRACE_SECONDS)
 }

@@ -2,16 +2,18 @@
 
 use crate::{
     manifest::{Place, roles::Server},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
-        observation::{Observation, Shard, WriteOutcome},
+        observation::{EventObservation, ShardRecord, WriteOutcome},
         result::SymptomKind,
-        view::View,
+        view::HealthView,
         wordings::Logged,
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "handover-without-pause",
     title: "The master hands over while it still takes writes",
     category: Category::DataRisk,
@@ -22,33 +24,36 @@ pub(super) const RULE: Rule = Rule {
           ask for the failover. The pause must last until Redis has stopped. It needs Redis 6.2.",
     confirm,
     inspect,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !matches!(context.symptom.kind, SymptomKind::LostInFlight { .. }) {
         return None;
     }
-    lossy_handover(context.facts, context.observation)
+    explain_lossy_handover(context.facts, context.observation)
 }
 
 /// Reports the loss even if the settings allow it, because a planned stop need not lose writes.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     if observation.is_upgrade() {
         return Vec::new();
     }
-    let Some(explanation) = lossy_handover(facts, observation) else { return Vec::new() };
+    let Some(explanation) = explain_lossy_handover(facts, observation) else { return Vec::new() };
 
     let why = format!("Writes acknowledged during the event were lost: {}", explanation.why);
     vec![Explanation { why, ..explanation }]
 }
 
 /// Explains writes that were lost during a graceful stop, if the pod itself asked for the failover.
-pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
+pub(super) fn explain_lossy_handover(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Option<Explanation> {
     let event = observation.event.filter(|event| event.spec().graceful)?;
     let masters = facts.masters(observation);
     let (shard, server) = masters.into_iter().find(|(shard, _)| lost_only_new_writes(shard))?;
-    let mut later_masters = observation.views.iter().flat_map(View::masters);
+    let mut later_masters = observation.views.iter().flat_map(HealthView::masters);
     let has_failed_over = later_masters.any(|(master, _)| master.pod != shard.pod);
     if !has_failed_over {
         return None;
@@ -70,18 +75,18 @@ pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Op
     };
 
     let why = "the pod asks the Sentinels for a failover while its Redis still takes writes";
-    Some(Explanation::new(server, why).at(place).quote(request).of_event(event))
+    Some(Explanation::new(server, why).at(place).quote(request).for_event(event))
 }
 
 /// Whether the shard kept all writes from before the event, and lost some from during the event.
-fn lost_only_new_writes(shard: &Shard) -> bool {
+fn lost_only_new_writes(shard: &ShardRecord) -> bool {
     shard.read_back.as_ref().is_some_and(|read_back| read_back.lost == 0)
         && shard.writes.iter().any(|writes| writes.outcome == WriteOutcome::Lost)
 }
 
 /// Returns the first location that `find` gives for the server or for a Sentinel in its pod.
 fn find_in_pod(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     server: &Server,
     find: impl Fn(&Server) -> Option<Place>,
 ) -> Option<Place> {
@@ -89,7 +94,7 @@ fn find_in_pod(
 }
 
 /// Returns the location of `SENTINEL FAILOVER` in the server's `preStop` hook or in a shell trap.
-fn failover_command(facts: &Facts<'_>, server: &Server) -> Option<Place> {
+fn failover_command(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
     let scripts = facts.scripts(server);
     let script = scripts.last()?;
     let command = script

@@ -4,18 +4,18 @@ use crate::{
     manifest::{
         Container,
         json::{list, text},
-        roles::{Command, Server, commands_of},
+        roles::{ScriptCommand, Server, commands_of},
     },
     rules::{
-        Facts, Rule, StandIn,
-        context::Context,
+        CauseRule, ImageStandIn, ManifestFacts,
+        context::SymptomContext,
         explanation::Explanation,
         signs::{self, Sign, SignKind},
     },
-    survival::{events::Needs, view::ProblemKind},
+    survival::{events::EventNeeds, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "hook-fails",
     title: "A lifecycle hook fails",
     explanation: "After a failed `preStop` hook Kubernetes stops the container anyway, without \
@@ -25,7 +25,7 @@ pub(super) const RULE: Rule = Rule {
           with `kubectl exec`.",
     confirm,
     explain_sign,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The exit codes of a process that was stopped from outside: a clean exit, SIGKILL and SIGTERM.
@@ -65,7 +65,7 @@ impl<'m> HookOutcome<'m> {
 }
 
 /// Explains a pod that is down because its `postStart` hook fails.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
     // With any other exit code the process failed by itself, and the hook with it.
     if let Some((_, exit_code)) = &context.member()?.last_exit
@@ -83,22 +83,23 @@ fn is_failed_post_start(sign: &Sign<'_>, pod: &str) -> bool {
     matches!(sign.kind, SignKind::FailedHook("postStart", warning) if warning.object == pod)
 }
 
-fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
+fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::FailedHook(hook, warning) = sign.kind else { return None };
     let outcome = HookOutcome::parse(&warning.message);
     let exit_note = match outcome.exit_code {
         Some(code) => format!(" with exit code {code}"),
         None => String::new(),
     };
-    let why = format!("the {hook} hook of {} fails{exit_note}", sign.who());
+    let why = format!("the {hook} hook of {} fails{exit_note}", sign.container_label());
     let place = sign.field(facts, &format!("/lifecycle/{hook}"));
     let explanation = sign.explain(facts, why).at(place).quote(outcome.error);
     let Some(container) = sign.spec(facts) else { return Some(explanation) };
 
     // The hook may fail only because the stand-in for its image lacks a program.
-    let stand_in = StandIn::observed(sign.observation, text(container.json, "/image"));
+    let stand_in = ImageStandIn::observed(sign.observation, text(container.json, "/image"));
     if let Some(lack) = stand_in.and_then(|stand_in| stand_in.lacks_tool(warning.message.lines())) {
-        let why = format!("the {hook} hook of {} was not tested: it fails here", sign.who());
+        let why =
+            format!("the {hook} hook of {} was not tested: it fails here", sign.container_label());
         return Some(Explanation { why, ..explanation.fails(lack.into()) });
     }
 
@@ -114,7 +115,7 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let ends_itself = commands.iter().any(may_shut_down) && outcome.may_be_killed();
     // When all pods stop at once, none can take over.
     let has_no_peer =
-        sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
+        sign.observation.event.is_some_and(|event| event.spec().needs == EventNeeds::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);
 
     if sentinel_ends_first(facts, &container, &warning.message) {
@@ -127,12 +128,16 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
 }
 
 /// Whether the command may shut Redis down. A script is judged by its name, as it is not read here.
-fn may_shut_down(command: &Command) -> bool {
+fn may_shut_down(command: &ScriptCommand) -> bool {
     command.is_given("shutdown") || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
 }
 
 /// Whether the hook's error names the port of a Sentinel in the same pod that gets SIGTERM at once.
-fn sentinel_ends_first(facts: &Facts<'_>, container: &Container<'_>, message: &str) -> bool {
+fn sentinel_ends_first(
+    facts: &ManifestFacts<'_>,
+    container: &Container<'_>,
+    message: &str,
+) -> bool {
     let sentinels = facts.roles.sentinels.iter().map(|sentinel| &sentinel.server);
     sentinels
         .filter(|server| server.id.workload == container.workload.object.key())
@@ -141,7 +146,7 @@ fn sentinel_ends_first(facts: &Facts<'_>, container: &Container<'_>, message: &s
 }
 
 /// Whether the server has no `preStop` hook, and is no native sidecar, which would stop last.
-fn gets_sigterm_at_once(facts: &Facts<'_>, server: &Server) -> bool {
+fn gets_sigterm_at_once(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let Some(container) = facts.container(server) else { return false };
     container.json["lifecycle"]["preStop"].is_null() && container.json["restartPolicy"].is_null()
 }

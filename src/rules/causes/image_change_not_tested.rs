@@ -1,11 +1,11 @@
 //! An image change was not tested, because the same local program ran in place of both images.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "image-change-not-tested",
     title: "One program stood in for the old and the new image",
     explanation: "The image changed, and the same program of this machine ran for both. Nothing \
@@ -13,10 +13,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Run with access to the registry, or name a program for each image under `images:` in \
           the config file.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::SameStandIn {
         return None;
     }

@@ -1,24 +1,24 @@
 //! A Sentinel, replica or proxy could not run, because its image is not available.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "image-not-available",
     title: "A Sentinel, replica or proxy could not run",
     explanation: "The image of a Sentinel, a replica or a proxy could not be pulled and has no \
                   stand-in. Redis was tested without it.",
     fix: "Log in to its registry, or name a program or archive under `images:` in the config file.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let SymptomKind::LeftOut { part } = context.symptom.kind else { return None };
     let (workload_key, _, image) = context.observation.left_out.get(part)?;
-    let mut workloads = context.facts.set.all.workloads();
+    let mut workloads = context.facts.set.manifests.workloads();
     let workload = workloads.find(|workload| workload.object.key().to_string() == *workload_key)?;
     let container = workload.containers().find(|container| container.json["image"] == *image)?;
 

@@ -2,10 +2,10 @@
 
 use crate::{
     manifest::roles::Server,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "image-withdrawn",
     title: "The publisher has removed the image's tag",
     explanation: "Bitnami removed the version tags of its public images in September 2025. A node \
@@ -17,11 +17,11 @@ pub(super) const RULE: Rule = Rule {
         "container: {image: bitnami/redis:7.4}",
         "container: {image: bitnamilegacy/redis:7.4}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Checks the pod of Redis, and those of the Sentinels that have a workload of their own.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let redis = &facts.redis.server;
     let mut explanations = Vec::from_iter(explain_withdrawn_image(facts, redis));
     for sentinel in facts.sentinels() {
@@ -34,7 +34,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 
 /// Explains the first withdrawn image in the server's pod, beginning with the server's own. Any
 /// container can keep its pod from being ready, so the image of an exporter counts too.
-fn explain_withdrawn_image(facts: &Facts<'_>, server: &Server) -> Option<Explanation> {
+fn explain_withdrawn_image(facts: &ManifestFacts<'_>, server: &Server) -> Option<Explanation> {
     let mut containers = Vec::from_iter(facts.container(server));
     containers.extend(facts.workload(server)?.containers());
     let (container, legacy_copy) = containers

@@ -2,15 +2,15 @@
 
 use crate::{
     manifest::{Object, roles::Volume},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
-        observation::Observation,
-        persistence::Storage,
-        view::{ProblemKind, Topology},
+        observation::EventObservation,
+        persistence::StorageKind,
+        view::{ProblemKind, RedisTopology},
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "independent-masters",
     title: "Masters that do not know each other share a Service or a claim",
     explanation: "More `replicas` do not make Redis replicate. Behind one Service each connection \
@@ -21,27 +21,27 @@ pub(super) const RULE: Rule = Rule {
     inspect,
     check,
     example: Some(["spec: {replicas: 3}", "spec: {replicas: 3}\nservice: {clusterIP: None}"]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let server = &facts.redis.server;
     let view = &observation.before.view;
     let workload = server.id.workload.to_string();
     let masters = view.masters().filter(|(member, _)| member.workload == workload).count();
-    if observation.topology != Topology::Independent || masters < 2 {
+    if observation.topology != RedisTopology::Independent || masters < 2 {
         return Vec::new();
     }
     let Some(risk) = describe_risk(facts, observation) else { return Vec::new() };
 
     let why = format!("the {masters} replicas of the workload are independent masters {risk}");
     let place = facts.workload_field(server, "/spec/replicas");
-    vec![Explanation::new(server, why).at(place).roles(view).predicted().endangers_data()]
+    vec![Explanation::new(server, why).at(place).with_roles(view).predicted().endangers_data()]
 }
 
 /// Names the claim or the Service that the masters share, with the consequence. Returns `None` if
 /// they share neither.
-fn describe_risk(facts: &Facts<'_>, observation: &Observation) -> Option<String> {
+fn describe_risk(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Option<String> {
     let server = &facts.redis.server;
     let has_own_folder =
         facts.workload(server).is_some_and(|workload| has_folder_per_pod(facts, workload.object));
@@ -61,39 +61,40 @@ fn describe_risk(facts: &Facts<'_>, observation: &Observation) -> Option<String>
 }
 
 /// Whether the data volume is mounted with `subPathExpr`, which can give each pod its own folder.
-fn has_folder_per_pod(facts: &Facts<'_>, workload: &Object) -> bool {
+fn has_folder_per_pod(facts: &ManifestFacts<'_>, workload: &Object) -> bool {
     workload.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some()
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    if facts.pods() <= 1 || facts.redis.replicates {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    if facts.pod_count() <= 1 || facts.redis.replicates {
         return None;
     }
-    if facts.known("cluster-enabled", "no")? != "no" || facts.is_watched() {
+    if facts.known_setting("cluster-enabled", "no")? != "no" || facts.is_watched() {
         return None;
     }
     let service = facts.redis.server.services.iter().find(|service| !service.headless)?;
 
     let why = format!(
         "the {} pods behind Service {} do not replicate: a client may not find what it wrote",
-        facts.pods(),
+        facts.pod_count(),
         service.key.name
     );
     Some(facts.warn(why).at(facts.object()?.place_of("/spec/replicas")).endangers_data())
 }
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     explain_split_by_upgrade(context).or_else(|| explain_overwritten_files(context))
 }
 
 /// Explains an upgrade that turned one master into several. Clients that reach a new master do not
 /// find their data.
-fn explain_split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
+fn explain_split_by_upgrade(context: &SymptomContext<'_>) -> Option<Explanation> {
     let masters = context.observation.masters_split_by_upgrade().len();
     let reached_another_pod = context
         .shard()
         .is_some_and(|shard| shard.read_back.as_ref().is_some_and(|read| read.pod != shard.pod));
-    let explains_symptom = reached_another_pod || context.is(&[ProblemKind::SeveralMasters]);
+    let explains_symptom =
+        reached_another_pod || context.has_problem(&[ProblemKind::SeveralMasters]);
     if masters == 0 || !explains_symptom {
         return None;
     }
@@ -107,13 +108,13 @@ fn explain_split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Explains writes that were lost because several masters wrote to the same files.
-fn explain_overwritten_files(context: &Context<'_>) -> Option<Explanation> {
+fn explain_overwritten_files(context: &SymptomContext<'_>) -> Option<Explanation> {
     let facts = context.facts;
     let shards = &context.observation.shards;
     let has_several_masters =
-        context.observation.topology == Topology::Independent && shards.len() > 1;
+        context.observation.topology == RedisTopology::Independent && shards.len() > 1;
     let persistence = &context.shard()?.persistence;
-    if !has_several_masters || persistence.storage != Storage::Claim {
+    if !has_several_masters || persistence.storage != StorageKind::Claim {
         return None;
     }
     let claim = persistence.source.as_ref()?;

@@ -2,14 +2,14 @@
 
 use crate::{
     rules::{
-        Facts, Rule,
+        CauseRule, ManifestFacts,
         explanation::Explanation,
         signs::{Sign, SignKind},
     },
     survival::wordings::Logged,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "killed-after-grace-period",
     title: "A container runs until the end of its grace period",
     explanation: "A container that does not end at SIGTERM is killed when its grace period is \
@@ -17,10 +17,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Let the container end at SIGTERM: start its program with `exec`, or add `trap exit \
           TERM` to its script.",
     explain_sign,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
+fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let member = sign.member?;
     if sign.kind != SignKind::Killed {
         return None;
@@ -29,13 +29,14 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     // A StatefulSet starts the new pod only after the old one is gone.
     let prolongs_outage = facts.server_of(member).id.workload.kind == "StatefulSet"
         && sign.observation.before.view.replicas().next().is_none();
-    let why = format!("{} did not end within its grace period, so it was killed", sign.who());
+    let why =
+        format!("{} did not end within its grace period, so it was killed", sign.container_label());
     let explanation = sign.explain(facts, why).hint_if(!sign.is_of_redis() && !prolongs_outage);
     Some(add_fix(facts, sign, explanation))
 }
 
 /// Adds the fix for the cause of the delay, if the log or the manifests show that cause.
-fn add_fix(facts: &Facts<'_>, sign: &Sign<'_>, explanation: Explanation) -> Explanation {
+fn add_fix(facts: &ManifestFacts<'_>, sign: &Sign<'_>, explanation: Explanation) -> Explanation {
     let log = sign.log();
     if let Some(line) = log.and_then(|log| log.find(Logged::FinalSaveFailed)) {
         return explanation.quote(line).fix(

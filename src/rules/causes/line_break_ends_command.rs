@@ -3,13 +3,13 @@
 use crate::{
     base::products,
     manifest::{
-        Container, Source,
-        roles::{Command, Script},
+        Container, FactSource,
+        roles::{Script, ScriptCommand},
     },
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "line-break-ends-command",
     title: "A line break cuts the options off a command",
     explanation: "A shell ends a command at a line break. YAML keeps the breaks of a `|` block, \
@@ -22,7 +22,7 @@ pub(super) const RULE: Rule = Rule {
         r#"container: {args: [sh, -c, "exec redis-server /conf/redis.conf\n  --requirepass example"]}"#,
         r#"container: {args: [sh, -c, "exec redis-server /conf/redis.conf \\\n  --requirepass example"]}"#,
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The settings that can lose existing data when they first take effect.
@@ -44,7 +44,7 @@ const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `append
 
 /// Checks the start scripts of Redis and its Sentinels. A server starts without the lost options,
 /// so a test run may show no symptom.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for server in facts.own_servers() {
         let scripts = facts.scripts(server);
@@ -61,13 +61,13 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 /// Whether the command is really a line of cut-off options, of which one affects the data.
-fn has_cut_off_data_setting(command: &Command) -> bool {
+fn has_cut_off_data_setting(command: &ScriptCommand) -> bool {
     is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.is_given(name))
 }
 
 /// Checks the containers that set up a cluster. A test run needs no prediction for these, because
 /// it sees them fail.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let mut setups = facts
         .cluster_setups()
         .into_iter()
@@ -77,9 +77,9 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Explains the first line that begins with an option, if it follows a command of Redis.
 fn explain(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     container: &Container<'_>,
-    commands: &[Command],
+    commands: &[ScriptCommand],
 ) -> Option<Explanation> {
     // The shell takes the cut-off options for a command of their own.
     let index = commands.iter().position(|command| {
@@ -100,11 +100,11 @@ fn explain(
          its arguments",
         cut_command.program()
     );
-    let explanation = facts.warn(why).at(cut_command.place.clone()).fails(Source::Written);
+    let explanation = facts.warn(why).at(cut_command.place.clone()).fails(FactSource::Written);
     Some(Explanation { subject: container.workload.object.key().to_string(), ..explanation })
 }
 
-fn is_redis_program(command: &Command) -> bool {
+fn is_redis_program(command: &ScriptCommand) -> bool {
     ["-server", "-sentinel", "-cli"]
         .iter()
         .any(|suffix| products::is_redis_with(command.program(), suffix))
@@ -116,6 +116,6 @@ fn is_option(word: &str) -> bool {
 
 /// Whether a line of the container's scripts begins with the word. If none does, the word only
 /// looks like a program because it follows a variable whose value is not in the files.
-fn begins_a_line(facts: &Facts<'_>, container: &Container<'_>, word: &str) -> bool {
+fn begins_a_line(facts: &ManifestFacts<'_>, container: &Container<'_>, word: &str) -> bool {
     facts.has_script_line(container, |line| line.trim_start().starts_with(word))
 }

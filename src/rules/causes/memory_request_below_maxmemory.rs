@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::Quantity,
-    rules::{Category, Facts, Rule, explanation::Explanation},
-    survival::capacity::size,
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
+    survival::capacity::format_size,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "memory-request-below-maxmemory",
     title: "Redis requests less memory than it is meant to use",
     category: Category::DataRisk,
@@ -18,12 +18,12 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 128Mi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {requests: {memory: 1536Mi}}}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     const REQUEST_FIELD: &str = "resources/requests/memory";
-    let request = Quantity::of(facts.value(REQUEST_FIELD)?).ok()?.units();
+    let request = Quantity::of(facts.field_value(REQUEST_FIELD)?).ok()?.units();
     let maxmemory = facts.redis.maxmemory().flatten()?;
     if request >= maxmemory {
         return None;
@@ -32,8 +32,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let why = format!(
         "a node under memory pressure would evict a full Redis early: it requests {} and \
          maxmemory is {}",
-        size(request),
-        size(maxmemory)
+        format_size(request),
+        format_size(maxmemory)
     );
-    Some(facts.warn_at(REQUEST_FIELD, why))
+    Some(facts.warn_at_field(REQUEST_FIELD, why))
 }

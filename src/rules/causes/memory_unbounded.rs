@@ -2,12 +2,12 @@
 
 use crate::{
     manifest::{Edit, applications::Use},
-    rules::{Category, Facts, Rule, explanation::Explanation},
-    survival::{Event, events::Fills, observation::Observation},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
+    survival::{Event, events::Fills, observation::EventObservation},
     verdicts::finding::Finding,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "memory-unbounded",
     title: "Nothing limits the memory of Redis",
     category: Category::CacheNeed,
@@ -19,22 +19,22 @@ pub(in crate::rules) const RULE: Rule = Rule {
     check,
     example: Some(["container: {resources: {}}", "redis.conf: maxmemory 1gb"]),
     sketch: Some(sketch),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let Some(capacity) = &observation.capacity else { return Vec::new() };
     let has_limit = capacity.maxmemory_bytes.is_some() || capacity.memory_limit_bytes.is_some();
     if has_limit || !observation.filled(Fills::Memory) {
         return Vec::new();
     }
-    vec![facts.warn_of("maxmemory", WHY).predicted().of_event(Event::MemoryFull)]
+    vec![facts.warn_at_setting("maxmemory", WHY).predicted().for_event(Event::MemoryFull)]
 }
 
 /// A cache grows without end, so `verify` reports it too, and not only `check`.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     if facts.usage.kind() != Some(Use::Cache) {
         return Vec::new();
     }
@@ -43,7 +43,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 /// Returns edits that follow the advice for a cache, with an invented size.
-fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if facts.usage.kind() != Some(Use::Cache) {
         return None;
     }
@@ -52,7 +52,7 @@ fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(edits)
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let has_limit = facts.redis.maxmemory()?.is_some()
         || facts.redis.memory_limit(facts.set).is_some()
@@ -63,11 +63,15 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
     let is_deliberate =
         server.config.value("maxmemory") == Some("0") && !facts.usage.is_written_cache();
-    Some(facts.warn_of("maxmemory", WHY).hint_if(is_deliberate || !grows(facts)))
+    Some(
+        facts
+            .warn_at_setting("maxmemory", WHY)
+            .hint_if(is_deliberate || !is_expected_to_fill(facts)),
+    )
 }
 
 /// Whether Redis is expected to fill up: a client uses it as a cache, or it has an eviction policy.
-pub(super) fn grows(facts: &Facts<'_>) -> bool {
-    let policy = facts.known("maxmemory-policy", "noeviction");
+pub(super) fn is_expected_to_fill(facts: &ManifestFacts<'_>) -> bool {
+    let policy = facts.known_setting("maxmemory-policy", "noeviction");
     facts.usage.is_written_cache() || policy.is_some_and(|policy| policy != "noeviction")
 }

@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "misspelt-setting",
     title: "A setting has a typing error",
     explanation: "Redis exits at a setting that it does not know.",
@@ -15,7 +15,7 @@ pub(super) const RULE: Rule = Rule {
     check,
     example: Some(["redis.conf: apendfsync always", "redis.conf: appendfsync always"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The largest edit distance that counts as a typing error.
@@ -35,27 +35,27 @@ struct Misspelling<'a> {
     meant: &'static str,
 }
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let Misspelling { written, meant } = find_misspelling(context.facts)?;
-    let crash = super::container_does_not_start::refused(context, written)?;
+    let crash = super::container_does_not_start::explain_refused_line(context, written)?;
     Some(crash.fix(format!("Correct {written} to {meant}.")))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Misspelling { written, meant } = find_misspelling(facts)?;
     let why = format!(
         "Redis would refuse to start: there is no setting {written}; did you mean {meant}?"
     );
-    Some(facts.warn_of(written, why).fails(facts.start_source()))
+    Some(facts.warn_at_setting(written, why).fails(facts.start_source()))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let Misspelling { written, meant } = find_misspelling(facts)?;
     let settings = facts.redis.server.config.settings(written);
     Some(settings.iter().map(|setting| Edit::replace(&setting.place, "", written, meant)).collect())
 }
 
-fn find_misspelling<'a>(facts: &Facts<'a>) -> Option<Misspelling<'a>> {
+fn find_misspelling<'a>(facts: &ManifestFacts<'a>) -> Option<Misspelling<'a>> {
     let mut names = facts.redis.server.config.names();
     names.find_map(|written| Some(Misspelling { written, meant: meant_setting(written)? }))
 }

@@ -1,6 +1,6 @@
 //! The registry of rules. Each has one file.
 //!
-//! Each file defines a [`Rule`] for one cause of failure, and names its functions after the fields
+//! Each file defines a [`CauseRule`] for one cause of failure, and names its functions after the fields
 //! that they fill. `check` and `predict` read only the manifests, `confirm` explains a symptom of a
 //! test run, and `repair` returns the edits that fix the cause.
 
@@ -118,19 +118,19 @@ mod way_closed;
 
 use crate::{
     manifest::roles::Redis,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 pub(crate) use bound_to_loopback::loopback_bind;
 pub(crate) use exposed_without_password::Exposure;
 pub(crate) use misspelt_setting::meant_setting;
-pub(super) use replica_cannot_connect::last_error;
+pub(super) use replica_cannot_connect::last_replication_error;
 
-pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE;
-pub(super) const CLUSTER_NOT_FORMED: Rule = cluster_not_formed::RULE;
-pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
+pub(super) const CONTAINER_DOES_NOT_START: CauseRule = container_does_not_start::RULE;
+pub(super) const CLUSTER_NOT_FORMED: CauseRule = cluster_not_formed::RULE;
+pub(super) const SETTING_WITHOUT_EFFECT: CauseRule = setting_without_effect::RULE;
 
 /// The ids of the rules that report wrong master and replica roles, or a direct effect of them.
-pub(super) const OF_ROLES: [&str; 9] = [
+pub(super) const WRONG_ROLE_RULE_IDS: [&str; 9] = [
     clients_cannot_connect::RULE.id,
     independent_masters::RULE.id,
     no_master::RULE.id,
@@ -143,7 +143,7 @@ pub(super) const OF_ROLES: [&str; 9] = [
 ];
 
 /// All rules of this module. The order matters: the first rule that confirms a symptom explains it.
-pub(super) const RULES: &[Rule] = &[
+pub(super) const RULES: &[CauseRule] = &[
     cluster_command_cut::RULE,
     cluster_not_formed::RULE,
     start_order::RULE,
@@ -259,13 +259,13 @@ pub(super) const RULES: &[Rule] = &[
 
 /// Returns the problems that the image tags alone show, each with its rule. `old` is the Redis that
 /// an upgrade replaces.
-pub(super) fn of_tags(
-    facts: &Facts<'_>,
+pub(super) fn predict_from_image_tags(
+    facts: &ManifestFacts<'_>,
     old: Option<&Redis>,
-) -> impl Iterator<Item = (&'static Rule, Explanation)> {
-    let mut problems: Vec<(&'static Rule, Explanation)> = Vec::new();
+) -> impl Iterator<Item = (&'static CauseRule, Explanation)> {
+    let mut problems: Vec<(&'static CauseRule, Explanation)> = Vec::new();
     if let Some(old) = old
-        && let Some(explanation) = data_format_unreadable::by_tags(facts, old)
+        && let Some(explanation) = data_format_unreadable::predict_from_tags(facts, old)
     {
         problems.push((&data_format_unreadable::RULE, explanation));
     }

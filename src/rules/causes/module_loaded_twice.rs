@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::{Container, json::text},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "module-loaded-twice",
     title: "The configuration loads a module that the image's entry point loads too",
     explanation: "The entry point of the official Redis 8 image loads the bundled modules, and \
@@ -21,11 +21,12 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: loadmodule /usr/local/lib/redis/modules//rejson.so\ncontainer: {image: \
          redis:8.2, command: [redis-server]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = super::container_does_not_start::logged(context, Logged::ModuleAborts)?;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let crash =
+        super::container_does_not_start::explain_logged_crash(context, Logged::ModuleAborts)?;
     if Logged::ModuleNotOpened.is_in(&crash.why) {
         return None;
     }
@@ -33,12 +34,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(crash.at(prediction.place))
 }
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     Vec::from_iter(explain_duplicate_module(facts))
 }
 
 /// Explains the first `loadmodule` line whose module the entry point loads too.
-fn explain_duplicate_module(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_duplicate_module(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let image = &server.id.image;
     let settings = server.config.settings("loadmodule");
@@ -59,7 +60,7 @@ fn explain_duplicate_module(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Whether the entry point starts the server itself, and not a shell. Only then does it add the
 /// modules.
-fn starts_by_entry_point(facts: &Facts<'_>) -> bool {
+fn starts_by_entry_point(facts: &ManifestFacts<'_>) -> bool {
     let server = &facts.redis.server;
     facts.container(server).is_some_and(|container| passes_server_to_entry_point(&container))
         || facts.may_run(server, |command| command.program() == "docker-entrypoint.sh")

@@ -2,14 +2,14 @@
 //! cannot elect one.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
-        observation::Fault,
-        view::{Member, Topology},
+        observation::InjectedFault,
+        view::{Member, RedisTopology},
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "no-automatic-failover",
     title: "Nothing can take over from the master",
     explanation: "Replication alone promotes no replica. A Redis Cluster needs a replica of the \
@@ -22,29 +22,29 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: replicaof redis-0.redis 6379\nsentinel.conf: sentinel monitor m 10.0.0.1 \
          6379 2",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let fault = context.fault()?;
     if !context.is_not_promoted() {
         return None;
     }
 
     let explanation = match context.observation.topology {
-        Topology::Replicated => {
+        RedisTopology::Replicated => {
             let why =
                 "this is plain replication, without Sentinels or any other automatic failover";
             context.explain(why).at(context.replicaof())
         }
-        Topology::Cluster => explain_cluster(context, fault)?,
+        RedisTopology::Cluster => explain_cluster(context, fault)?,
         _ => return None,
     };
-    Some(explanation.roles(context.view()))
+    Some(explanation.with_roles(context.view()))
 }
 
 /// Explains why a Redis Cluster promoted no replica after this fault.
-fn explain_cluster(context: &Context<'_>, fault: &Fault) -> Option<Explanation> {
+fn explain_cluster(context: &SymptomContext<'_>, fault: &InjectedFault) -> Option<Explanation> {
     let before = &context.observation.before.view;
     let replication_id = &context.member()?.redis()?.replication_id;
     let survived = |member: &Member| !fault.pods.contains(&member.pod);
@@ -73,8 +73,8 @@ fn explain_cluster(context: &Context<'_>, fault: &Fault) -> Option<Explanation> 
     Some(context.explain(why).at(place).fix("Remove `cluster-replica-no-failover`."))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let replicaof_line = Facts::setting(&facts.redis.server, "replicaof")?;
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let replicaof_line = ManifestFacts::setting(&facts.redis.server, "replicaof")?;
     if !facts.has_no_sentinel_anywhere() {
         return None;
     }

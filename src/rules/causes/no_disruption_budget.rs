@@ -1,8 +1,8 @@
 //! No PodDisruptionBudget protects a replicated Redis.
 
-use crate::rules::{Facts, Rule, explanation::Explanation};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "no-disruption-budget",
     title: "No PodDisruptionBudget protects a replicated Redis",
     explanation: "A cluster upgrade drains several nodes at a time. Without a budget it may evict \
@@ -13,17 +13,17 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nbudget: {maxUnavailable: 1}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let has_budget = !facts.redis.budgets.is_empty();
     if !facts.is_replicated() || has_budget || facts.is_cluster_without_replicas() {
         return None;
     }
 
     let is_spread = facts
-        .value("affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution")
+        .field_value("affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution")
         .is_some();
     let drains = if is_spread { "drains of several nodes" } else { "a drain" };
     let why = format!("{drains} may evict all pods at once: no PodDisruptionBudget selects them");

@@ -1,11 +1,11 @@
 //! The Service that a StatefulSet names in `serviceName` does not exist.
 
 use crate::{
-    manifest::Source,
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::FactSource,
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "no-headless-service",
     title: "No headless Service gives the pods their names",
     explanation: "Replicas and Sentinels find each other by names such as `redis-0.peers`. These \
@@ -16,10 +16,10 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {serviceName: peers}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {serviceName: redis}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.object()?;
     if workload.kind() != "StatefulSet" || !facts.is_replicated() {
         return None;
@@ -31,5 +31,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
     let why = format!("the pods would have no DNS names: there is no Service {service_name}");
     let place = workload.place_of("/spec/serviceName");
-    Some(facts.warn(why).at(place).rests_on(Source::inferred("no other manifests have it")))
+    Some(facts.warn(why).at(place).rests_on(FactSource::inferred("no other manifests have it")))
 }

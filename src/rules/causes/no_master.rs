@@ -2,22 +2,22 @@
 
 use crate::{
     manifest::{Edit, Place},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "no-master",
     title: "Every Redis is a replica",
     explanation: "All pods follow another address, or themselves, so none takes writes.",
     fix: "Let one pod start without `replicaof` when no master is running.",
     confirm,
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::NoMaster])?;
     let view = context.view();
     let (first_replica, _) = view.replicas().next()?;
@@ -27,12 +27,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
 
     let why = format!("no Redis is master: all are replicas, and {first_replica}");
-    Some(context.explain(why).at(context.replicaof()).roles(view))
+    Some(context.explain(why).at(context.replicaof()).with_roles(view))
 }
 
 /// Makes the start script skip `replicaof` when the Sentinels name the pod itself as the master.
 /// They do so when a master restarts before a failover.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // A master that comes back without its data would wipe the replicas.
     if !facts.redis.data.volume.outlives_the_pod() {
         return None;

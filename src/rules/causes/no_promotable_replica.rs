@@ -2,12 +2,12 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "no-promotable-replica",
     title: "The Sentinels find no replica to promote",
     explanation: "Sentinel promotes only a replica that it reaches and whose `replica-priority` \
@@ -21,10 +21,10 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: replica-priority 10",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let view = context.view();
     let has_sentinel_report = view.monitors().next().is_some();
     if !has_sentinel_report || !context.is_not_promoted() {
@@ -36,7 +36,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         && view.replicas().all(|(_, redis)| redis.never_promoted)
     {
         let server = context.facts.server_of(replica);
-        let place = Facts::setting(server, "replica-priority")
+        let place = ManifestFacts::setting(server, "replica-priority")
             .or_else(|| context.facts.mention(server, &["replica-priority", "slave-priority"]));
         Explanation::new(server, "every replica has replica-priority 0")
             .at(place)
@@ -48,17 +48,17 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     } else {
         return None;
     };
-    Some(explanation.quote(log_line).roles(view))
+    Some(explanation.quote(log_line).with_roles(view))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    if !facts.is_watched() || facts.known("replica-priority", "100")? != "0" {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    if !facts.is_watched() || facts.known_setting("replica-priority", "100")? != "0" {
         return None;
     }
     let why = "the Sentinels would never promote these replicas: replica-priority is 0";
-    Some(facts.warn_of("replica-priority", why))
+    Some(facts.warn_at_setting("replica-priority", why))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("replica-priority", "100")
 }

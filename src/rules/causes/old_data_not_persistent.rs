@@ -1,12 +1,12 @@
 //! The running Redis is not persistent, so the restart that applies a change loses its data.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation},
+    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::rule_ids,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::OLD_DATA_NOT_PERSISTENT,
     title: "The running Redis loses its data at the restart that applies the change",
     category: Category::DataRisk,
@@ -15,10 +15,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "If you need the data, start the new Redis beside the old one with `REPLICAOF`, and \
           promote it once it is in sync.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_upgrade = context.observation.upgrade.is_some();
     if !is_upgrade || !matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
         return None;

@@ -1,11 +1,11 @@
 //! An operator promotes no replica when the master fails.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
-    survival::view::Topology,
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
+    survival::view::RedisTopology,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "operator-does-not-fail-over",
     title: "An operator promotes no replica",
     explanation: "Without Sentinels, only the operator can promote a replica. Some wait for the \
@@ -13,16 +13,16 @@ pub(super) const RULE: Rule = Rule {
     fix: "Turn on the operator's Sentinels or automatic failover, if it has them. If it only \
           needs more time, set `limits.PATH.operator-failover` in the config file.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let resource = context.observation.operator.as_ref()?;
     // In plain replication, only the operator can promote a replica.
-    if !context.is_not_promoted() || context.observation.topology != Topology::Replicated {
+    if !context.is_not_promoted() || context.observation.topology != RedisTopology::Replicated {
         return None;
     }
 
     let why = format!("the operator of {resource} did not replace the master");
-    Some(context.explain(why).roles(context.view()))
+    Some(context.explain(why).with_roles(context.view()))
 }

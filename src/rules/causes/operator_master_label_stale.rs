@@ -1,11 +1,11 @@
 //! An operator's Service does not follow the master.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "operator-master-label-stale",
     title: "An operator's Service does not follow the master",
     explanation: "An operator points a Service at the master by a label. If it does not move the \
@@ -13,10 +13,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Upgrade the operator or report this to its maintainers. If it runs Sentinels, let \
           clients ask them for the master.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
     let resource = observation.operator.as_ref()?;
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
@@ -32,7 +32,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let why = format!(
         "the operator of {resource} leaves a stale master label: {} {}",
         observation.route,
-        mislabelled.selection()
+        mislabelled.describe_misselection()
     );
-    Some(context.explain(why).roles(view))
+    Some(context.explain(why).with_roles(view))
 }

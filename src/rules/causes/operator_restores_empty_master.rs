@@ -1,14 +1,14 @@
 //! An operator makes the old master the master again, without the data.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::{
-        view::{Member, View},
+        view::{HealthView, Member},
         wordings::Logged,
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "operator-restores-empty-master",
     title: "The operator makes the old master the master again, without the data",
     explanation: "After a failover the old master must rejoin as a replica. If the operator makes \
@@ -17,10 +17,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Upgrade the operator or report this to its maintainers. A volume and `appendonly yes` \
           limit the loss.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
     let resource = observation.operator.as_ref()?;
     let old_pod = &context.shard()?.pod;
@@ -48,17 +48,17 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
          outdated and wiped {}",
         successor.pod
     );
-    Some(context.explain(why).quote(last_resync).roles(view))
+    Some(context.explain(why).quote(last_resync).with_roles(view))
 }
 
 /// Returns a master of `view` whose process was a replica in the view `before`.
-fn promoted_replica<'v>(before: &View, view: &'v View) -> Option<&'v Member> {
+fn promoted_replica<'v>(before: &HealthView, view: &'v HealthView) -> Option<&'v Member> {
     let mut masters = view.masters().map(|(member, _)| member);
     masters.find(|master| before.replicas().any(|(replica, _)| replica.run_id == master.run_id))
 }
 
 /// Whether the process of `member` is a replica of the master in this pod.
-fn follows_pod(view: &View, member: &Member, master_pod: &str) -> bool {
+fn follows_pod(view: &HealthView, member: &Member, master_pod: &str) -> bool {
     view.masters()
         .filter(|(master, _)| master.pod == master_pod)
         .flat_map(|(master, _)| view.replicas_of(master))

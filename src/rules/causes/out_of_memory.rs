@@ -1,19 +1,19 @@
 //! The kernel kills a container that exceeds its memory limit.
 
 use crate::{
-    manifest::{Edit, Source, applications::Use},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, FactSource, applications::Use},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{
         Capacity, Event,
-        capacity::size,
-        result::{Limit, SymptomKind},
+        capacity::format_size,
+        result::{CapacityLimit, SymptomKind},
         view::ProblemKind,
         wordings::Logged,
     },
     verdicts::finding::Finding,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "out-of-memory",
     title: "A container can exceed its memory limit and be killed",
     explanation: "The container ended as `OOMKilled`. Redis needs memory beyond `maxmemory` for \
@@ -27,7 +27,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const LIMIT_FIELD: &str = "resources/limits/memory";
@@ -36,8 +36,8 @@ const MEBIBYTE: u64 = 1 << 20;
 /// A limit with the suffix `m` and at most this many digits is taken for a misspelt `Mi`.
 const MAX_MILLIBYTE_DIGITS: usize = 6;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if let Some(capacity) = context.limit(Limit::Memory) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if let Some(capacity) = context.capacity_at_limit(CapacityLimit::Memory) {
         return explain_full_redis(context, capacity);
     }
 
@@ -52,7 +52,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Explains an event that filled Redis, and found that the data does not fit into the memory limit.
-fn explain_full_redis(context: &Context<'_>, capacity: &Capacity) -> Option<Explanation> {
+fn explain_full_redis(context: &SymptomContext<'_>, capacity: &Capacity) -> Option<Explanation> {
     let limit = capacity.memory_limit_bytes?;
     let was_killed = context.observation.is_oom_killed();
     let outcome = if was_killed { "Redis is OOM-killed" } else { "Redis would be OOM-killed" };
@@ -64,8 +64,8 @@ fn explain_full_redis(context: &Context<'_>, capacity: &Capacity) -> Option<Expl
 }
 
 /// Explains a container that is down, and whose last run ended as `OOMKilled`.
-fn explain_killed_container(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) || !context.is_down() {
+fn explain_killed_container(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) || !context.is_down() {
         return None;
     }
     let (exit_reason, _) = context.member()?.last_exit.as_ref()?;
@@ -81,22 +81,22 @@ fn explain_killed_container(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the number in a memory limit such as `512m`, which means thousandths of a byte.
-fn millibyte_limit<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    let number = facts.value(LIMIT_FIELD)?.as_str()?.strip_suffix('m')?;
+fn millibyte_limit<'a>(facts: &ManifestFacts<'a>) -> Option<&'a str> {
+    let number = facts.field_value(LIMIT_FIELD)?.as_str()?.strip_suffix('m')?;
     let is_mistake = number.len() <= MAX_MILLIBYTE_DIGITS && number != "0";
     is_mistake.then_some(number)
 }
 
-fn explain_millibyte_limit(facts: &Facts<'_>) -> Option<Explanation> {
+fn explain_millibyte_limit(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let number = millibyte_limit(facts)?;
     let why = format!(
         "the container cannot start: the memory limit {number}m is {number} thousandths of a byte"
     );
     let fix = format!("Write `{number}Mi`.");
-    Some(facts.warn_at(LIMIT_FIELD, why).fix(fix).fails(Source::Written))
+    Some(facts.warn_at_field(LIMIT_FIELD, why).fix(fix).fails(FactSource::Written))
 }
 
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some(maxmemory) = facts.redis.maxmemory() else { return Vec::new() };
     let Some(limit) = facts.redis.memory_limit(facts.set) else { return Vec::new() };
     let ninety_percent_of_limit = limit / 10 * 9;
@@ -107,30 +107,34 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 
     let matters = maxmemory.is_some()
         || facts.usage.kind().is_some_and(|kind| kind != Use::Cache)
-        || super::memory_unbounded::grows(facts);
+        || super::memory_unbounded::is_expected_to_fill(facts);
     let explanation =
         add_sizes_and_fix(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit);
-    vec![explanation.of_event(Event::MemoryFull).hint_if(!matters)]
+    vec![explanation.for_event(Event::MemoryFull).hint_if(!matters)]
 }
 
 /// Appends both sizes to the cause, and advises a memory limit of twice `maxmemory`.
 fn add_sizes_and_fix(
     explanation: Explanation,
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     maxmemory: Option<u64>,
     limit: u64,
 ) -> Explanation {
     let half_limit_mib = limit / 2 / MEBIBYTE;
     let (sizes, fix) = if let Some(bytes) = maxmemory {
         let double_maxmemory_mib = bytes.div_ceil(MEBIBYTE / 2);
-        let sizes = format!("maxmemory is {} and the memory limit is {}", size(bytes), size(limit));
+        let sizes = format!(
+            "maxmemory is {} and the memory limit is {}",
+            format_size(bytes),
+            format_size(limit)
+        );
         let fix = format!(
             "Raise the memory limit to {double_maxmemory_mib}Mi, or lower `maxmemory` to \
              {half_limit_mib}mb."
         );
         (sizes, fix)
     } else {
-        let sizes = format!("the memory limit is {} and maxmemory is not set", size(limit));
+        let sizes = format!("the memory limit is {} and maxmemory is not set", format_size(limit));
         let fix = format!(
             "Set `maxmemory {half_limit_mib}mb`. Check first that the data fits: Redis refuses \
              writes above it."
@@ -144,7 +148,7 @@ fn add_sizes_and_fix(
     Explanation { why, ..explanation }.at(place).fix(fix)
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if millibyte_limit(facts).is_some() {
         let fields = [LIMIT_FIELD, "resources/requests/memory"];
         return Some(fields.iter().filter_map(|field| correct_suffix(facts, field)).collect());
@@ -163,7 +167,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 /// Changes the suffix of a quantity from `m` to `Mi`. Returns `None` if it has another suffix.
-fn correct_suffix(facts: &Facts<'_>, field: &str) -> Option<Edit> {
-    let number = facts.value(field)?.as_str()?.strip_suffix('m')?;
+fn correct_suffix(facts: &ManifestFacts<'_>, field: &str) -> Option<Edit> {
+    let number = facts.field_value(field)?.as_str()?.strip_suffix('m')?;
     facts.set_in_container(field, format!("{number}Mi"))
 }

@@ -2,14 +2,14 @@
 
 use crate::{
     manifest::{
-        Place, Source,
+        FactSource, Place,
         roles::{Config, Server, Setting},
     },
-    rules::{Category, Facts, Rule, explanation::Explanation},
-    survival::observation::{Observation, OpenLogin},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
+    survival::observation::{EventObservation, OpenLogin},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "password-not-required",
     title: "Redis has a password, and serves clients without it",
     category: Category::OpenLogin,
@@ -25,13 +25,13 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: |\n  requirepass example\n  user default on nopass ~* +@all",
         "redis.conf: |\n  requirepass example\n  user default on >example ~* +@all",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 const DEFAULT_USER_HAS_NOPASS: &str = "the ACL user `default` has `nopass`";
 
 /// Reports each way in which the run could use keys without the password.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     observation
         .own_open_logins()
         .iter()
@@ -67,11 +67,11 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     let why = format!(
         "Redis ignores `requirepass`, and a client can use keys without a password: {cause}"
     );
-    Explanation::new(server, why).at(place).fails(Source::Observed)
+    Explanation::new(server, why).at(place).fails(FactSource::Observed)
 }
 
 /// Warns if the ACL settings in the manifests override `requirepass`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let cause = why_requirepass_is_ignored(facts)?;
     let why =
         format!("Redis would ignore `requirepass` and serve clients without a password: {cause}");
@@ -80,7 +80,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Returns why `requirepass` has no effect, or `None` unless the manifests prove that it has none.
-fn why_requirepass_is_ignored(facts: &Facts<'_>) -> Option<&'static str> {
+fn why_requirepass_is_ignored(facts: &ManifestFacts<'_>) -> Option<&'static str> {
     let server = &facts.redis.server;
     if facts.redis.password.is_none()
         || server.config.logs_in_by_certificate()
@@ -96,7 +96,7 @@ fn why_requirepass_is_ignored(facts: &Facts<'_>) -> Option<&'static str> {
 
     let mounted_files = facts.set.mounted_files(&facts.container(server)?);
     let acl_file = mounted_files.into_iter().find(|file| file.path == acl_path)?;
-    let acl = Config::of_text(&acl_file.content);
+    let acl = Config::from_text(&acl_file.content);
     if let Some(default_user) = line_of_user(&acl, "default") {
         return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
     }

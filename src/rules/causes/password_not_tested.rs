@@ -1,11 +1,13 @@
 //! Rule: Redis has a password, but did not answer when the run tried to connect without it.
 
 use crate::{
-    rules::{Category, Facts, Rule, explanation::Explanation, severity::Impact},
-    survival::observation::Observation,
+    rules::{
+        Category, CauseRule, ManifestFacts, explanation::Explanation, severity::FindingImpact,
+    },
+    survival::observation::EventObservation,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "password-not-tested",
     title: "It is unknown whether Redis requires its password",
     category: Category::OpenLogin,
@@ -14,18 +16,18 @@ pub(super) const RULE: Rule = Rule {
     fix: "Run the test again. If the result is the same, see what keeps Redis from answering, \
           such as a low `maxclients`.",
     inspect,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Reports each login attempt that got no answer.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for login in observation.own_open_logins() {
         let Some(reason) = &login.unanswered else { continue };
         let server = facts.server(&login.workload, &login.container);
         let explanation =
             Explanation::new(server, format!("the password may not be required: {reason}"));
-        explanations.push(Explanation { impact: Impact::Unknown, ..explanation });
+        explanations.push(Explanation { impact: FindingImpact::Unknown, ..explanation });
     }
     explanations
 }

@@ -2,10 +2,10 @@
 
 use crate::{
     manifest::{Object, json::every_text, roles::Password},
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "password-outside-secret",
     title: "The password is not in a Secret",
     explanation: "Everyone who may read workloads and ConfigMaps, or the repository, can read the \
@@ -17,10 +17,10 @@ pub(super) const RULE: Rule = Rule {
         "container: {args: [--requirepass, $(PASSWORD)], env: [{name: PASSWORD, valueFrom: \
          {secretKeyRef: {name: redis, key: password}}}]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let password = facts.redis.password.as_ref()?;
     let value = password.value.as_deref()?;
     let is_placeholder = value.starts_with("${");
@@ -40,7 +40,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Whether the password comes from a Secret, or a Secret in the namespace holds a config file.
-fn may_be_in_secret(facts: &Facts<'_>, password: &Password) -> bool {
+fn may_be_in_secret(facts: &ManifestFacts<'_>, password: &Password) -> bool {
     if password.source.as_ref().is_some_and(|(object, _)| object.kind == "Secret") {
         return true;
     }
@@ -58,7 +58,7 @@ fn holds_config_file(secret: &Object) -> bool {
 }
 
 /// Whether the value appears in the Redis workload or in a ConfigMap of its namespace.
-fn is_in_workload_or_config_map(facts: &Facts<'_>, value: &str) -> bool {
+fn is_in_workload_or_config_map(facts: &ManifestFacts<'_>, value: &str) -> bool {
     let workload = &facts.redis.server.id.workload;
     let mut texts = Vec::new();
     for config_map in facts.set.of_kind("ConfigMap", &workload.namespace) {

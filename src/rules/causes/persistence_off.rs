@@ -4,13 +4,15 @@
 //! share them.
 
 use crate::{
-    manifest::{Edit, Object, roles::Command},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, Object, roles::ScriptCommand},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "persistence-off",
     title: "Redis writes nothing to disk",
     category: Category::NoAppendOnlyFile,
@@ -21,7 +23,7 @@ pub(super) const RULE: Rule = Rule {
     check,
     example: Some(["redis.conf: |\n  appendonly no\n  save \"\"", "redis.conf: save \"\""]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The settings that name the data files, with their default values.
@@ -32,7 +34,7 @@ const DEFAULT_FILE_NAMES: [(&str, &str); 3] = [
 ];
 
 /// Explains writes that were lost in a restart of a Redis without persistence.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     if shard.persistence.append_only || shard.persistence.snapshots {
         return None;
@@ -57,7 +59,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Adds the advice to turn on the append-only file. If the manifests already have an
 /// `appendonly yes` without effect, the advice points at that line.
-pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation) -> Explanation {
+pub(super) fn advise_append_only(
+    context: &SymptomContext<'_>,
+    explanation: Explanation,
+) -> Explanation {
     let server = context.server();
     let fix = if context.facts.may_set(server, &["appendonly yes"])
         && let Some(place) = context.facts.mention(server, &["appendonly yes"])
@@ -71,7 +76,7 @@ pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation
 }
 
 /// Warns if Redis has a persistent volume but never writes to it.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (append_only, snapshots) = facts.persistence()?;
     if append_only || snapshots {
         return None;
@@ -81,24 +86,24 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let why = "the volume keeps nothing: appendonly is off and save is empty";
-    Some(facts.warn_of("save", why).endangers_data())
+    Some(facts.warn_at_setting("save", why).endangers_data())
 }
 
 /// Whether Redis or a `preStop` hook may write a snapshot when the pod stops.
-fn may_save_at_shutdown(facts: &Facts<'_>) -> bool {
+fn may_save_at_shutdown(facts: &ManifestFacts<'_>) -> bool {
     let scripts = facts.scripts(&facts.redis.server);
     let mut hook_commands = scripts.iter().flat_map(|script| &script.pre_stop);
     facts.has_shutdown_flag("save") || hook_commands.any(may_save)
 }
 
-fn may_save(command: &Command) -> bool {
+fn may_save(command: &ScriptCommand) -> bool {
     let is_unknown_script = !command.is_followed && command.program().ends_with("sh");
     command.is_given("save") || command.is_given("bgsave") || is_unknown_script
 }
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests
 /// restore.
-pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+pub(super) fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let mut edits = facts.configure("appendonly", "yes")?;
     if facts.usage.restore.as_ref().is_some_and(|restore| !restore.converts) {
         return None;
@@ -115,7 +120,7 @@ pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first
 /// append-only file.
-fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
+fn convert_snapshot(facts: &ManifestFacts<'_>) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let object = facts.object()?;
     if !has_convertible_snapshot(facts) {
@@ -141,11 +146,12 @@ fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
 
 /// Whether Redis persists only snapshots, uses the default file names, and can load a snapshot as
 /// an append-only file.
-fn has_convertible_snapshot(facts: &Facts<'_>) -> bool {
+fn has_convertible_snapshot(facts: &ManifestFacts<'_>) -> bool {
     let image = &facts.redis.server.id.image;
     let loads_snapshots = image.is_official() && image.major().is_none_or(|major| major >= 4);
-    let has_default_names =
-        DEFAULT_FILE_NAMES.into_iter().all(|(name, file)| facts.known(name, file) == Some(file));
+    let has_default_names = DEFAULT_FILE_NAMES
+        .into_iter()
+        .all(|(name, file)| facts.known_setting(name, file) == Some(file));
     let has_only_snapshots =
         facts.persistence().is_some_and(|(append_only, snapshots)| !append_only && snapshots);
 
@@ -153,9 +159,9 @@ fn has_convertible_snapshot(facts: &Facts<'_>) -> bool {
 }
 
 /// Runs the script before the image's entrypoint in a Compose service.
-fn add_entrypoint(facts: &Facts<'_>, object: &Object, script: String) -> Option<Vec<Edit>> {
+fn add_entrypoint(facts: &ManifestFacts<'_>, object: &Object, script: String) -> Option<Vec<Edit>> {
     let has_default_start = facts.redis.data.dir == "/data"
-        && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
+        && ["command", "workingDir"].iter().all(|field| facts.field_value(field).is_none());
     if !has_default_start {
         return None;
     }
@@ -169,7 +175,11 @@ fn add_entrypoint(facts: &Facts<'_>, object: &Object, script: String) -> Option<
 }
 
 /// Runs the script in an init container that has the image and the data volume of Redis.
-fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Vec<Edit>> {
+fn add_init_container(
+    facts: &ManifestFacts<'_>,
+    object: &Object,
+    script: &str,
+) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
 
@@ -207,8 +217,8 @@ fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Optio
     init_container["volumeMounts"] = json!([mount]);
 
     let pointer = format!("{}/initContainers", facts.workload(server)?.pod_spec());
-    let mut edits = vec![facts.push(&pointer, init_container)?];
+    let mut edits = vec![facts.push_to_list(&pointer, init_container)?];
     // In a rolling update the copy would come before the old pod's last save.
-    edits.extend(facts.recreate());
+    edits.extend(facts.set_recreate_strategy());
     Some(edits)
 }

@@ -2,11 +2,11 @@
 
 use crate::{
     manifest::Object,
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-not-created",
     title: "The API server refuses the pods of a workload",
     explanation: "The controller reports `FailedCreate`, for example because of a quota, a Pod \
@@ -14,11 +14,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Give the pod what the reason asks for, or change the rule of the namespace that refuses \
           it.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a missing pod with the last `FailedCreate` event of its workload.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let object = context.facts.workload(context.server())?.object;
     let workload = object.key().to_string();
     let lacks = describe_lack_of_pods(context, &workload)?;
@@ -32,16 +32,16 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the words that complete "WORKLOAD … pod", or `None` if no pod is missing.
-fn describe_lack_of_pods(context: &Context<'_>, workload: &str) -> Option<&'static str> {
+fn describe_lack_of_pods(context: &SymptomContext<'_>, workload: &str) -> Option<&'static str> {
     let pods: Vec<_> =
         context.view().members.iter().filter(|member| member.workload == workload).collect();
-    if context.is(&[ProblemKind::MissingPod]) {
+    if context.has_problem(&[ProblemKind::MissingPod]) {
         return Some(if pods.is_empty() { "has no" } else { "lacks a" });
     }
 
     // A rolling update keeps the old pod until it has a new one.
     let is_unready_after_upgrade =
-        context.observation.upgrade.is_some() && context.is(&[ProblemKind::NotReady]);
+        context.observation.upgrade.is_some() && context.has_problem(&[ProblemKind::NotReady]);
     let is_rolling = context.symptom.kind == SymptomKind::StuckRollout || is_unready_after_upgrade;
     let old_pods = &context.observation.before.view.members;
     let has_only_old_pods = pods.iter().all(|pod| old_pods.iter().any(|old| old.uid == pod.uid));

@@ -1,18 +1,18 @@
 //! Rule: the scheduler finds no node for a pod.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-unschedulable",
     title: "No node can run a pod",
     explanation: "No node meets the pod's affinity, resource requests or volumes. The finding \
                   quotes the scheduler.",
     fix: "Relax the constraint that the scheduler names, or add a node that meets it.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Words in the scheduler's message, each with the field of the manifest that it refers to.
@@ -26,7 +26,7 @@ const FIELDS_BY_KEYWORD: [(&str, &str); 6] = [
 ];
 
 /// Quotes the scheduler, and points at the constraint that it names.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Unschedulable])?;
     let why = match context.member() {
         Some(member) => member.to_string(),
@@ -40,5 +40,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     // The report's `causes` entry points at the workload, and the finding at the constraint.
     let workload = context.facts.workload(context.server())?;
     let explanation = context.explain(why).at(workload.object.place.clone());
-    Some(Explanation { released: Some(explanation.cause()), ..explanation.at(constraint_place) })
+    Some(Explanation {
+        reported_cause: Some(explanation.cause()),
+        ..explanation.at(constraint_place)
+    })
 }

@@ -1,11 +1,13 @@
 //! Rule: Redis runs in a bare Pod, which no controller replaces.
 
 use crate::{
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{Event, result::SymptomKind, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "pod-without-controller",
     title: "Nothing replaces a bare Pod",
     category: Category::CacheNeed,
@@ -16,13 +18,13 @@ pub(super) const RULE: Rule = Rule {
     check,
     doubts: &[Event::Rollout],
     example: Some(["kind: Pod", "kind: StatefulSet"]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a Pod that did not come back after the event.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let is_not_recovered = matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
-    if !is_not_recovered || !context.is(&[ProblemKind::MissingPod]) {
+    if !is_not_recovered || !context.has_problem(&[ProblemKind::MissingPod]) {
         return None;
     }
 
@@ -35,7 +37,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(object.place.clone()).endangers_data())
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.object()?.kind() != "Pod" {
         return None;
     }

@@ -3,18 +3,20 @@
 use super::rollout_waits_for_volume;
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
+    },
     survival::{
         Event,
-        events::Replacement,
+        events::PodReplacement,
         result::SymptomKind,
-        view::{Member, View},
+        view::{HealthView, Member},
         wordings::Logged,
     },
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::PODS_OVERLAP,
     title: "The new pod starts before the old one has stopped",
     category: Category::DataRisk,
@@ -24,15 +26,15 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `strategy.type` to `Recreate`. A StatefulSet also covers deleted pods.",
     confirm,
     check,
-    race: |facts| Some(check(facts)?.of_event(Event::Rollout)),
+    race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
     doubts: &[Event::Rollout],
     example: Some(["kind: Deployment", "kind: Deployment\nspec: {strategy: {type: Recreate}}"]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains lost writes of a Redis without replicas, if its old and its new pod overlapped.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard()?;
     let old_master = context.member()?;
     let event = context.observation.event?;
@@ -67,20 +69,20 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Whether the old master answers in this view, and so does a Redis in a pod that is new.
-fn has_old_and_new_pod(view: &View, before: &View, old_master: &Member) -> bool {
+fn has_old_and_new_pod(view: &HealthView, before: &HealthView, old_master: &Member) -> bool {
     let has_old_pod = view.redis().any(|(member, _)| member.uid == old_master.uid);
     let has_new_pod = view.redis().any(|(member, _)| is_new_pod(member, before));
     has_old_pod && has_new_pod
 }
 
-fn is_new_pod(member: &Member, before: &View) -> bool {
+fn is_new_pod(member: &Member, before: &HealthView) -> bool {
     before.members.iter().all(|old| old.uid != member.uid)
 }
 
 /// Adds the advice that fits the way in which the event replaced the pod. If the Deployment's
 /// strategy is to blame, `strategy_hint` is appended to the report's `causes` entry.
 fn add_advice(
-    context: &Context<'_>,
+    context: &SymptomContext<'_>,
     event: Event,
     explanation: Explanation,
     strategy_hint: &str,
@@ -88,17 +90,17 @@ fn add_advice(
     let object = context.facts.workload(context.server())?.object;
     let replacement = event.traits().replacement;
 
-    let is_rollout = replacement == Some(Replacement::ByStrategy) || event.changes_manifests();
+    let is_rollout = replacement == Some(PodReplacement::ByStrategy) || event.changes_manifests();
     let has_rolling_strategy =
         object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
     if is_rollout && has_rolling_strategy {
         let place = object.place_of("/spec/strategy");
         let text = format!("{}{strategy_hint}", explanation.why);
         let cause = Cause { text, place: Some(place.clone()) };
-        return Some(Explanation { released: Some(cause), ..explanation.at(place) });
+        return Some(Explanation { reported_cause: Some(cause), ..explanation.at(place) });
     }
 
-    if replacement == Some(Replacement::Forced) || object.kind() == "StatefulSet" {
+    if replacement == Some(PodReplacement::Forced) || object.kind() == "StatefulSet" {
         return Some(explanation.fix("Do not force-delete a pod while its Redis still runs."));
     }
 
@@ -107,7 +109,7 @@ fn add_advice(
 }
 
 /// Warns if a rollout would run two Redis on one volume, or behind one Service.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !rollout_waits_for_volume::starts_new_pod_first(facts)
         || rollout_waits_for_volume::check(facts).is_some()
     {
@@ -121,7 +123,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         return Some(facts.warn(why).at(strategy_place));
     }
 
-    let is_single_redis = facts.pods() == 1 && !facts.redis.replicates;
+    let is_single_redis = facts.pod_count() == 1 && !facts.redis.replicates;
     if !is_single_redis {
         return None;
     }
@@ -136,6 +138,6 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Sets the Deployment's strategy to `Recreate`.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![facts.recreate()?])
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    Some(vec![facts.set_recreate_strategy()?])
 }

@@ -2,15 +2,18 @@
 
 use crate::{
     manifest::{
-        Object, Source,
-        network_policy::{Decision, Direction, Pod, decide},
+        FactSource, Object,
+        network_policy::{Direction, PolicyDecision, PolicyPod, decide},
         roles::{ContainerId, Server},
     },
-    rules::{Facts, Rule, context::Context, draft::Draft, explanation::Explanation},
+    rules::{
+        CauseRule, ManifestFacts, context::SymptomContext, draft::FindingDraft,
+        explanation::Explanation,
+    },
     survival::view::ProblemKind,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "policy-blocks-replication",
     title: "A NetworkPolicy keeps the Redis pods from each other",
     explanation: "A policy that selects the Redis pods drops all traffic that it does not admit, \
@@ -24,7 +27,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\npolicy: {ingress: [{from: \
          [{podSelector: {matchLabels: {app: redis}}}]}]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// A connection that replication or Sentinel needs.
@@ -34,8 +37,8 @@ struct ServerLink<'a> {
 }
 
 /// Explains Sentinels that do not reach their peers.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::SentinelWithoutPeers]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
         return None;
     }
 
@@ -49,7 +52,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a policy separates the Redis pods, or else the pods of a Sentinel workload.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if let Some(policy) = blocking_policy(facts, &facts.redis.server)
         && facts.is_replicated()
     {
@@ -77,7 +80,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 /// Reports a network plugin's own policy that may block a connection between the servers.
 ///
 /// Runs do not enforce such policies, so a run cannot show that the connection works.
-pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
+pub(in crate::rules) fn warn_of_plugin_policy(facts: &ManifestFacts<'_>) -> Option<FindingDraft> {
     let undecided_links = &facts.usage.undecided_links;
     let link = undecided_links.iter().find(|link| must_connect(facts, &link.from, &link.to))?;
     let policy = &link.policy;
@@ -88,16 +91,19 @@ pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
     );
     let remedy = "Check that the policy admits the replicas and Sentinels. If it does, let a rule \
                   name their pods by their labels.";
-    let source = Source::left_to_plugin(&policy.title, remedy);
-    Some(Draft::new(&RULE, facts.warn(why).at(policy.place.clone()).predicted().fails(source)))
+    let source = FactSource::left_to_plugin(&policy.title, remedy);
+    Some(FindingDraft::new(
+        &RULE,
+        facts.warn(why).at(policy.place.clone()).predicted().fails(source),
+    ))
 }
 
-fn must_connect(facts: &Facts<'_>, from: &ContainerId, to: &ContainerId) -> bool {
+fn must_connect(facts: &ManifestFacts<'_>, from: &ContainerId, to: &ContainerId) -> bool {
     required_links(facts).iter().any(|link| link.from.id == *from && link.to.id == *to)
 }
 
 /// Returns the connections to the Redis under test, and those between its Sentinels.
-fn required_links<'a>(facts: &Facts<'a>) -> Vec<ServerLink<'a>> {
+fn required_links<'a>(facts: &ManifestFacts<'a>) -> Vec<ServerLink<'a>> {
     let tested = &facts.redis.server;
     let mut links = Vec::new();
 
@@ -134,18 +140,19 @@ fn required_links<'a>(facts: &Facts<'a>) -> Vec<ServerLink<'a>> {
 
 /// Returns the first policy that selects the server's pods, if no policy lets these pods connect to
 /// each other.
-fn blocking_policy<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
+fn blocking_policy<'a>(facts: &ManifestFacts<'a>, server: &Server) -> Option<&'a Object> {
     // Port 0 turns off the listener without TLS.
     if server.port == 0 {
         return None;
     }
 
     let workload = facts.workload(server)?;
-    let pod = Pod::of(facts.set, &workload);
+    let pod = PolicyPod::for_workload(facts.set, &workload);
     match decide(facts.set, Direction::Ingress, &pod, &pod, server.port) {
-        Decision::Denied(policy) => Some(policy),
-        Decision::Open | Decision::Allowed | Decision::LeftToPlugin(_) | Decision::Unknown(_) => {
-            None
-        }
+        PolicyDecision::Denied(policy) => Some(policy),
+        PolicyDecision::Open
+        | PolicyDecision::Allowed
+        | PolicyDecision::LeftToPlugin(_)
+        | PolicyDecision::Unknown(_) => None,
     }
 }

@@ -1,11 +1,11 @@
 //! Rule: a probe or a Compose healthcheck does not have the password of Redis.
 
 use crate::{
-    manifest::roles::Command,
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::roles::ScriptCommand,
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "probe-cannot-log-in",
     title: "A health check cannot log in to Redis",
     explanation: "`redis-cli ping` prints `NOAUTH` and exits with 0. A probe or healthcheck that \
@@ -19,18 +19,18 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: requirepass example\ncontainer: {readinessProbe: {exec: {command: \
          [redis-cli, -a, example, ping]}}}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Reports the first probe that cannot log in. A Redis with ACL users is not checked.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let has_users =
         ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
     if has_users || facts.redis.password.is_none() {
         return Vec::new();
     }
 
-    let password = facts.known("requirepass", "");
+    let password = facts.known_setting("requirepass", "");
     ["readinessProbe", "livenessProbe", "startupProbe"]
         .into_iter()
         .filter_map(|probe| explain(facts, probe, password))
@@ -39,18 +39,27 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 /// Explains why the probe cannot log in. `password` is `None` if the manifests do not show it.
-fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
+fn explain(facts: &ManifestFacts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
     let needs_pong = facts.needs_pong(probe)?;
     let wrong_login = describe_wrong_login(facts, probe, password)?;
 
     let name = if facts.is_compose(&facts.redis.server) { "healthcheck" } else { probe };
     let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
-    Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {wrong_login}")))
+    Some(
+        facts.warn_at_field(
+            probe,
+            format!("the {name} gets NOAUTH and {effect}: it has {wrong_login}"),
+        ),
+    )
 }
 
 /// Describes what the probe sends instead of the password. Returns `None` if the probe may be able
 /// to log in, or if its failure is harmless.
-fn describe_wrong_login(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<String> {
+fn describe_wrong_login(
+    facts: &ManifestFacts<'_>,
+    probe: &str,
+    password: Option<&str>,
+) -> Option<String> {
     let server = &facts.redis.server;
     let commands = facts.probe_commands(probe);
     let has_shell = commands.first()?.is_followed;
@@ -83,14 +92,14 @@ fn describe_wrong_login(facts: &Facts<'_>, probe: &str, password: Option<&str>) 
 }
 
 /// Returns the argument after `-a` or `--pass`.
-fn password_argument(redis_cli: &Command) -> Option<&str> {
+fn password_argument(redis_cli: &ScriptCommand) -> Option<&str> {
     let arguments = redis_cli.arguments().iter().map(String::as_str);
     arguments.skip_while(|word| !["-a", "--pass"].contains(word)).nth(1)
 }
 
 /// Whether a command has the password, an unknown value, a URL with a login, or another way to log
 /// in.
-fn may_log_in(command: &Command, password: &str) -> bool {
+fn may_log_in(command: &ScriptCommand, password: &str) -> bool {
     let has_login =
         |word: &String| word == password || word.contains(['$', '@']) || word.contains("CLI_AUTH=");
     command.is_given("AUTH") || command.arguments().iter().any(has_login)
@@ -99,7 +108,7 @@ fn may_log_in(command: &Command, password: &str) -> bool {
 /// Describes the password argument, if it refers to a variable of the container and neither a shell
 /// nor Kubernetes expands that reference.
 fn describe_unexpanded_variable(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     argument: &str,
     has_shell: bool,
 ) -> Option<String> {

@@ -2,13 +2,13 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::result::Limit,
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::result::CapacityLimit,
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "probe-kills-on-full-volume",
     title: "The liveness probe restarts a Redis that cannot write its files",
     explanation: "On a full volume Redis answers `PING` with `MISCONF` and keeps its data in \
@@ -22,11 +22,11 @@ pub(super) const RULE: Rule = Rule {
         "container: {livenessProbe: {exec: {command: [redis-cli, ping]}}}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a restart or lost writes, if the liveness probe failed on the full volume.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let capacity = context.observation.capacity.as_ref()?;
     if !context.observation.ended_on_full_volume() {
         return None;
@@ -34,7 +34,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
     let probe_failed = capacity.probe("liveness")?.passes == Some(false);
     let restarted_or_lost_writes =
-        context.limit(Limit::Liveness).is_some() || context.shard().is_some();
+        context.capacity_at_limit(CapacityLimit::Liveness).is_some() || context.shard().is_some();
     if !probe_failed || !restarted_or_lost_writes {
         return None;
     }
@@ -44,7 +44,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if the liveness probe of a persistent Redis accepts only `PONG`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_persistent() || !facts.needs_pong("livenessProbe")? {
         return None;
     }
@@ -56,11 +56,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
     let why =
         "the liveness probe would restart Redis while its volume is full: it accepts only PONG";
-    Some(facts.warn_at("livenessProbe", why))
+    Some(facts.warn_at_field("livenessProbe", why))
 }
 
 /// Replaces the probe's command with a `ping` that accepts any answer.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let exec = json!({"command": ["redis-cli", "ping"]});
     Some(vec![facts.set_in_container("livenessProbe/exec", exec)?])
 }

@@ -2,13 +2,15 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, capacity::size, result::Limit, view::ProblemKind, wordings::Logged},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::{
+        Event, capacity::format_size, result::CapacityLimit, view::ProblemKind, wordings::Logged,
+    },
     verdicts::finding::{Finding, FixKind},
 };
 use serde_json::{Value, json};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "probe-kills-redis",
     title: "A probe can restart a working server",
     explanation: "Redis answers `LOADING` until it has read its files. A probe that gives up \
@@ -26,7 +28,7 @@ pub(super) const RULE: Rule = Rule {
          ping]}}}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The assumed size of the data if Redis has no memory limit.
@@ -43,8 +45,8 @@ const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
 const SIGKILL_EXIT: i32 = 137;
 const SIGTERM_EXIT: i32 = 143;
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if let Some(capacity) = context.limit(Limit::LoadingTime)
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if let Some(capacity) = context.capacity_at_limit(CapacityLimit::LoadingTime)
         && let Some(probe) = capacity.probe_against_loading()
     {
         return Some(explain_loading_time(context, &probe.kind));
@@ -54,7 +56,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Explains that a full data set takes longer to load than the probe allows. `probe` is `startup`
 /// or `liveness`.
-fn explain_loading_time(context: &Context<'_>, probe: &str) -> Explanation {
+fn explain_loading_time(context: &SymptomContext<'_>, probe: &str) -> Explanation {
     let kill_message = format!("failed {probe} probe");
     let warnings = &context.observation.warnings;
     let kill = warnings.iter().find(|warning| warning.message.contains(&kill_message));
@@ -70,8 +72,8 @@ fn explain_loading_time(context: &Context<'_>, probe: &str) -> Explanation {
 
 /// Explains a container that crash-loops or is not ready, if the kubelet killed it because of a
 /// probe.
-fn explain_restart(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) {
+fn explain_restart(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::Crash, ProblemKind::NotReady]) {
         return None;
     }
 
@@ -108,7 +110,7 @@ fn explain_restart(context: &Context<'_>) -> Option<Explanation> {
 
 /// Advises a startup probe that covers the loading time. `probe` is the kind of probe that failed.
 fn advise_startup_probe(
-    context: &Context<'_>,
+    context: &SymptomContext<'_>,
     explanation: Explanation,
     probe: &str,
 ) -> Explanation {
@@ -125,14 +127,14 @@ fn advise_startup_probe(
 }
 
 /// Warns if the liveness probe gives up before Redis can have loaded a full data set.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let liveness = facts.value("livenessProbe")?;
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let liveness = facts.field_value("livenessProbe")?;
     if facts.needs_pong("livenessProbe") != Some(true) || !facts.is_persistent() {
         return None;
     }
 
-    let startup_probe_may_wait =
-        facts.value("startupProbe").is_some() && facts.needs_pong("startupProbe") != Some(false);
+    let startup_probe_may_wait = facts.field_value("startupProbe").is_some()
+        && facts.needs_pong("startupProbe") != Some(false);
     let allowed_seconds = seconds_until_kill(liveness);
     let capacity = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
     let loading_seconds = capacity.unwrap_or(ASSUMED_DATA_BYTES) / LOADED_BYTES_PER_SECOND;
@@ -141,14 +143,14 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let amount = match capacity {
-        Some(bytes) => format!("up to {}", size(bytes)),
+        Some(bytes) => format!("up to {}", format_size(bytes)),
         None => "any amount of data".to_owned(),
     };
     let why = format!(
         "the liveness probe may kill Redis while it loads: it allows {allowed_seconds} s for \
          {amount}"
     );
-    let explanation = facts.warn_at("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
+    let explanation = facts.warn_at_field("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
     Some(explanation.hint_if(capacity.is_none()))
 }
 
@@ -161,15 +163,15 @@ fn seconds_until_kill(probe: &Value) -> u64 {
 }
 
 /// Gives the startup probe more time, or adds one with the command of the liveness probe.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if finding.fix.as_ref()?.kind? == FixKind::LongerStartupProbe {
-        let startup = facts.value("startupProbe")?;
+        let startup = facts.field_value("startupProbe")?;
         let threshold = startup["failureThreshold"].as_u64().unwrap_or(DEFAULT_FAILURE_THRESHOLD);
         let raised = threshold.saturating_mul(10).max(60);
         return Some(vec![facts.set_in_container("startupProbe/failureThreshold", raised)?]);
     }
 
-    let liveness = facts.value("livenessProbe")?;
+    let liveness = facts.field_value("livenessProbe")?;
     let startup = json!({
         "exec": liveness.get("exec")?,
         "periodSeconds": 2,

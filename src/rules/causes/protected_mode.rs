@@ -1,11 +1,11 @@
 //! Rule: Redis or Sentinel is in protected mode, and refuses connections from other hosts.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::view::ProblemKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "protected-mode",
     title: "Redis refuses other hosts in protected mode",
     explanation: "In protected mode, a Redis without a password accepts connections only from its \
@@ -17,12 +17,12 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: protected-mode yes",
         "redis.conf: |\n  protected-mode yes\n  requirepass example",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a server that refused a connection because of protected mode.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::Protected]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::Protected]) {
         return None;
     }
 
@@ -31,7 +31,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
     let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
     let place = context.server().config.place_of("protected-mode");
-    let explanation = Explanation { released: Some(cause), ..context.explain(why).at(place) };
+    let explanation = Explanation { reported_cause: Some(cause), ..context.explain(why).at(place) };
 
     // ACL users replace `requirepass`.
     let has_users = ["aclfile", "user"].iter().any(|name| context.setting(name).is_some());
@@ -42,8 +42,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if the manifests set `protected-mode yes` without a password.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    if facts.known("protected-mode", "no")? != "yes" || facts.has_login() {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    if facts.known_setting("protected-mode", "no")? != "yes" || facts.has_login() {
         return None;
     }
 
@@ -55,5 +55,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let why = "Redis would serve no other pod: it is in protected mode and has no password";
-    Some(facts.warn_of("protected-mode", why).fails(facts.start_source()))
+    Some(facts.warn_at_setting("protected-mode", why).fails(facts.start_source()))
 }

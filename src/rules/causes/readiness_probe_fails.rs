@@ -1,11 +1,11 @@
 //! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
 
 use crate::{
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Observation, view::ProblemKind},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
+    survival::{observation::EventObservation, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "readiness-probe-fails",
     title: "A running server never becomes ready",
     explanation: "The server answers, but its readiness probe fails, so Services leave the pod \
@@ -13,12 +13,12 @@ pub(super) const RULE: Rule = Rule {
     fix: "Check the probe's command, port and password.",
     confirm,
     inspect: |facts, observation| Vec::from_iter(unhealthy_service(facts, observation)),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a pod that is not ready with the kubelet's last event about its readiness probe.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::NotReady]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::NotReady]) {
         return None;
     }
 
@@ -38,7 +38,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Reports a Compose service that works, but was unhealthy both before and after the event.
-fn unhealthy_service(facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
+fn unhealthy_service(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> Option<Explanation> {
     let member = observation.before.view.members.iter().find(|member| member.is_unhealthy)?;
     let at_end = &observation.after.as_ref().unwrap_or(&observation.before).view;
     let is_still_unhealthy =

@@ -2,13 +2,15 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::result::Limit,
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::result::CapacityLimit,
     verdicts::finding::Finding,
 };
 use serde_json::json;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "ready-while-loading",
     title: "A Service sends clients to a Redis that is loading",
     category: Category::DataRisk,
@@ -23,15 +25,15 @@ pub(super) const RULE: Rule = Rule {
         "container: {readinessProbe: {exec: {command: [sh, -c, 'redis-cli ping | grep PONG']}}}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Up to this `maxmemory`, the finding is only a hint.
 const LARGE_DATA_BYTES: u64 = 1 << 30;
 
 /// Explains why clients got `LOADING` through a Service.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let probe = context.limit(Limit::Readiness)?.probe("readiness");
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let probe = context.capacity_at_limit(CapacityLimit::Readiness)?.probe("readiness");
     let route = &context.observation.route;
 
     if probe.is_some_and(|probe| probe.passes == Some(false)) {
@@ -48,7 +50,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a persistent Redis would count as ready while it loads.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.is_persistent() {
         return None;
     }
@@ -65,7 +67,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Warns if another Compose service waits for a healthcheck that passes on any answer.
-fn check_healthcheck(facts: &Facts<'_>) -> Option<Explanation> {
+fn check_healthcheck(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if !facts.object()?.is_awaited() || facts.needs_pong("readinessProbe") != Some(false) {
         return None;
     }
@@ -73,11 +75,11 @@ fn check_healthcheck(facts: &Facts<'_>) -> Option<Explanation> {
     let why = "a service that waits for Redis would start while Redis still loads its data: the \
                healthcheck passes on any answer";
     let fix = "Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.";
-    Some(facts.warn_at("readinessProbe", why).fix(fix))
+    Some(facts.warn_at_field("readinessProbe", why).fix(fix))
 }
 
 /// Warns if Redis is behind a Service and no probe waits for `PONG`.
-fn check_probes(facts: &Facts<'_>) -> Option<Explanation> {
+fn check_probes(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     if facts.redis.server.services.iter().all(|service| service.headless) {
         return None;
     }
@@ -87,15 +89,15 @@ fn check_probes(facts: &Facts<'_>) -> Option<Explanation> {
 
     let why = "a Service would send clients to a Redis that still loads its data: no readiness \
                probe waits for PONG";
-    Some(facts.warn_at("readinessProbe", why).fix(advice(facts)))
+    Some(facts.warn_at_field("readinessProbe", why).fix(advice(facts)))
 }
 
-fn may_wait_for_pong(facts: &Facts<'_>, probe: &str) -> bool {
-    facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false)
+fn may_wait_for_pong(facts: &ManifestFacts<'_>, probe: &str) -> bool {
+    facts.field_value(probe).is_some() && facts.needs_pong(probe) != Some(false)
 }
 
 /// Returns the advice, with a probe command that fits the port, TLS and password of this Redis.
-fn advice(facts: &Facts<'_>) -> String {
+fn advice(facts: &ManifestFacts<'_>) -> String {
     let server = &facts.redis.server;
     let address = match (server.port, &server.tls) {
         (0, Some(tls)) => format!(" -p {} --tls --cacert FILE --cert FILE --key FILE", tls.port),
@@ -117,14 +119,14 @@ fn advice(facts: &Facts<'_>) -> String {
 }
 
 /// Makes the readiness probe wait for `PONG`, if it needs neither a login nor TLS.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     if server.port == 0 || facts.has_login() || facts.is_compose(server) {
         return None;
     }
 
     let has_other_kind_of_probe =
-        facts.value("readinessProbe").is_some_and(|probe| probe["exec"].is_null());
+        facts.field_value("readinessProbe").is_some_and(|probe| probe["exec"].is_null());
     if has_other_kind_of_probe {
         return None;
     }

@@ -1,11 +1,11 @@
 //! Rule: no Service leads to Redis, so other pods cannot reach it.
 
 use crate::{
-    manifest::{LooseEnd, Object, Source, applications::FaultKind, leads_to},
-    rules::{Category, Facts, Rule, explanation::Explanation},
+    manifest::{FactSource, LooseEnd, Object, applications::ConnectionFaultKind, service_selects},
+    rules::{Category, CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "redis-unreachable",
     title: "No Service leads to Redis",
     category: Category::Client,
@@ -14,10 +14,10 @@ pub(super) const RULE: Rule = Rule {
     fix: "Add a Service that selects the pod, with the port of Redis.",
     explain_end,
     example: Some(["service: {selector: {app: other}}", "service: {clusterIP: None, ports: []}"]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
+fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::NoService { meant: intended_service, is_needed } = end else { return None };
 
     // The finding about a client's wrong address says more. Sentinels give their clients the pod's
@@ -34,21 +34,21 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
             facts.warn("nothing can reach Redis: no Service selects its pod").hint_if(is_hint)
         }
     };
-    Some(explanation.rests_on(Source::inferred("no other manifests have a Service for it")))
+    Some(explanation.rests_on(FactSource::inferred("no other manifests have a Service for it")))
 }
 
-fn has_client_with_wrong_address(facts: &Facts<'_>) -> bool {
+fn has_client_with_wrong_address(facts: &ManifestFacts<'_>) -> bool {
     let connections = facts.usage.connections.iter();
     connections
         .filter_map(|connection| connection.fault.as_ref())
-        .any(|fault| matches!(fault.kind, FaultKind::Host | FaultKind::Port))
+        .any(|fault| matches!(fault.kind, ConnectionFaultKind::Host | ConnectionFaultKind::Port))
 }
 
 /// Blames a Service that is meant for Redis, but has the wrong selector or port.
-fn explain_wrong_service(facts: &Facts<'_>, service: &Object) -> Option<Explanation> {
+fn explain_wrong_service(facts: &ManifestFacts<'_>, service: &Object) -> Option<Explanation> {
     // An invalid Service is reported as an error of its own.
     let server = &facts.redis.server;
-    if !service.refusals().is_empty() && leads_to(service, &facts.workload(server)?) {
+    if !service.refusals().is_empty() && service_selects(service, &facts.workload(server)?) {
         return None;
     }
 

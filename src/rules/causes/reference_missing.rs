@@ -1,12 +1,12 @@
 //! Rule: a pod refers to an object or a key that is not in the manifests.
 
 use crate::{
-    manifest::{LooseEnd, Source},
-    rules::{Facts, Rule, explanation::Explanation},
+    manifest::{FactSource, LooseEnd},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::rule_ids,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: rule_ids::REFERENCE_MISSING,
     title: "A pod refers to an object or a key that the manifests lack",
     explanation: "A pod does not start without the Secrets, ConfigMaps, keys, claims and service \
@@ -19,11 +19,11 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "container: {envFrom: [{configMapRef: {name: redis-settings}}]}",
         "container: {envFrom: [{configMapRef: {name: redis-settings, optional: true}}]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Names the missing object or key, and suggests a similar name if the manifests have one.
-fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
+fn explain_end(facts: &ManifestFacts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::Missing { reference, similar } = end else { return None };
 
     let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
@@ -33,6 +33,6 @@ fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
         reference.to.kind, reference.to.name
     );
 
-    let source = Source::inferred("nothing else creates it");
+    let source = FactSource::inferred("nothing else creates it");
     Some(facts.warn(why).at(reference.place.clone()).fails(source))
 }

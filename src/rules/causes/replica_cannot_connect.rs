@@ -1,14 +1,14 @@
 //! Rule: a replica cannot connect to its master.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::{
-        view::{ProblemKind, View},
+        view::{HealthView, ProblemKind},
         wordings::Logged,
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "replica-cannot-connect",
     title: "A replica does not reach its master",
     explanation: "The master's name does not resolve, its address is that of a pod that is gone, \
@@ -16,15 +16,15 @@ pub(super) const RULE: Rule = Rule {
     fix: "Point `replicaof` at the master's port and at a stable name, such as the pod's name in \
           a headless Service.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// How many of a replica's latest errors are searched for a refused login.
 const RECENT_ERRORS: usize = 5;
 
 /// Explains a replica whose link is down, with a stale address or an error from its log.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::ReplicaNotSynced]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::ReplicaNotSynced]) {
         return None;
     }
 
@@ -34,7 +34,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     }
 
     let host = replica.follows.as_ref()?;
-    let error_line = last_error(context);
+    let error_line = last_replication_error(context);
     let explanation = if is_address_of_removed_pod(context, host) {
         let why = format!("a replica still follows {host}, the address of a pod that is gone");
         context.explain(why)
@@ -51,8 +51,8 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Whether a pod had this IP address during the run, and none had it when the symptom was seen.
-pub(super) fn is_address_of_removed_pod(context: &Context<'_>, host: &str) -> bool {
-    let has_address = |view: &View| view.members.iter().any(|member| member.ip == host);
+pub(super) fn is_address_of_removed_pod(context: &SymptomContext<'_>, host: &str) -> bool {
+    let has_address = |view: &HealthView| view.members.iter().any(|member| member.ip == host);
     if has_address(context.view()) {
         return false;
     }
@@ -63,7 +63,9 @@ pub(super) fn is_address_of_removed_pod(context: &Context<'_>, host: &str) -> bo
 ///
 /// A refused login among the last few errors is preferred, because the replica's fast retries then
 /// cause other errors.
-pub(in crate::rules) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
+pub(in crate::rules) fn last_replication_error<'a>(
+    context: &SymptomContext<'a>,
+) -> Option<&'a str> {
     let log = context.logs().next_back()?;
     let newest_first = log.lines.iter().rev().map(String::as_str);
     let recent_errors = newest_first

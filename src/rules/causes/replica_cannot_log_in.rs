@@ -2,16 +2,16 @@
 
 use crate::{
     manifest::{
-        Edit, Place, Source,
-        roles::{Command, Script},
+        Edit, FactSource, Place,
+        roles::{Script, ScriptCommand},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{view::ProblemKind, wordings::Logged},
     verdicts::finding::Finding,
 };
 use std::collections::BTreeSet;
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "replica-cannot-log-in",
     title: "A replica cannot log in to its master",
     explanation: "A replica logs in with `masterauth`. The first master needs it too, because it \
@@ -25,7 +25,7 @@ pub(super) const RULE: Rule = Rule {
          example\n  masterauth example",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The names of the setting with which a replica logs in.
@@ -34,12 +34,12 @@ const LOGIN_SETTINGS: [&str; 2] = ["masterauth", "primaryauth"];
 const TEST_PROGRAMS: [&str; 4] = ["[", "[[", "grep", "test"];
 
 /// Explains a replica that is not in sync and has logged a refused login.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::ReplicaNotSynced]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::ReplicaNotSynced]) {
         return None;
     }
 
-    let error_line = super::replica_cannot_connect::last_error(context)?;
+    let error_line = super::replica_cannot_connect::last_replication_error(context)?;
     if !Logged::LoginRefused.is_in(error_line) {
         return None;
     }
@@ -59,34 +59,34 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(explanation.at(place).quote(error_line))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     check_replicas(facts).or_else(|| check_first_master(facts))
 }
 
 /// Warns if a Redis that may be a replica has a password, but no `masterauth` anywhere.
-fn check_replicas(facts: &Facts<'_>) -> Option<Explanation> {
+fn check_replicas(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let may_be_replica = facts.redis.replicates || facts.is_watched();
     if !may_be_replica || facts.redis.password.is_none() {
         return None;
     }
 
-    let has_masterauth = !facts.known("masterauth", "")?.is_empty();
+    let has_masterauth = !facts.known_setting("masterauth", "")?.is_empty();
     if has_masterauth || facts.may_set(&facts.redis.server, &LOGIN_SETTINGS) {
         return None;
     }
 
     let why = "a replica could not log in to its master: there is a password and no masterauth";
     let source =
-        Source::inferred("the master has a password too, and nothing sets masterauth later");
-    Some(facts.warn_of("requirepass", why).fails(source))
+        FactSource::inferred("the master has a password too, and nothing sets masterauth later");
+    Some(facts.warn_at_setting("requirepass", why).fails(source))
 }
 
 /// Warns if a start script sets `masterauth` only for pods that start as replicas. The first master
 /// then lacks it when a failover makes it a replica.
-fn check_first_master(facts: &Facts<'_>) -> Option<Explanation> {
+fn check_first_master(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let has_both_roles =
-        facts.pods() > 1 && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
+    let has_both_roles = facts.pod_count() > 1
+        && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
     if !has_both_roles || facts.redis.password.is_none() || !facts.is_watched() {
         return None;
     }
@@ -103,7 +103,7 @@ fn check_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     let place = commands_with(script, &LOGIN_SETTINGS).next()?.place.clone();
     let why = "the first master could not log in to its successor after a failover: only a pod \
                that starts as a replica gets masterauth";
-    Some(facts.warn(why).at(place).rests_on(Source::inferred("nothing sets masterauth later")))
+    Some(facts.warn(why).at(place).rests_on(FactSource::inferred("nothing sets masterauth later")))
 }
 
 fn mentions_login(script: &Script) -> bool {
@@ -132,7 +132,7 @@ fn sets_login_only_for_replicas(script: &Script) -> bool {
 fn commands_with<'s>(
     script: &'s Script,
     settings: &'s [&str],
-) -> impl Iterator<Item = &'s Command> {
+) -> impl Iterator<Item = &'s ScriptCommand> {
     script.at_start().filter(|command| settings.iter().any(|name| command.is_given(name)))
 }
 
@@ -144,12 +144,12 @@ fn branches_with(script: &Script, settings: &[&str]) -> BTreeSet<Option<usize>> 
 
 /// Adds `masterauth` in the same way as `requirepass` is set: in a config file, by a script, or as
 /// an argument.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let lines = facts.lines(server);
 
     // Prefer the line in force, because another mounted script may start a Redis of its own.
-    let place_in_force = Facts::setting(server, "requirepass");
+    let place_in_force = ManifestFacts::setting(server, "requirepass");
     let (password_line, password_place) = lines
         .iter()
         .filter(|(line, _)| line.contains("requirepass "))

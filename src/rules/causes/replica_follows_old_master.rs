@@ -1,11 +1,11 @@
 //! Rule: a replica still follows the old master, which a failover has made a replica itself.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation, start_script},
-    survival::{observation::Observation, view::ProblemKind},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation, start_script},
+    survival::{observation::EventObservation, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "replica-follows-old-master",
     title: "A replica follows the old master after a failover",
     explanation: "A pod with a fixed `replicaof` follows the first master after a failover too. \
@@ -14,12 +14,12 @@ pub(super) const RULE: Rule = Rule {
     fix: start_script::ADVICE,
     confirm,
     repair: Some(start_script::follow_sentinels),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains Sentinels that miss a replica, if that replica follows a former master.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::SentinelWithoutPeers]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
         return None;
     }
 
@@ -39,13 +39,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             replica.pod, followed.pod
         );
         let place = context.facts.mention(server, &["replicaof", "slaveof"]);
-        return Some(Explanation::new(server, why).at(place).roles(view));
+        return Some(Explanation::new(server, why).at(place).with_roles(view));
     }
     None
 }
 
 /// Whether the pod was a master before the event, or when one of the faults began.
-fn was_master(observation: &Observation, pod: &str) -> bool {
+fn was_master(observation: &EventObservation, pod: &str) -> bool {
     observation.before.view.masters().any(|(master, _)| master.pod == pod)
         || observation.faults.iter().any(|fault| fault.master == pod)
 }

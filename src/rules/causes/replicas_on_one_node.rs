@@ -2,10 +2,10 @@
 
 use crate::{
     manifest::selector,
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "replicas-on-one-node",
     title: "Nothing keeps the pods of a replicated Redis apart",
     explanation: "The scheduler may put the master, its replicas and their Sentinels on one node.",
@@ -18,10 +18,10 @@ pub(super) const RULE: Rule = Rule {
          [{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: DoNotSchedule, \
          labelSelector: {matchLabels: {app: redis}}}]}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.workload(&facts.redis.server)?;
     let is_spread = workload.object.at(workload.template).is_some_and(selector::is_spread);
     if !facts.is_replicated() || is_spread || facts.is_cluster_without_replicas() {
@@ -29,5 +29,5 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     }
 
     let why = "the loss of one node may take the master and its replicas: nothing spreads the pods";
-    Some(facts.warn_at("affinity", why))
+    Some(facts.warn_at_field("affinity", why))
 }

@@ -1,22 +1,22 @@
 //! Rule: an upgrade keeps the data, but rolling it back does not.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "rollback-loses-data",
     title: "A rollback of the change does not get the data back",
     explanation: "The change keeps the data, but the old manifests do not get it back. A newer \
                   Redis, for example, writes files that the older one cannot read.",
     fix: "Take a backup before the rollout, and restore it if you roll back.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a failed rollback, and points at the image if the upgrade changed it.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::RollbackFails {
         return None;
     }

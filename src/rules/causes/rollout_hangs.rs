@@ -1,11 +1,11 @@
 //! Rule: a rollout does not finish.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "rollout-hangs",
     title: "A rollout does not finish",
     explanation: "A rolling update goes on only when the new pod is ready. If that needs the old \
@@ -13,11 +13,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Let the new pod become ready while the old one runs, or end the old one first: \
           `Recreate` for a Deployment.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a stuck rollout with the reason that the run recorded.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::StuckRollout {
         return None;
     }

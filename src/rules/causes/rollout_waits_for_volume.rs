@@ -1,12 +1,12 @@
 //! Rule: a rolling update hangs because the old pod holds the volume that the new pod needs.
 
 use crate::{
-    manifest::{Source, applications::Use, json::list, roles::Volume},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{FactSource, applications::Use, json::list, roles::Volume},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::{Event, result::SymptomKind, view::ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "rollout-waits-for-volume",
     title: "The old pod holds the volume that the new one needs",
     explanation: "A rolling update stops the old pod once the new one is ready. On another node, \
@@ -14,21 +14,23 @@ pub(super) const RULE: Rule = Rule {
     fix: "Set `strategy.type` to `Recreate`.",
     confirm,
     check,
-    race: |facts| Some(check(facts)?.of_event(Event::Rollout)),
+    race: |facts| Some(check(facts)?.for_event(Event::Rollout)),
     doubts: &[Event::Rollout],
     example: Some([
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru",
         "kind: Deployment\nredis.conf: maxmemory-policy allkeys-lru\nclaim: {accessModes: \
          [ReadWriteMany]}",
     ]),
-    repair: Some(|facts, _| Some(vec![facts.recreate()?])),
-    ..Rule::UNKNOWN
+    repair: Some(|facts, _| Some(vec![facts.set_recreate_strategy()?])),
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a stuck rollout of a Deployment with a `Multi-Attach` error.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let stuck_reason = context.observation.stuck_rollout.as_ref()?;
-    if context.symptom.kind != SymptomKind::StuckRollout && !context.is(&[ProblemKind::NotReady]) {
+    if context.symptom.kind != SymptomKind::StuckRollout
+        && !context.has_problem(&[ProblemKind::NotReady])
+    {
         return None;
     }
 
@@ -46,7 +48,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a rollout needs the claim in two pods at once, and the claim is not `ReadWriteMany`.
-pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
+pub(super) fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let Volume::Claim { name, object: Some(claim) } = &facts.redis.data.volume else { return None };
     let object = facts.object()?;
     let access_modes = list(&facts.set.get(claim)?.json, "/spec/accessModes");
@@ -71,12 +73,12 @@ pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
         "a rollout may hang: the new pod waits for claim {name}, which the old one holds until \
          the new one is ready"
     );
-    let source = Source::inferred("the new pod may get another node");
+    let source = FactSource::inferred("the new pod may get another node");
     Some(facts.warn(why).at(object.place_of("/spec/strategy")).rests_on(source))
 }
 
 /// Whether Redis runs in a Deployment whose rollout starts a new pod before it stops an old one.
-pub(super) fn starts_new_pod_first(facts: &Facts<'_>) -> bool {
+pub(super) fn starts_new_pod_first(facts: &ManifestFacts<'_>) -> bool {
     let Some(object) = facts.object() else { return false };
     if object.kind() != "Deployment" || object.is_of_compose() {
         return false;

@@ -1,16 +1,18 @@
 //! Rule: a replicated Redis ends up with more than one master, which splits the data.
 
 use crate::{
-    manifest::roles::Command,
-    rules::{Facts, Rule, context::Context, explanation::Explanation, start_script},
+    manifest::roles::ScriptCommand,
+    rules::{
+        CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, start_script,
+    },
     survival::{
         Event,
         result::SymptomKind,
-        view::{Member, ProblemKind, Topology, View},
+        view::{HealthView, Member, ProblemKind, RedisTopology},
     },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "second-master",
     title: "A replicated Redis can end up with a second master",
     explanation: "A pod that always starts as master does so after a failover too. Clients then \
@@ -26,7 +28,7 @@ pub(super) const RULE: Rule = Rule {
          m)']}",
     ]),
     repair: Some(start_script::follow_sentinels),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The commands that ask a Sentinel for the master.
@@ -40,8 +42,8 @@ const SENTINEL_QUERIES: &[&str] = &[
 ];
 
 /// Explains several masters, and blames the one that the fewest Sentinels report as master.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::SeveralMasters]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::SeveralMasters]) {
         return None;
     }
 
@@ -50,11 +52,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let pod_list = pods.join(", ");
 
     // In a Redis Cluster several masters are normal, and no script chooses the roles.
-    if view.topology() == Topology::Cluster {
+    if view.topology() == RedisTopology::Cluster {
         let why =
             format!("the masters {pod_list} claim some slots more than once, so the data is split");
         let place = context.setting("cluster-enabled");
-        return Some(context.explain(why).at(place).roles(view).fix(""));
+        return Some(context.explain(why).at(place).with_roles(view).fix(""));
     }
 
     let (extra_master, _) =
@@ -73,33 +75,34 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let server = context.facts.server_of(extra_master);
     let place = context.facts.mention(server, &["replicaof", "slaveof"]);
     let fix = format!("{} The Redis that becomes a replica loses its data.", RULE.fix);
-    Some(Explanation::new(server, why).fix(fix).at(place).roles(view).endangers_data())
+    Some(Explanation::new(server, why).fix(fix).at(place).with_roles(view).endangers_data())
 }
 
 /// Counts the Sentinel monitors that report this Redis as their master.
-fn count_monitors(view: &View, master: &Member) -> usize {
+fn count_monitors(view: &HealthView, master: &Member) -> usize {
     view.monitors().filter(|(_, monitor)| monitor.names(master)).count()
 }
 
 /// Warns if the pods choose their roles without asking the Sentinels. A run may miss this mistake,
 /// for example with only two pods.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let can_fail_over = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
+    let can_fail_over =
+        facts.redis.replicates && facts.pod_count() > 1 && !facts.sentinels().is_empty();
     // Only a command counts as asking: not the Sentinels' port in a config file, and not their own
     // start script.
-    if !can_fail_over || facts.may_run(server, is_question) {
+    if !can_fail_over || facts.may_run(server, queries_sentinel) {
         return Vec::new();
     }
 
     let why = "the first master would start as master again after a failover: nothing asks the \
                Sentinels at the start";
     let place = facts.mention(server, &["replicaof", "slaveof"]);
-    vec![facts.warn(why).at(place).of_event(Event::Failover)]
+    vec![facts.warn(why).at(place).for_event(Event::Failover)]
 }
 
 /// Whether the command queries a Sentinel. Merely waiting for its port does not count.
-pub(super) fn is_question(command: &Command) -> bool {
+pub(super) fn queries_sentinel(command: &ScriptCommand) -> bool {
     let has_sentinel_address = command
         .words
         .iter()

@@ -1,13 +1,15 @@
 //! Rule: a Sentinel lacks the password of the master, or of the other Sentinels.
 
 use crate::{
-    manifest::{Edit, Place, Source, roles::Server},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::{Member, Monitor, ProblemKind},
+    manifest::{Edit, FactSource, Place, roles::Server},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::view::{Member, MonitoredMaster, ProblemKind},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-log-in",
     title: "Sentinel cannot log in to the master or to its peers",
     category: Category::Sentinel,
@@ -23,7 +25,7 @@ pub(super) const RULE: Rule = Rule {
          example\nredis.conf: requirepass example",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// A login of a Sentinel that seems to have failed.
@@ -37,8 +39,10 @@ struct FailedLogin<'a> {
 }
 
 /// Explains a Sentinel that does not reach its master or its peers, if it lacks their password.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context
+        .has_problem(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])
+    {
         return None;
     }
 
@@ -47,9 +51,9 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Explains a failed login of one Sentinel, if its config has a wrong password or none.
 fn explain_monitor(
-    context: &Context<'_>,
+    context: &SymptomContext<'_>,
     sentinel: &Member,
-    monitor: &Monitor,
+    monitor: &MonitoredMaster,
 ) -> Option<Explanation> {
     let facts = context.facts;
     let server = facts.server_of(sentinel);
@@ -61,7 +65,7 @@ fn explain_monitor(
         return None;
     }
 
-    let (mistake, place) = match Facts::sentinel_setting(server, option) {
+    let (mistake, place) = match ManifestFacts::sentinel_setting(server, option) {
         Some(given) => {
             let both_are_known = !given.open && !required.open;
             if !both_are_known || given.values.last() == required.values.last() {
@@ -77,14 +81,14 @@ fn explain_monitor(
 
     let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {mistake}");
     let fix = format!("Set `sentinel {option}` to the password of {peer_name}.");
-    Some(Explanation::new(server, why).at(place).roles(context.view()).fix(fix))
+    Some(Explanation::new(server, why).at(place).with_roles(context.view()).fix(fix))
 }
 
 /// Infers from a Sentinel's report which of its logins failed, if any.
 fn failed_login<'a>(
-    context: &Context<'a>,
+    context: &SymptomContext<'a>,
     sentinel: &'a Server,
-    monitor: &Monitor,
+    monitor: &MonitoredMaster,
 ) -> Option<FailedLogin<'a>> {
     // A Sentinel learns the master's run id from INFO, which needs a login.
     if monitor.run_id.is_empty() {
@@ -93,14 +97,17 @@ fn failed_login<'a>(
     }
 
     let reaches_no_peer = monitor.other_sentinels > 0 && monitor.reachable_sentinels.is_empty();
-    if !context.is(&[ProblemKind::SentinelWithoutPeers]) || !reaches_no_peer {
+    if !context.has_problem(&[ProblemKind::SentinelWithoutPeers]) || !reaches_no_peer {
         return None;
     }
     Some(FailedLogin { option: "sentinel-pass", peer: sentinel, peer_name: "the other Sentinels" })
 }
 
 /// Returns the master that the monitor names, either directly or through a Service.
-fn monitored_master<'a>(context: &Context<'a>, monitor: &Monitor) -> Option<&'a Server> {
+fn monitored_master<'a>(
+    context: &SymptomContext<'a>,
+    monitor: &MonitoredMaster,
+) -> Option<&'a Server> {
     let service_name = monitor.host.split('.').next()?;
     for (master, _) in context.view().masters() {
         let server = context.facts.server_of(master);
@@ -114,7 +121,7 @@ fn monitored_master<'a>(context: &Context<'a>, monitor: &Monitor) -> Option<&'a 
 }
 
 /// Warns if Redis has a password, and one of its Sentinels has no `auth-pass`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     // Without a password, Sentinels need no login.
     facts.redis.password.as_ref()?;
 
@@ -125,15 +132,16 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
     let explanation =
         Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server));
-    Some(explanation.fails(Source::inferred("nothing sets it later")))
+    Some(explanation.fails(FactSource::inferred("nothing sets it later")))
 }
 
-fn may_have_auth_pass(facts: &Facts<'_>, server: &Server) -> bool {
-    facts.may_set(server, &["auth-pass"]) || Facts::sentinel_setting(server, "auth-pass").is_some()
+fn may_have_auth_pass(facts: &ManifestFacts<'_>, server: &Server) -> bool {
+    facts.may_set(server, &["auth-pass"])
+        || ManifestFacts::sentinel_setting(server, "auth-pass").is_some()
 }
 
 /// Adds `sentinel auth-pass` below the `sentinel monitor` line.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let monitor_place = check(facts)?.place?;
     let sentinel = *facts.sentinels().first()?;
 

@@ -3,15 +3,17 @@
 use crate::{
     base::products,
     manifest::{
-        Edit, Source,
-        roles::{Command, Monitor, Server},
+        Edit, FactSource,
+        roles::{Monitor, ScriptCommand, Server},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-cannot-resolve",
     title: "Sentinel cannot resolve its master's name",
     category: Category::Sentinel,
@@ -26,7 +28,7 @@ pub(super) const RULE: Rule = Rule {
          6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Programs that contact no other host and change no line of a file.
@@ -34,14 +36,15 @@ const HARMLESS_PROGRAMS: &str = "[ cat chmod chown cp cut echo exit export fi gr
                                  printf seq set sha1sum sleep test touch tr umask";
 
 /// Explains a Sentinel that crashed because it could not resolve its master.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let server = context.server();
     let is_before_6_2 = server.id.image.is_official() && !is_since_6_2(server);
     if is_before_6_2 || context.facts.may_set(server, &["resolve-hostnames yes"]) {
         return None;
     }
 
-    let crash = super::container_does_not_start::logged(context, Logged::UnresolvedMaster)?;
+    let crash =
+        super::container_does_not_start::explain_logged_crash(context, Logged::UnresolvedMaster)?;
     match context.facts.mention(server, &["resolve-hostnames no"]) {
         Some(place) => Some(crash.at(place).fix("Set `sentinel resolve-hostnames yes`.")),
         None => Some(crash),
@@ -49,7 +52,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a Sentinel of version 6.2 or later monitors a name that it will not resolve.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (server, monitor) = find_unresolved_monitor(facts)?;
     if !is_since_6_2(server) {
         return None;
@@ -60,11 +63,11 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
          yes`",
         monitor.host
     );
-    let config_source = Source::written_if(
+    let config_source = FactSource::written_if(
         !server.config.has_unknown_lines(),
         "its start script does not add that setting",
     );
-    let source = config_source.max(Facts::image_source(server));
+    let source = config_source.max(ManifestFacts::image_source(server));
     Some(Explanation::new(server, why).at(monitor.place.clone()).fails(source))
 }
 
@@ -75,7 +78,7 @@ fn is_since_6_2(server: &Server) -> bool {
 }
 
 /// Returns the first Sentinel that monitors a host name without resolving names, and that monitor.
-fn find_unresolved_monitor<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+fn find_unresolved_monitor<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'a Monitor)> {
     for sentinel in facts.sentinels() {
         if may_resolve_names(facts, &sentinel.server) {
             continue;
@@ -92,15 +95,15 @@ fn is_dns_name(host: &str) -> bool {
     host.starts_with(char::is_alphabetic) && host.chars().all(is_allowed)
 }
 
-fn may_resolve_names(facts: &Facts<'_>, server: &Server) -> bool {
-    Facts::sentinel_setting(server, "resolve-hostnames").is_some()
+fn may_resolve_names(facts: &ManifestFacts<'_>, server: &Server) -> bool {
+    ManifestFacts::sentinel_setting(server, "resolve-hostnames").is_some()
         || unknown_lines_may_resolve(facts, server)
         || facts.may_set(server, &["resolve-hostnames"])
 }
 
 /// Whether the config has unknown lines that may come from outside the manifests, or from a script
 /// that replaces the name with an address.
-fn unknown_lines_may_resolve(facts: &Facts<'_>, server: &Server) -> bool {
+fn unknown_lines_may_resolve(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     if !server.config.has_unknown_lines() {
         return false;
     }
@@ -119,7 +122,7 @@ fn unknown_lines_may_resolve(facts: &Facts<'_>, server: &Server) -> bool {
 }
 
 /// Whether the command can neither look up an address nor edit the config file.
-fn is_harmless(command: &Command) -> bool {
+fn is_harmless(command: &ScriptCommand) -> bool {
     let program = command.program();
     if program == "sed" {
         let may_edit_in_place =
@@ -133,7 +136,7 @@ fn is_harmless(command: &Command) -> bool {
 }
 
 /// Turns on `resolve-hostnames` in the Sentinel that the finding is about.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let sentinel = facts
         .sentinels()
         .into_iter()

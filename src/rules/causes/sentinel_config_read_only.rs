@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::{Edit, roles::Server},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-config-read-only",
     title: "Sentinel cannot write to its config file",
     category: Category::Sentinel,
@@ -22,32 +24,32 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Where the repair puts a writable copy of the config file.
 const WRITABLE_COPY: &str = "/tmp/sentinel.conf";
 
 /// Explains a Sentinel that crashed because it could not write to its config file.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // The rule applies only if a ConfigMap or Secret provides the file.
     find_read_only_config(context.facts)?;
-    super::container_does_not_start::logged(context, Logged::ConfigNotWritable)
+    super::container_does_not_start::explain_logged_crash(context, Logged::ConfigNotWritable)
 }
 
 /// Warns if a Sentinel starts directly from a mounted config file.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (server, path) = find_read_only_config(facts)?;
     let why = format!(
         "Sentinel would not start: it must write to {path}, which a ConfigMap or Secret mounts \
          read-only"
     );
     let place = facts.field(server, "args").or_else(|| facts.field(server, "command"));
-    Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
+    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
 }
 
 /// Copies the config file when the container starts, and runs Sentinel from the copy.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (server, path) = find_read_only_config(facts)?;
     let container = facts.container(server)?;
     let mut command_line = container.items("command").chain(container.items("args"));
@@ -64,7 +66,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     if uses_image_entrypoint {
         script.push(format!("[ \"$(id -u)\" != 0 ] || chown 999 {WRITABLE_COPY}"));
     }
-    let command_edit = facts.wrap(server, &script, "", |word| {
+    let command_edit = facts.wrap_in_script(server, &script, "", |word| {
         if word == path { WRITABLE_COPY.into() } else { word.clone() }
     })?;
 
@@ -80,7 +82,7 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// Returns the first Sentinel whose config file comes from a ConfigMap or Secret, and the file's
 /// path.
-fn find_read_only_config<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a str)> {
+fn find_read_only_config<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'a str)> {
     for sentinel in facts.sentinels() {
         let server = &sentinel.server;
         if facts.is_compose(server) {

@@ -5,17 +5,19 @@ use crate::{
         Edit, Place,
         roles::{Server, has_words},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
-        observation::Observation,
+        observation::EventObservation,
         result::SymptomKind,
-        view::{Member, Monitor},
+        view::{Member, MonitoredMaster},
         wordings::Logged,
     },
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-counts-dead-peers",
     title: "Replaced Sentinels still count towards the majority",
     category: Category::Sentinel,
@@ -32,14 +34,14 @@ pub(super) const RULE: Rule = Rule {
          6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// A shell expression that derives a Sentinel id from the pod's name.
 const ID_FROM_POD_NAME: &str = "$(echo $HOSTNAME | sha1sum | cut -c1-40)";
 
 /// Explains a wrong count of Sentinels, or a vote that dead Sentinels made impossible to win.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let observation = context.observation;
     let view = context.view();
     let lost_election_line = observation.logged(Logged::NotElected);
@@ -66,12 +68,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         sentinel.pod,
         monitor.votes_needed(),
         monitor.other_sentinels + 1,
-        context.voters()
+        context.voter_count()
     );
-    Some(explain(context.facts, sentinel, why).quote(lost_election_line).roles(view))
+    Some(explain(context.facts, sentinel, why).quote(lost_election_line).with_roles(view))
 }
 
-fn explain_wrong_count(context: &Context<'_>) -> Option<Explanation> {
+fn explain_wrong_count(context: &SymptomContext<'_>) -> Option<Explanation> {
     let mut monitors = context.view().monitors();
     let (sentinel, monitor) =
         monitors.find(|(_, monitor)| counts_dead_peers(context.observation, monitor))?;
@@ -86,12 +88,13 @@ fn explain_wrong_count(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Whether a Sentinel counts dead peers, and needs more votes than there were live Sentinels.
-fn cannot_win_vote(context: &Context<'_>, monitor: &Monitor) -> bool {
-    counts_dead_peers(context.observation, monitor) && monitor.votes_needed() > context.voters()
+fn cannot_win_vote(context: &SymptomContext<'_>, monitor: &MonitoredMaster) -> bool {
+    counts_dead_peers(context.observation, monitor)
+        && monitor.votes_needed() > context.voter_count()
 }
 
 /// Whether a Sentinel counts more Sentinels than the deployment has.
-fn counts_dead_peers(observation: &Observation, monitor: &Monitor) -> bool {
+fn counts_dead_peers(observation: &EventObservation, monitor: &MonitoredMaster) -> bool {
     let members = &observation.before.view.members;
     let deployed = members.iter().filter(|member| member.is_sentinel).count() as u64;
     let counted = monitor.other_sentinels + 1;
@@ -99,7 +102,7 @@ fn counts_dead_peers(observation: &Observation, monitor: &Monitor) -> bool {
 }
 
 /// Warns about each Sentinel that counts dead peers after the event.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let Some(after) = &observation.after else { return Vec::new() };
     let why = "a later failover may find no majority: the Sentinels still count dead Sentinels \
                whose pods were replaced";
@@ -115,14 +118,14 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 }
 
 /// Blames the Sentinel's `myid` line, or else its `sentinel monitor` line.
-fn explain(facts: &Facts<'_>, sentinel: &Member, why: String) -> Explanation {
+fn explain(facts: &ManifestFacts<'_>, sentinel: &Member, why: String) -> Explanation {
     let server = facts.server_of(sentinel);
     let place = facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server));
     Explanation::new(server, why).at(place)
 }
 
 /// Warns if a replaced Sentinel would join its peers under a new id.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let sentinel =
         facts.sentinels().into_iter().find(|sentinel| leaves_dead_id(facts, &sentinel.server))?;
 
@@ -133,7 +136,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
 /// Whether this Sentinel runs in the pods of Redis, and its old id stays behind when its pod is
 /// replaced.
-fn leaves_dead_id(facts: &Facts<'_>, server: &Server) -> bool {
+fn leaves_dead_id(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     // A new id at a known host name replaces the old id.
     let is_in_redis_pod = server.id.workload == facts.redis.server.id.workload;
     if !is_in_redis_pod || announces_host_name(facts, server) {
@@ -148,18 +151,18 @@ fn leaves_dead_id(facts: &Facts<'_>, server: &Server) -> bool {
 
     loses_config
         && !facts.may_set(server, &["myid"])
-        && Facts::sentinel_setting(server, "myid").is_none()
+        && ManifestFacts::sentinel_setting(server, "myid").is_none()
 }
 
 /// Whether `sentinel announce-ip` seems to get a host name. `hostname -i` prints an address.
-fn announces_host_name(facts: &Facts<'_>, server: &Server) -> bool {
+fn announces_host_name(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let mut lines = scripts.iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
     lines.any(|line| line.to_lowercase().contains("name") && !has_words(&line, "hostname i"))
 }
 
 /// Adds a `sentinel myid` that is derived from the pod's name, in a place where a shell expands it.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // Only the pods of a StatefulSet keep their names.
     let sentinel = facts
         .sentinels()

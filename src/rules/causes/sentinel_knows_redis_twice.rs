@@ -5,15 +5,17 @@ use crate::{
         Edit,
         roles::{Monitor, Server},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
         Event,
-        view::{Member, ProblemKind, View},
+        view::{HealthView, Member, ProblemKind},
     },
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-knows-redis-twice",
     title: "A Sentinel knows one Redis by its name and by its address",
     category: Category::Sentinel,
@@ -33,12 +35,12 @@ pub(super) const RULE: Rule = Rule {
          --replica-announce-ip $HOSTNAME.redis']}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a missing master, if a Redis that a Sentinel listed twice now follows itself.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::NoMaster]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::NoMaster]) {
         return None;
     }
 
@@ -46,7 +48,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let replica = find_replica_of_itself(view)?;
     let (sentinel, _) = context
         .later_views()
-        .flat_map(View::monitors)
+        .flat_map(HealthView::monitors)
         .find(|(_, monitor)| is_listed_twice(replica, &monitor.reachable_replicas))?;
 
     let why = format!(
@@ -55,10 +57,10 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         replica.pod
     );
     let place = context.facts.monitor_line(context.facts.server_of(sentinel));
-    Some(Explanation::new(context.facts.server_of(replica), why).at(place).roles(view))
+    Some(Explanation::new(context.facts.server_of(replica), why).at(place).with_roles(view))
 }
 
-fn find_replica_of_itself(view: &View) -> Option<&Member> {
+fn find_replica_of_itself(view: &HealthView) -> Option<&Member> {
     for (replica, redis) in view.replicas() {
         if redis.follows.as_ref().is_some_and(|host| replica.is_at(host)) {
             return Some(replica);
@@ -72,7 +74,7 @@ fn is_listed_twice(replica: &Member, run_ids: &[String]) -> bool {
 }
 
 /// Warns if the Sentinels use a host name for a pod that announces its IP address.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let Some((_, monitor)) = find_monitor_by_name(facts) else { return Vec::new() };
 
     let why = format!(
@@ -80,11 +82,11 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
          its address",
         monitor.host
     );
-    vec![facts.warn(why).at(monitor.place.clone()).of_event(Event::Failover)]
+    vec![facts.warn(why).at(monitor.place.clone()).for_event(Event::Failover)]
 }
 
 /// Makes both Redis and Sentinel announce host names.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (sentinel, monitor) = find_monitor_by_name(facts)?;
     let (_, domain) = monitor.host.split_once('.')?;
 
@@ -96,8 +98,8 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 
 /// Returns a Sentinel that monitors the first of several Redis pods by its host name, and that
 /// monitor. Returns `None` unless the Redis pods announce their IP addresses.
-fn find_monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
-    if facts.pods() <= 1 {
+fn find_monitor_by_name<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+    if facts.pod_count() <= 1 {
         return None;
     }
 
@@ -112,7 +114,7 @@ fn find_monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monito
     None
 }
 
-fn announces_ip_address(facts: &Facts<'_>) -> bool {
-    facts.known("replica-announce-ip", "") == Some("")
+fn announces_ip_address(facts: &ManifestFacts<'_>) -> bool {
+    facts.known_setting("replica-announce-ip", "") == Some("")
         && !facts.may_set(&facts.redis.server, &["replica-announce-ip", "slave-announce-ip"])
 }

@@ -2,15 +2,17 @@
 
 use super::replica_cannot_connect::is_address_of_removed_pod;
 use crate::{
-    manifest::{Index, Object, Source, compose::is_loopback, roles::Sentinel},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{FactSource, Object, ObjectIndex, compose::is_loopback, roles::Sentinel},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::{
         observation::ClientRoute,
-        view::{Member, Monitor, ProblemKind},
+        view::{Member, MonitoredMaster, ProblemKind},
     },
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "sentinel-monitors-wrong-address",
     title: "A Sentinel monitors an address that is not the master",
     category: Category::Sentinel,
@@ -24,11 +26,11 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m primary 6379 2",
         "sentinel.conf: sentinel monitor m redis 6379 2",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a problem of the Sentinels with the first wrong address that one of them reports.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if !may_be_caused_by_sentinels(context) {
         return None;
     }
@@ -43,21 +45,24 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
         let server = context.facts.server_of(sentinel);
         let place = context.facts.monitor_line(server);
-        return Some(Explanation::new(server, why).at(place).roles(context.view()));
+        return Some(Explanation::new(server, why).at(place).with_roles(context.view()));
     }
     None
 }
 
-fn may_be_caused_by_sentinels(context: &Context<'_>) -> bool {
-    if context.is(&[ProblemKind::ClientsFail]) {
+fn may_be_caused_by_sentinels(context: &SymptomContext<'_>) -> bool {
+    if context.has_problem(&[ProblemKind::ClientsFail]) {
         return context.observation.route == ClientRoute::Sentinels;
     }
-    context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])
+    context.has_problem(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])
         || context.is_not_promoted()
 }
 
 /// Describes what is wrong with the monitored address, or returns `None` if nothing seems to be.
-fn describe_wrong_address(context: &Context<'_>, monitor: &Monitor) -> Option<&'static str> {
+fn describe_wrong_address(
+    context: &SymptomContext<'_>,
+    monitor: &MonitoredMaster,
+) -> Option<&'static str> {
     let view = context.view();
     let host = monitor.host.as_str();
     if monitor.is_on_loopback() {
@@ -68,7 +73,7 @@ fn describe_wrong_address(context: &Context<'_>, monitor: &Monitor) -> Option<&'
     }
 
     // The remaining mistakes only explain a Sentinel that has no master.
-    if !context.is(&[ProblemKind::SentinelWithoutMaster]) {
+    if !context.has_problem(&[ProblemKind::SentinelWithoutMaster]) {
         return None;
     }
     if view.names_a_replica(monitor) {
@@ -90,21 +95,22 @@ fn describe_wrong_address(context: &Context<'_>, monitor: &Monitor) -> Option<&'
 }
 
 /// Whether the host is the DNS name of a Service that selects this member.
-fn is_behind_service(facts: &Facts<'_>, member: &Member, host: &str) -> bool {
+fn is_behind_service(facts: &ManifestFacts<'_>, member: &Member, host: &str) -> bool {
     let first_label = host.split('.').next();
     let services = &facts.server_of(member).services;
     services.iter().any(|service| first_label == Some(service.key.name.as_str()))
 }
 
 /// Warns about Sentinels that monitor no Redis of the manifests.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     for sentinel in facts.sentinels() {
         // If it names a Redis pod whose Service is missing, another rule reports that.
         if sentinel.server.names_as_master(&facts.redis.server) {
             continue;
         }
 
-        let explanation = stray(facts.set, sentinel).or_else(|| explain_loopback(facts, sentinel));
+        let explanation = explain_unknown_master_host(facts.set, sentinel)
+            .or_else(|| explain_loopback(facts, sentinel));
         if explanation.is_some() {
             return explanation;
         }
@@ -113,7 +119,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Reports a Sentinel that monitors its own pod, although nothing else runs there.
-fn explain_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+fn explain_loopback(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
     if !server.configured_masters().all(|host| is_loopback(host)) {
@@ -137,14 +143,17 @@ fn explain_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanatio
     let explanation = Explanation::new(server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
-    Some(explanation.rests_on(Source::inferred("nothing gives them another master later")))
+    Some(explanation.rests_on(FactSource::inferred("nothing gives them another master later")))
 }
 
 /// Reports a Sentinel that monitors a host name which the manifests do not provide.
-pub(in crate::rules) fn stray(set: &Index<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+pub(in crate::rules) fn explain_unknown_master_host(
+    set: &ObjectIndex<'_>,
+    sentinel: &Sentinel,
+) -> Option<Explanation> {
     let monitor = sentinel.stray_monitor(set)?;
     let service_elsewhere =
-        set.all.of_kind("Service").find(|service| names_service(&monitor.host, service));
+        set.manifests.of_kind("Service").find(|service| names_service(&monitor.host, service));
     let reason = match service_elsewhere {
         Some(service) => {
             format!("Service {} is in namespace {}", service.name(), service.namespace())
@@ -156,7 +165,7 @@ pub(in crate::rules) fn stray(set: &Index<'_>, sentinel: &Sentinel) -> Option<Ex
     let explanation = Explanation::new(&sentinel.server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
-    Some(explanation.rests_on(Source::inferred("no other files deploy it")))
+    Some(explanation.rests_on(FactSource::inferred("no other files deploy it")))
 }
 
 /// Whether the host begins with `SERVICE` or `POD.SERVICE`.

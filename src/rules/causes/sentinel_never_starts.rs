@@ -1,11 +1,11 @@
 //! Rule: one container is meant to run both Redis and Sentinel, but only Redis runs.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation},
+    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
     survival::view::{Member, ProblemKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-never-starts",
     title: "The container starts Redis, but never its Sentinel",
     category: Category::Sentinel,
@@ -13,12 +13,12 @@ pub(super) const RULE: Rule = Rule {
                   answers. After `redis-server &&`, it would start only when Redis has ended.",
     fix: "Run Sentinel in a container of its own.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a container in which Redis answers and its second server does not.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[ProblemKind::NotReady]) {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    if !context.has_problem(&[ProblemKind::NotReady]) {
         return None;
     }
 

@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::{Edit, roles::Sentinel},
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     survival::view::ProblemKind,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-quorum-unreachable",
     title: "Too few Sentinels are left to agree on a failover",
     category: Category::Sentinel,
@@ -22,7 +24,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The fewest Sentinels that still have a majority after one is lost.
@@ -37,7 +39,7 @@ fn count_pods<'s>(sentinels: impl Iterator<Item = &'s Sentinel>) -> Option<u64> 
     sentinels.map(|sentinel| sentinel.server.replicas).sum()
 }
 
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.is_not_promoted() {
         explain_failed_failover(context)
     } else {
@@ -46,7 +48,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Explains a pod that is not ready because its probe runs `SENTINEL CKQUORUM`.
-fn explain_failed_quorum_probe(context: &Context<'_>) -> Option<Explanation> {
+fn explain_failed_quorum_probe(context: &SymptomContext<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::NotReady])?;
     let warnings = &context.observation.warnings;
     let warning = warnings
@@ -63,14 +65,14 @@ fn mentions_quorum(message: &str) -> bool {
 }
 
 /// Explains why no replica was promoted, if too few Sentinels could vote.
-fn explain_failed_failover(context: &Context<'_>) -> Option<Explanation> {
+fn explain_failed_failover(context: &SymptomContext<'_>) -> Option<Explanation> {
     let facts = context.facts;
     let before = &context.observation.before.view;
     let (sentinel, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
     let server = facts.server_of(sentinel);
 
     let total = before.sentinels().count() as u64;
-    let voters = context.voters();
+    let voters = context.voter_count();
     let quorum = monitor.quorum;
     let majority = majority_of(total);
     if voters >= quorum.max(majority) {
@@ -85,7 +87,7 @@ fn explain_failed_failover(context: &Context<'_>) -> Option<Explanation> {
              and a majority of {majority}"
         )
     };
-    let explanation = Explanation::new(server, why).roles(context.view());
+    let explanation = Explanation::new(server, why).with_roles(context.view());
 
     // Blame the quorum, else the number of Sentinels, else their placement.
     let quorum_is_too_high = voters >= majority || (quorum > total && total >= MIN_SENTINELS);
@@ -107,7 +109,7 @@ fn explain_failed_failover(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Counts the Sentinels that shared a node with the failed master before the event.
-fn count_sentinels_on_master_node(context: &Context<'_>) -> Option<u64> {
+fn count_sentinels_on_master_node(context: &SymptomContext<'_>) -> Option<u64> {
     let before = &context.observation.before.view;
     let fault = context.fault()?;
     let master = before.members.iter().find(|member| member.pod == fault.master)?;
@@ -115,7 +117,7 @@ fn count_sentinels_on_master_node(context: &Context<'_>) -> Option<u64> {
 }
 
 /// Reports each Sentinel workload in the namespace of Redis whose quorum can never be reached.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     let sentinels = &facts.roles.sentinels;
     let Some(total) = count_pods(sentinels.iter()) else { return Vec::new() };
     if total == 0 {
@@ -131,7 +133,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 }
 
 fn explain_quorum_above_total(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     sentinel: &Sentinel,
     total: u64,
 ) -> Option<Explanation> {
@@ -155,7 +157,7 @@ fn explain_quorum_above_total(
 
 /// Warns if the quorum needs every Sentinel, although one is lost with the master's pod. Fewer than
 /// three Sentinels are reported by `too-few-sentinels`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = &facts.redis.server.id.workload;
     let sidecar =
         facts.sentinels().into_iter().find(|sentinel| sentinel.server.id.workload == *workload)?;
@@ -178,7 +180,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Scales a single Sentinel workload up to three pods, and lowers each quorum to the majority.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let sentinels = facts.sentinels();
     let total = count_pods(sentinels.iter().copied())?;
     let mut edits = Vec::new();

@@ -5,14 +5,16 @@
 
 use crate::{
     manifest::{
-        Edit, Place, Source,
+        Edit, FactSource, Place,
         roles::{Server, Setting},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinel-setting-refused",
     title: "Sentinel refuses a line of its config file",
     category: Category::Sentinel,
@@ -27,7 +29,7 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: |\n  sentinel parallel-syncs m 1\n  sentinel monitor m 10.0.0.1 6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The options that Sentinel 7 takes in its config file, with their arguments.
@@ -127,23 +129,23 @@ impl RefusedSetting<'_> {
 }
 
 /// Explains a crash, if the log shows that Sentinel refused the line with the mistake.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let refused = find_refused_setting(context.facts)?;
     let line_start = format!("sentinel {}", refused.option());
-    let crash = super::container_does_not_start::refused(context, &line_start)?;
+    let crash = super::container_does_not_start::explain_refused_line(context, &line_start)?;
     Some(crash.at(refused.setting.place.clone()).fix(refused.advice()))
 }
 
 /// Warns about the first line that Sentinel would refuse.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let refused = find_refused_setting(facts)?;
     let server = refused.server;
 
-    let line_source = Source::written_if(
+    let line_source = FactSource::written_if(
         server.id.image.is_official() && !may_rewrite_config(facts, server),
         "Sentinel gets the line as it is written",
     );
-    let version_source = Source::written_if(
+    let version_source = FactSource::written_if(
         !matches!(refused.mistake, LineMistake::UnknownOption { intended: None }),
         "this version has only the options of Sentinel 7",
     );
@@ -154,7 +156,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Corrects a misspelt option or master name, if the intended one is known.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let refused = find_refused_setting(facts)?;
     let place = &refused.setting.place;
     let edit = match refused.mistake {
@@ -169,16 +171,16 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(vec![edit])
 }
 
-fn may_rewrite_config(facts: &Facts<'_>, server: &Server) -> bool {
+fn may_rewrite_config(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     facts.may_run(server, |command| ["sed", "awk", "perl"].contains(&command.program()))
 }
 
 /// Returns the first line of any Sentinel that is wrong regardless of what a script fills in.
-fn find_refused_setting<'a>(facts: &Facts<'a>) -> Option<RefusedSetting<'a>> {
+fn find_refused_setting<'a>(facts: &ManifestFacts<'a>) -> Option<RefusedSetting<'a>> {
     facts.sentinels().into_iter().find_map(|sentinel| find_in_server(facts, &sentinel.server))
 }
 
-fn find_in_server<'a>(facts: &Facts<'_>, server: &'a Server) -> Option<RefusedSetting<'a>> {
+fn find_in_server<'a>(facts: &ManifestFacts<'_>, server: &'a Server) -> Option<RefusedSetting<'a>> {
     let settings = server.config.settings("sentinel");
     let source = SourceLines::new(facts, server);
 
@@ -214,7 +216,7 @@ fn find_in_server<'a>(facts: &Facts<'_>, server: &'a Server) -> Option<RefusedSe
 }
 
 /// Whether a script or mounted file has a `sentinel monitor` line for a master not in `masters`.
-fn may_monitor_other_master(facts: &Facts<'_>, server: &Server, masters: &[&str]) -> bool {
+fn may_monitor_other_master(facts: &ManifestFacts<'_>, server: &Server, masters: &[&str]) -> bool {
     let scripts = facts.scripts(server);
     for line in scripts.iter().flat_map(|script| script.lines_with("sentinel monitor")) {
         if let Some((_, arguments)) = line.split_once("sentinel monitor ")
@@ -234,7 +236,7 @@ struct SourceLines {
 }
 
 impl SourceLines {
-    fn new(facts: &Facts<'_>, server: &Server) -> Self {
+    fn new(facts: &ManifestFacts<'_>, server: &Server) -> Self {
         Self { lines: facts.lines(server), may_be_rewritten: may_rewrite_config(facts, server) }
     }
 

@@ -3,9 +3,11 @@
 use crate::{
     manifest::{
         Edit, Place,
-        roles::{Command, Server, has_words},
+        roles::{ScriptCommand, Server, has_words},
     },
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
+    },
     survival::{
         view::{Member, ProblemKind},
         wordings::Logged,
@@ -13,7 +15,7 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sentinels-share-id",
     title: "Several Sentinels have one id",
     category: Category::Sentinel,
@@ -30,14 +32,14 @@ pub(super) const RULE: Rule = Rule {
          6379 2",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The number of hexadecimal digits in a Sentinel's id.
 const ID_LENGTH: usize = 40;
 
 /// Explains a problem of a Sentinel, if another Sentinel has logged the same id.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let sentinel = affected_sentinel(context)?;
     let newest_first = context.observation.logs.iter().rev();
     let id_line = newest_first
@@ -53,14 +55,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Returns the Sentinel that misses its peers, or one that reports a replica as the master.
-fn affected_sentinel<'a>(context: &Context<'a>) -> Option<&'a Member> {
-    if context.is(&[ProblemKind::SentinelWithoutPeers]) {
+fn affected_sentinel<'a>(context: &SymptomContext<'a>) -> Option<&'a Member> {
+    if context.has_problem(&[ProblemKind::SentinelWithoutPeers]) {
         return context.member();
     }
 
     // The Sentinels may have run competing failovers before any fault. One of these problems is
     // then the first symptom.
-    if !context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced]) {
+    if !context.has_problem(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced]) {
         return None;
     }
     let (sentinel, _) = context.monitors().find(|(_, monitor)| {
@@ -70,7 +72,7 @@ fn affected_sentinel<'a>(context: &Context<'a>) -> Option<&'a Member> {
 }
 
 /// Whether a running Sentinel in another pod has logged the id in `id_line`.
-fn peer_logged_same_id(context: &Context<'_>, sentinel: &Member, id_line: &str) -> bool {
+fn peer_logged_same_id(context: &SymptomContext<'_>, sentinel: &Member, id_line: &str) -> bool {
     for log in &context.observation.logs {
         let Some(other_id_line) = log.find(Logged::SentinelId) else { continue };
 
@@ -85,20 +87,20 @@ fn peer_logged_same_id(context: &Context<'_>, sentinel: &Member, id_line: &str) 
 }
 
 /// Warns if all pods of a Sentinel workload get the same `sentinel myid`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (server, place) = find_shared_id(facts)?;
     let why = "the Sentinels would not see each other: `sentinel myid` gives all the same id";
-    Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
+    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
 }
 
 /// Removes the `sentinel myid` line.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let (_, place) = find_shared_id(facts)?;
     Some(vec![Edit::Remove { place }])
 }
 
 /// Returns the first Sentinel workload whose pods share an id, and the location of that id.
-fn find_shared_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
+fn find_shared_id<'a>(facts: &ManifestFacts<'a>) -> Option<(&'a Server, Place)> {
     for sentinel in facts.sentinels() {
         let server = &sentinel.server;
         if server.replicas != Some(1)
@@ -111,8 +113,8 @@ fn find_shared_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
 }
 
 /// Returns the location of a literal `sentinel myid`, unless a script may replace the id.
-fn place_of_fixed_id(facts: &Facts<'_>, server: &Server) -> Option<Place> {
-    let setting = Facts::sentinel_setting(server, "myid")?;
+fn place_of_fixed_id(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
+    let setting = ManifestFacts::sentinel_setting(server, "myid")?;
     let id = setting.values.get(1)?;
     let is_literal = id.len() == ID_LENGTH && id.chars().all(|digit| digit.is_ascii_hexdigit());
     if !is_literal {
@@ -133,7 +135,7 @@ fn place_of_fixed_id(facts: &Facts<'_>, server: &Server) -> Option<Place> {
     Some(setting.place.clone())
 }
 
-fn may_edit_id(command: &Command, id: &str) -> bool {
+fn may_edit_id(command: &ScriptCommand, id: &str) -> bool {
     command
         .arguments()
         .iter()

@@ -3,10 +3,12 @@
 use crate::{
     base::products,
     manifest::roles::Server,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "server-daemonizes",
     title: "A server goes to the background, and its container exits",
     category: Category::Start,
@@ -19,11 +21,11 @@ pub(super) const RULE: Rule = Rule {
         "redis.conf: daemonize yes",
         "redis.conf: daemonize yes\ncontainer: {args: [/conf/redis.conf, --daemonize, 'no']}",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a container that crash-loops with exit code 0.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let exited_with_zero = matches!(context.member()?.last_exit, Some((_, 0)));
     if !exited_with_zero || !context.server().config.is_on("daemonize", false) {
@@ -36,13 +38,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if a server daemonizes, and nothing else keeps its container alive.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server =
         facts.own_servers().find(|server| daemonizes(server) && is_last_command(facts, server))?;
 
     let why = "the container would exit at once: `daemonize yes` puts its server in the background";
-    let place = Facts::setting(server, "daemonize");
-    Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
+    let place = ManifestFacts::setting(server, "daemonize");
+    Some(Explanation::new(server, why).at(place).fails(ManifestFacts::image_source(server)))
 }
 
 /// Whether the server certainly runs with `daemonize yes`. Vendors' images override the setting, so
@@ -55,7 +57,7 @@ fn daemonizes(server: &Server) -> bool {
 
 /// Whether the container's last command starts its only server. A script that continues afterwards
 /// may keep the container alive.
-fn is_last_command(facts: &Facts<'_>, server: &Server) -> bool {
+fn is_last_command(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let Some(last) = scripts.last().and_then(|script| script.start.last()) else { return false };
 

@@ -2,15 +2,15 @@
 
 use crate::{
     manifest::{
-        Edit, Source,
-        roles::{Command, ServicePort},
+        Edit, FactSource,
+        roles::{ScriptCommand, ServicePort},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "service-selects-replicas",
     title: "A Service leads writers to replicas",
     explanation: "A Service spreads connections over all pods that it selects. Those that reach a \
@@ -26,27 +26,27 @@ pub(super) const RULE: Rule = Rule {
         "spec: {replicas: 3}\nredis.conf: replicaof redis-0.redis 6379",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Endings of the names of variables that identify a pod.
 const POD_NAME_VARIABLES: [&str; 4] = ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_INDEX"];
 
 /// Explains writes that got `READONLY` through a Service.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if let SymptomKind::ReadOnlyService { sample } = context.symptom.kind {
         let sample = context.observation.services.get(sample)?;
         return explain_refused_writes(context, &sample.service, sample.application.as_deref());
     }
 
     // Otherwise the symptom must be that the run's own writes got this error.
-    context.refusal("READONLY")?;
+    context.write_error_with_code("READONLY")?;
     explain_refused_writes(context, context.observation.route.service()?, None)
 }
 
 /// Blames the Service's selector. `application` is the workload that writes through it, if known.
 fn explain_refused_writes(
-    context: &Context<'_>,
+    context: &SymptomContext<'_>,
     service_name: &str,
     application: Option<&str>,
 ) -> Option<Explanation> {
@@ -55,18 +55,18 @@ fn explain_refused_writes(
         "Service {service_name} leads to replicas, which answer the writes of {} with READONLY",
         application.unwrap_or("its clients")
     );
-    Some(context.explain(why).about(service, "/spec/selector").roles(context.view()))
+    Some(context.explain(why).about(service, "/spec/selector").with_roles(context.view()))
 }
 
 /// Warns about a Service that selects replicas. With Sentinels, only if a client uses the Service.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let service = mixed_services(facts)
         .into_iter()
         .find(|service| !facts.is_watched() || has_client(facts, service))?;
     explain_mixed_service(facts, service)
 }
 
-fn has_client(facts: &Facts<'_>, service: &ServicePort) -> bool {
+fn has_client(facts: &ManifestFacts<'_>, service: &ServicePort) -> bool {
     let mut addresses = facts.roles.clients.iter().flat_map(|client| &client.addresses);
     addresses.any(|address| address.service.name == service.key.name)
 }
@@ -74,12 +74,12 @@ fn has_client(facts: &Facts<'_>, service: &ServicePort) -> bool {
 /// Warns if clients outside the manifests probably use the Service instead of the Sentinels.
 ///
 /// A run misses this, because it asks the Sentinels if the manifests have no client.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     if let Some(service) = mixed_services(facts).first()
         && clients_may_bypass_sentinels(facts)
         && let Some(explanation) = explain_mixed_service(facts, service)
     {
-        let source = Source::inferred("clients write through it and do not ask the Sentinels");
+        let source = FactSource::inferred("clients write through it and do not ask the Sentinels");
         return vec![explanation.rests_on(source)];
     }
     Vec::new()
@@ -87,7 +87,7 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
 
 /// Whether there are Sentinels, all their Services are headless, and the manifests have neither a
 /// client nor a proxy.
-fn clients_may_bypass_sentinels(facts: &Facts<'_>) -> bool {
+fn clients_may_bypass_sentinels(facts: &ManifestFacts<'_>) -> bool {
     let sentinels = facts.sentinels();
     let mut services = sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
     if sentinels.is_empty() || services.any(|service| !service.headless) {
@@ -97,7 +97,7 @@ fn clients_may_bypass_sentinels(facts: &Facts<'_>) -> bool {
     facts.usage.connections.is_empty() && facts.roles.proxies(facts.set).is_empty()
 }
 
-fn explain_mixed_service(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {
+fn explain_mixed_service(facts: &ManifestFacts<'_>, service: &ServicePort) -> Option<Explanation> {
     let why = format!(
         "Service {} selects the master and its replicas, which would answer writes with READONLY",
         service.key.name
@@ -106,10 +106,10 @@ fn explain_mixed_service(facts: &Facts<'_>, service: &ServicePort) -> Option<Exp
 }
 
 /// Returns the Services for writers that lead to both the master and its replicas.
-fn mixed_services<'a>(facts: &Facts<'a>) -> Vec<&'a ServicePort> {
+fn mixed_services<'a>(facts: &ManifestFacts<'a>) -> Vec<&'a ServicePort> {
     let server = &facts.redis.server;
     let has_both_roles =
-        facts.pods() > 1 && facts.redis.replicates && facts.may_run(server, reads_pod_name);
+        facts.pod_count() > 1 && facts.redis.replicates && facts.may_run(server, reads_pod_name);
     if !has_both_roles {
         return Vec::new();
     }
@@ -120,7 +120,7 @@ fn mixed_services<'a>(facts: &Facts<'a>) -> Vec<&'a ServicePort> {
 
 /// Whether a command reads the pod's name or ordinal, with which a script can choose the pod's
 /// role.
-pub(super) fn reads_pod_name(command: &Command) -> bool {
+pub(super) fn reads_pod_name(command: &ScriptCommand) -> bool {
     command.program() == "hostname"
         || command.has_argument("/etc/hostname")
         || command.variables.iter().any(|name| is_pod_name_variable(name))
@@ -143,14 +143,14 @@ fn suggests_reads(word: &str) -> bool {
 }
 
 /// Narrows the Service's selector to the first pod of the StatefulSet.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // With Sentinels the master moves, and no selector follows it.
     let workload = facts.object()?;
     if workload.kind() != "StatefulSet" || !facts.roles.sentinels.is_empty() {
         return None;
     }
 
-    let mut services = facts.set.all.of_kind("Service");
+    let mut services = facts.set.manifests.of_kind("Service");
     let service = services.find(|service| service.key().to_string() == finding.subject)?;
     let first_pod = format!("{}-0", workload.name());
     Some(vec![Edit::set(service, "/spec/selector/statefulset.kubernetes.io~1pod-name", first_pod)])

@@ -3,15 +3,15 @@
 
 use crate::{
     manifest::{
-        Container, Edit, Source,
-        roles::{Command, ServicePort},
+        Container, Edit, FactSource,
+        roles::{ScriptCommand, ServicePort},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "service-variable-as-port",
     title: "A variable that Kubernetes sets for a Service is used as a port",
     explanation: "For a Service `redis`, Kubernetes sets `REDIS_PORT=tcp://10.0.0.1:6379` in \
@@ -26,12 +26,13 @@ pub(super) const RULE: Rule = Rule {
          {enableServiceLinks: false}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains a server that refused a config line with a `tcp://` URL.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = super::container_does_not_start::logged(context, Logged::RefusedLine)?;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let crash =
+        super::container_does_not_start::explain_logged_crash(context, Logged::RefusedLine)?;
     if !crash.why.contains("tcp://") {
         return None;
     }
@@ -42,10 +43,11 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if `port` is a variable that Kubernetes sets for a Service of Redis.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let port = server.config.setting("port")?;
-    let has_service_links = facts.value("enableServiceLinks").is_none_or(|links| links != false);
+    let has_service_links =
+        facts.field_value("enableServiceLinks").is_none_or(|links| links != false);
     if !has_service_links {
         return None;
     }
@@ -67,7 +69,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
         "Redis would refuse to start: Kubernetes sets {variable} to an address such as \
          tcp://10.0.0.1:6379"
     );
-    Some(facts.warn(why).at(port.place.clone()).fails(Source::Written))
+    Some(facts.warn(why).at(port.place.clone()).fails(FactSource::Written))
 }
 
 /// Returns the name of the variable in which Kubernetes puts the Service's URL.
@@ -75,7 +77,7 @@ fn port_variable(service: &ServicePort) -> String {
     format!("{}_PORT", service.key.name.to_uppercase().replace('-', "_"))
 }
 
-fn unsets(command: &Command, variable: &str) -> bool {
+fn unsets(command: &ScriptCommand, variable: &str) -> bool {
     command.program() == "unset" && command.has_argument(variable)
 }
 
@@ -86,7 +88,7 @@ fn may_override(container: &Container<'_>, variable: &str) -> bool {
 }
 
 /// Sets `enableServiceLinks: false` in the workload that the finding is about.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let workload = facts.workload(facts.server(&finding.subject, ""))?;
     let pointer = format!("{}/enableServiceLinks", workload.pod_spec());
     Some(vec![Edit::set(workload.object, &pointer, false)])

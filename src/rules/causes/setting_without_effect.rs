@@ -2,18 +2,18 @@
 
 use crate::{
     manifest::roles::{self, Server, Setting},
-    rules::{Facts, Rule, explanation::Explanation},
-    survival::observation::Observation,
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
+    survival::observation::EventObservation,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "setting-without-effect",
     title: "Redis runs with another value than the manifests declare",
     explanation: "A later line, an argument or a `CONFIG SET` overrides a setting for \
                   persistence, memory or replication.",
     fix: "Keep one value for the setting.",
     inspect,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The settings to compare. Each has one value, which is a keyword or a number and never a secret.
@@ -29,7 +29,7 @@ const COMPARED_SETTINGS: &[&str] = &[
 ];
 
 /// Compares the running configuration of each master with the manifests.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
     let mut explanations = Vec::new();
     for (shard, server) in facts.masters(observation) {
         // A start script may hold lines that are meant for other pods.
@@ -49,14 +49,14 @@ fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
 }
 
 /// Whether the image or a script decides part of the server's configuration.
-fn has_unknown_start(facts: &Facts<'_>, server: &Server) -> bool {
+fn has_unknown_start(facts: &ManifestFacts<'_>, server: &Server) -> bool {
     let all_redis = &facts.roles.redis;
     all_redis.iter().any(|redis| redis.server.id == server.id && redis.hidden_start.is_some())
 }
 
 /// Returns the last line that declares a different value for the setting than Redis runs with.
 fn find_ineffective_line<'s>(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     server: &'s Server,
     name: &str,
     actual: &str,
@@ -82,7 +82,7 @@ fn find_ineffective_line<'s>(
 
 /// Whether the setting comes from the image. It then has the location of the container or of its
 /// `image` field.
-fn is_image_default(facts: &Facts<'_>, server: &Server, setting: &Setting) -> bool {
+fn is_image_default(facts: &ManifestFacts<'_>, server: &Server, setting: &Setting) -> bool {
     setting.place == server.id.place
         || Some(&setting.place) == facts.field(server, "image").as_ref()
 }

@@ -3,19 +3,19 @@
 use crate::{
     manifest::{
         Edit, Place,
-        roles::{Parent, Server, server_commands},
+        roles::{ParentProcess, Server, server_commands},
     },
     rules::{
-        Category, Facts, Rule,
-        context::Context,
+        Category, CauseRule, ManifestFacts,
+        context::SymptomContext,
         explanation::Explanation,
         signs::{Sign, SignKind},
     },
-    survival::{Event, observation::Log, wordings::Logged},
+    survival::{Event, observation::ContainerLog, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "sigterm-not-delivered",
     title: "SIGTERM does not reach Redis",
     category: Category::DataRisk,
@@ -31,11 +31,11 @@ pub(super) const RULE: Rule = Rule {
         "container: {args: [sh, -c, 'echo start; exec redis-server']}",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains writes that were lost in a graceful shutdown which ran out of its grace period.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
     if shard.persistence.append_only || !context.observation.event?.spec().graceful {
         return None;
@@ -51,18 +51,18 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
          log shows no SIGTERM",
     );
     let cause = Cause {
-        text: super::grace_period_too_short::KILLED.to_owned(),
+        text: super::grace_period_too_short::KILLED_BEFORE_SAVE.to_owned(),
         place: context.field("command").or(explanation.place.clone()),
     };
     Some(Explanation {
-        released: Some(cause),
+        reported_cause: Some(cause),
         evidence: vec![log_line.to_owned()],
         ..explanation.at(place_of_start(context.facts, context.server()))
     })
 }
 
 /// Explains a Redis or Sentinel that was killed at the end of its grace period.
-fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
+fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     if sign.kind != SignKind::Killed {
         return None;
     }
@@ -73,14 +73,14 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let why = format!(
         "{} was killed at the end of its grace period: it is not the container's first process, \
          and its log shows no SIGTERM",
-        sign.who()
+        sign.container_label()
     );
     Some(sign.explain(facts, why).at(place_of_start(facts, server)).hint_if(!sign.is_of_redis()))
 }
 
 /// Returns a log line which shows that the server is not the container's first process. Returns
 /// `None` if the server began to shut down anyway.
-fn evidence_of_missed_sigterm(log: &Log) -> Option<&str> {
+fn evidence_of_missed_sigterm(log: &ContainerLog) -> Option<&str> {
     if log.has(Logged::Sigterm) || log.has(Logged::ShutdownBegins) {
         return None;
     }
@@ -99,7 +99,7 @@ fn is_from_child_process(line: &str) -> bool {
 }
 
 /// Returns the location of the command that starts the server.
-fn place_of_start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
+fn place_of_start(facts: &ManifestFacts<'_>, server: &Server) -> Option<Place> {
     if let Some((_, place)) = facts.start_line(server) {
         return Some(place);
     }
@@ -107,7 +107,7 @@ fn place_of_start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
 }
 
 /// Warns if Redis depends on its snapshot at shutdown, and a shell stays its parent process.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (append_only, snapshots) = facts.persistence()?;
     let needs_final_save = !append_only && snapshots && facts.is_persistent();
     if !needs_final_save {
@@ -116,7 +116,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 
     let server = &facts.redis.server;
     let parent = facts.scripts(server).last()?.parent_of_redis();
-    if parent != Some(Parent::Shell) {
+    if parent != Some(ParentProcess::Shell) {
         return None;
     }
 
@@ -125,7 +125,7 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 /// Puts `exec` before each command that starts Redis.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     let mut start_lines = facts.script_lines(server);
     start_lines.extend(facts.start_line(server));

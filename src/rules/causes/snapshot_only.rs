@@ -1,8 +1,10 @@
 //! Rule: without the append-only file, a killed Redis loses the writes since its last snapshot.
 
-use crate::rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs};
+use crate::rules::{
+    Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation, logs,
+};
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "snapshot-only",
     title: "A killed Redis loses the writes since its last snapshot",
     category: Category::NoAppendOnlyFile,
@@ -13,11 +15,11 @@ pub(in crate::rules) const RULE: Rule = Rule {
     check,
     example: Some(["redis.conf: appendonly no", "redis.conf: save 60 1"]),
     repair: Some(super::persistence_off::repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains writes that were lost when Redis was killed before it could save.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     if context.restarted_shard()?.persistence.append_only {
         return None;
     }
@@ -34,12 +36,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Warns if Redis writes only snapshots to its persistent volume.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let (append_only, snapshots) = facts.persistence()?;
     if append_only || !snapshots || !facts.is_persistent() {
         return None;
     }
 
     let why = "a kill would lose all writes since the last snapshot: appendonly is off";
-    Some(facts.warn_of("appendonly", why).endangers_data())
+    Some(facts.warn_at_setting("appendonly", why).endangers_data())
 }

@@ -2,13 +2,13 @@
 //!
 //! This is only a hint. Without such a limit, `split-brain-writes` reports the same observation.
 
-use super::split_brain_writes::{SplitBrainLimit, about_master, bound};
+use super::split_brain_writes::{SplitBrainLimit, blame_master_setting, split_brain_limit};
 use crate::{
-    rules::{Facts, Rule, explanation::Explanation},
-    survival::observation::Observation,
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
+    survival::observation::EventObservation,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "split-brain-window",
     title: "Two masters take writes for a limited time",
     explanation: "An old master takes writes until it notices that its peers have left. Settings \
@@ -16,15 +16,18 @@ pub(super) const RULE: Rule = Rule {
     fix: "Lower `min-replicas-max-lag`, or `cluster-node-timeout` in a Redis Cluster. Confirm \
           important writes with `WAIT`.",
     inspect,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let Some(view) = observation.passing_split_brain() else { return Vec::new() };
-    let SplitBrainLimit::SetBy(setting) = bound(facts, observation) else { return Vec::new() };
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
+    let Some(view) = observation.temporary_split_brain() else { return Vec::new() };
+    let SplitBrainLimit::SetBy(setting) = split_brain_limit(facts, observation) else {
+        return Vec::new();
+    };
 
     let why =
         format!("two masters were writable at the same time (split brain), which {setting} limits");
-    let explanation = about_master(facts, observation, setting, why).roles(view).hint_if(true);
+    let explanation =
+        blame_master_setting(facts, observation, setting, why).with_roles(view).hint_if(true);
     vec![Explanation { event: observation.event, ..explanation }]
 }

@@ -2,12 +2,14 @@
 
 use crate::{
     manifest::Edit,
-    rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Observation, result::SymptomKind, view::Topology},
+    rules::{
+        Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
+    },
+    survival::{observation::EventObservation, result::SymptomKind, view::RedisTopology},
     verdicts::finding::Finding,
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "split-brain-writes",
     title: "The old master takes writes after a replica was promoted",
     category: Category::DataRisk,
@@ -23,7 +25,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Whether the time for which an isolated master takes writes is limited.
@@ -35,7 +37,7 @@ pub(super) enum SplitBrainLimit {
 }
 
 /// Explains writes that were lost while a replicated Redis had two masters.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let shard = context.shard()?;
     let had_two_masters =
         matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. });
@@ -46,7 +48,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
     let why = "two masters took writes at the same time (split brain)";
     let config = &context.server().config;
-    if context.observation.topology == Topology::Cluster {
+    if context.observation.topology == RedisTopology::Cluster {
         let fix = "Lower `cluster-node-timeout`, or confirm writes with `WAIT`.";
         return Some(context.explain(why).at(config.place_of("cluster-node-timeout")).fix(fix));
     }
@@ -73,23 +75,28 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Reports two writable masters without a time limit, even if no write was lost. It is a matter of
 /// chance whether a client writes to the old master in that time.
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let Some(view) = observation.passing_split_brain() else { return Vec::new() };
-    let SplitBrainLimit::DisabledBy(setting) = bound(facts, observation) else { return Vec::new() };
-    if super::handover_without_pause::lossy_handover(facts, observation).is_some() {
+fn inspect(facts: &ManifestFacts<'_>, observation: &EventObservation) -> Vec<Explanation> {
+    let Some(view) = observation.temporary_split_brain() else { return Vec::new() };
+    let SplitBrainLimit::DisabledBy(setting) = split_brain_limit(facts, observation) else {
+        return Vec::new();
+    };
+    if super::handover_without_pause::explain_lossy_handover(facts, observation).is_some() {
         return Vec::new();
     }
 
     let why =
         format!("two masters were writable at the same time (split brain), and {setting} is 0");
-    let explanation = about_master(facts, observation, setting, why);
-    let explanation = adapt_advice(facts, explanation).roles(view);
+    let explanation = blame_master_setting(facts, observation, setting, why);
+    let explanation = adapt_advice(facts, explanation).with_roles(view);
     vec![Explanation { event: observation.event, ..explanation }]
 }
 
 /// Returns the setting that decides how long an isolated master takes writes.
-pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> SplitBrainLimit {
-    if observation.topology == Topology::Cluster {
+pub(super) fn split_brain_limit(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
+) -> SplitBrainLimit {
+    if observation.topology == RedisTopology::Cluster {
         return SplitBrainLimit::SetBy("cluster-node-timeout");
     }
 
@@ -104,8 +111,8 @@ pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> SplitBrainL
 
 /// Returns a setting's value in the first running master, or else in the manifests.
 fn effective_value<'a>(
-    facts: &'a Facts<'_>,
-    observation: &'a Observation,
+    facts: &'a ManifestFacts<'_>,
+    observation: &'a EventObservation,
     name: &str,
 ) -> Option<&'a str> {
     let running = observation.shards.first().and_then(|shard| shard.config.get(name));
@@ -113,9 +120,9 @@ fn effective_value<'a>(
 }
 
 /// Blames this setting of the first master, like the finding for a lost write.
-pub(super) fn about_master(
-    facts: &Facts<'_>,
-    observation: &Observation,
+pub(super) fn blame_master_setting(
+    facts: &ManifestFacts<'_>,
+    observation: &EventObservation,
     setting: &str,
     why: String,
 ) -> Explanation {
@@ -127,20 +134,20 @@ pub(super) fn about_master(
 }
 
 /// Warns if Sentinels can fail over a master that has no `min-replicas-to-write`.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    if !facts.is_watched() || facts.known("min-replicas-to-write", "0")? != "0" {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    if !facts.is_watched() || facts.known_setting("min-replicas-to-write", "0")? != "0" {
         return None;
     }
 
     let why = "a master that is cut off would keep taking writes and drop them later: \
                min-replicas-to-write is 0";
-    Some(adapt_advice(facts, facts.warn_of("min-replicas-to-write", why)))
+    Some(adapt_advice(facts, facts.warn_at_setting("min-replicas-to-write", why)))
 }
 
 /// Asks for a second replica if there is only one. With the usual fix alone, the new master would
 /// refuse all writes after a failover.
-fn adapt_advice(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
-    if facts.replicas() == Some(1) {
+fn adapt_advice(facts: &ManifestFacts<'_>, explanation: Explanation) -> Explanation {
+    if facts.replica_count() == Some(1) {
         explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.")
     } else {
         explanation
@@ -148,8 +155,8 @@ fn adapt_advice(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
 }
 
 /// Sets `min-replicas-to-write 1`, unless there is only one replica.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    if facts.replicas() == Some(1) {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    if facts.replica_count() == Some(1) {
         return None;
     }
     facts.configure("min-replicas-to-write", "1")

@@ -5,11 +5,11 @@
 //! which has returned and has not been demoted yet.
 
 use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation, start_script},
-    survival::view::{Member, View},
+    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation, start_script},
+    survival::view::{HealthView, Member},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "stale-master-wipes-successor",
     title: "The promoted Redis follows the old master again and loses its writes",
     category: Category::DataRisk,
@@ -21,15 +21,15 @@ pub(super) const RULE: Rule = Rule {
           If that is this pod, wait until they have promoted a replica.",
     confirm,
     repair: Some(start_script::follow_sentinels),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains lost writes, if the polls of the run show the successor following the stale master.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     // The symptom must be that a shard lost writes.
     context.shard()?;
 
-    let views: Vec<&View> = context.later_views().collect();
+    let views: Vec<&HealthView> = context.later_views().collect();
     for (index, view) in views.iter().enumerate() {
         let Some((successor, stale)) = successor_and_stale_master(view) else { continue };
 
@@ -48,13 +48,13 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             successor.pod, stale.pod
         );
         let place = context.facts.mention(server, &["replicaof", "slaveof"]);
-        return Some(Explanation::new(server, why).at(place).roles(after_restart));
+        return Some(Explanation::new(server, why).at(place).with_roles(after_restart));
     }
     None
 }
 
 /// Returns the master of the latest failover, and another Redis that reports itself as master.
-fn successor_and_stale_master(view: &View) -> Option<(&Member, &Member)> {
+fn successor_and_stale_master(view: &HealthView) -> Option<(&Member, &Member)> {
     let (_, latest) = view
         .monitors()
         .filter(|(_, monitor)| monitor.epoch > 0)
@@ -64,12 +64,12 @@ fn successor_and_stale_master(view: &View) -> Option<(&Member, &Member)> {
     Some((successor, stale))
 }
 
-fn is_replica(view: &View, member: &Member) -> bool {
+fn is_replica(view: &HealthView, member: &Member) -> bool {
     view.replicas().any(|(replica, _)| replica.pod == member.pod)
 }
 
 /// Whether the successor's pod runs a new process that is in sync with the stale master.
-fn restarted_as_replica(view: &View, successor: &Member, stale: &Member) -> bool {
+fn restarted_as_replica(view: &HealthView, successor: &Member, stale: &Member) -> bool {
     // Look the stale master up again: it changes its replication id when it gets its first replica.
     let Some((_, master)) = view.masters().find(|(member, _)| member.run_id == stale.run_id) else {
         return false;

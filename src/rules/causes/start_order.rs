@@ -3,15 +3,15 @@
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{
     manifest::{
-        Edit, Place, Source,
-        roles::{Command, Script, Sentinel},
+        Edit, FactSource, Place,
+        roles::{Script, ScriptCommand, Sentinel},
     },
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     survival::result::SymptomKind,
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "start-order",
     title: "A workload fails if it starts before Redis is up",
     explanation: "A Sentinel, a replica or a Job that looks for Redis only once fails if all \
@@ -48,18 +48,18 @@ pub(super) const RULE: Rule = Rule {
       command: [sh, -c, 'M=$(redis-cli -h redis role | sed -n 2p); [ "$M" ] || exit 1; echo "sentinel monitor m $M 6379 1" > /w/s.conf']"#,
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// How many lines from the end of the failed start's log the finding shows.
 const EVIDENCE_LINES: usize = 4;
 
 /// Explains a workload that the run had to start a second time, after Redis.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let SymptomKind::StartedEarly { start } = context.symptom.kind else { return None };
     let failed_start = &context.observation.early_starts[start];
     let facts = context.facts;
-    let mut workloads = facts.set.all.workloads();
+    let mut workloads = facts.set.manifests.workloads();
     let workload =
         workloads.find(|workload| workload.object.key().to_string() == failed_start.workload)?;
 
@@ -68,7 +68,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
          afterwards",
         failed_start.workload
     );
-    let redis_cli = facts.set.commands(&workload).into_iter().find(Command::is_redis_cli);
+    let redis_cli = facts.set.commands(&workload).into_iter().find(ScriptCommand::is_redis_cli);
     let explanation = facts
         .warn(why)
         .about(workload.object, &workload.pod_spec())
@@ -76,7 +76,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
     let log_lines = &failed_start.log.lines;
     let evidence = log_lines[log_lines.len().saturating_sub(EVIDENCE_LINES)..].to_vec();
-    let source = Source::written_if(
+    let source = FactSource::written_if(
         !workload.object.is_of_compose(),
         "`depends_on` does not hold it back long enough",
     );
@@ -84,7 +84,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Lets a Job wait for its nodes, or gives a Sentinel a default master.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // These repairs belong to other rules, whose findings have the log in their text.
     let finding_with_log = Finding { text: finding.evidence.join(" / "), ..finding.clone() };
     [cluster_not_formed::RULE.repair, container_does_not_start::RULE.repair]
@@ -93,13 +93,13 @@ fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
         .find_map(|repair| repair(facts, &finding_with_log))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     facts.sentinels().into_iter().find_map(|sentinel| check_sentinel(facts, sentinel))
 }
 
 /// Warns if an init container asks Redis for the master once, and writes the answer into
 /// `sentinel monitor` even if it is empty.
-fn check_sentinel(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+fn check_sentinel(facts: &ManifestFacts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
     let is_in_redis_pod =
         facts.roles.redis.iter().any(|redis| redis.server.id.workload == server.id.workload);
@@ -111,7 +111,7 @@ fn check_sentinel(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation>
     let scripts = facts.scripts(server);
     let script = scripts
         .iter()
-        .find(|script| script.is_init && script.start.iter().any(Command::is_redis_cli))?;
+        .find(|script| script.is_init && script.start.iter().any(ScriptCommand::is_redis_cli))?;
     let query = script.start.iter().find(|command| command.is_redis_cli())?;
     let monitor_command = script
         .start
@@ -129,12 +129,12 @@ fn check_sentinel(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation>
 
     let why = "Sentinel would not start before Redis is up: its init container asks for the \
                master once, and goes on without an answer";
-    let source = Source::inferred("both are applied together");
+    let source = FactSource::inferred("both are applied together");
     Some(Explanation::new(server, why).at(query.place.clone()).rests_on(source))
 }
 
 /// Whether the command lets a script wait, or stop after an error.
-fn may_wait_or_fail(command: &Command) -> bool {
+fn may_wait_or_fail(command: &ScriptCommand) -> bool {
     match command.program() {
         "exit" | "sleep" => true,
         "set" | "sh" | "bash" | "ash" => {
@@ -156,7 +156,7 @@ fn has_only_runtime_value(script: &Script, variable: &str) -> bool {
         .start
         .iter()
         .filter(|command| command.program() == "export")
-        .flat_map(Command::arguments)
+        .flat_map(ScriptCommand::arguments)
         .filter_map(|assignment| assignment.strip_prefix(variable)?.strip_prefix('='))
         .filter(|value| !value.is_empty())
         .collect();

@@ -1,12 +1,12 @@
 //! Rule: the master answers `NOREPLICAS`, because `min-replicas-to-write` is too high.
 
 use crate::{
-    manifest::{Edit, Source},
-    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    manifest::{Edit, FactSource},
+    rules::{CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "too-few-replicas-to-write",
     title: "The master refuses writes for lack of replicas",
     explanation: "A master refuses writes while it has fewer replicas in sync than \
@@ -19,32 +19,32 @@ pub(super) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: min-replicas-to-write 1",
     ]),
     repair: Some(repair),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains writes that got `NOREPLICAS`.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let reply = context.refusal("NOREPLICAS")?;
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let reply = context.write_error_with_code("NOREPLICAS")?;
     let why = "the master refuses writes: it has fewer replicas than min-replicas-to-write";
     let place = context.setting("min-replicas-to-write");
-    Some(context.explain(why).at(place).quote(reply).roles(context.view()))
+    Some(context.explain(why).at(place).quote(reply).with_roles(context.view()))
 }
 
 /// Warns if the master requires more replicas than exist, or than remain after a failover.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let required: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok()?;
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
+    let required: u64 = facts.known_setting("min-replicas-to-write", "0")?.parse().ok()?;
     if required == 0 {
         return None;
     }
 
-    let replicas = facts.replicas()?;
+    let replicas = facts.replica_count()?;
     if required > replicas {
         let why = format!(
             "the master would refuse all writes: min-replicas-to-write is {required} and there \
              are {replicas} replicas"
         );
         return Some(
-            facts.warn_of("min-replicas-to-write", why).fails(least_certain_source(facts)),
+            facts.warn_at_setting("min-replicas-to-write", why).fails(least_certain_source(facts)),
         );
     }
 
@@ -53,26 +53,26 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
             "after a failover the master would refuse all writes until the old one returns: \
              min-replicas-to-write is {required} of {replicas} replicas"
         );
-        return Some(facts.warn_of("min-replicas-to-write", why));
+        return Some(facts.warn_at_setting("min-replicas-to-write", why));
     }
     None
 }
 
 /// Returns the least certain of the facts behind the finding: the number of pods, their settings,
 /// and that one of them is the master.
-fn least_certain_source(facts: &Facts<'_>) -> Source {
+fn least_certain_source(facts: &ManifestFacts<'_>) -> FactSource {
     // The setting has no effect if all pods are replicas of a master in other files.
-    let master_source = Source::written_if(
-        facts.known("replicaof", "") == Some(""),
+    let master_source = FactSource::written_if(
+        facts.known_setting("replicaof", "") == Some(""),
         "one of these pods is the master",
     );
     facts.scale_source(&facts.redis.server).max(facts.start_source()).max(master_source)
 }
 
 /// Lowers `min-replicas-to-write` to one less than the number of replicas.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn repair(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // With 0, a master that is cut off would keep taking writes.
-    let required = facts.replicas()?.checked_sub(1)?;
+    let required = facts.replica_count()?.checked_sub(1)?;
     if required == 0 {
         return None;
     }

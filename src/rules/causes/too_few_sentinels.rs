@@ -1,8 +1,8 @@
 //! Rule: there are fewer than three Sentinels, so the loss of one prevents a failover.
 
-use crate::rules::{Facts, Rule, explanation::Explanation};
+use crate::rules::{CauseRule, ManifestFacts, explanation::Explanation};
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "too-few-sentinels",
     title: "There are fewer than three Sentinels",
     explanation: "A failover needs a majority of all Sentinels. With one or two, the majority is \
@@ -13,10 +13,10 @@ pub(in crate::rules) const RULE: Rule = Rule {
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nspec: {replicas: 2}",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2",
     ]),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let sentinels = facts.sentinels();
     let total = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
     if total >= 3 {

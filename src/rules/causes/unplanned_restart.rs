@@ -2,14 +2,14 @@
 
 use crate::{
     rules::{
-        Facts, Rule,
+        CauseRule, ManifestFacts,
         explanation::Explanation,
         signs::{Sign, SignKind},
     },
     survival::wordings::Logged,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "unplanned-restart",
     title: "A container restarts unexpectedly",
     explanation: "A container in a pod of Redis or Sentinel restarted more often than the fault \
@@ -18,11 +18,11 @@ pub(super) const RULE: Rule = Rule {
     fix: "Read the log of its previous run. If it needs another pod or a DNS name, let its script \
           wait for that.",
     explain_sign,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Explains the restart with an OOM kill, a failed probe, or else the container's exit code.
-fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
+fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Restarts(restarted) = &sign.kind else { return None };
     let (exit_reason, exit_code) = &restarted.last_exit;
     let failed_probe = sign.killing_probe();
@@ -47,8 +47,11 @@ fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     Some(explanation.hint_if(sign.observation.stall.is_some() && failed_probe.is_some()))
 }
 
-fn explain_restart(facts: &Facts<'_>, sign: &Sign<'_>, reason: &str) -> Explanation {
-    sign.explain(facts, format!("{} restarted, and not by the fault: {reason}", sign.who()))
+fn explain_restart(facts: &ManifestFacts<'_>, sign: &Sign<'_>, reason: &str) -> Explanation {
+    sign.explain(
+        facts,
+        format!("{} restarted, and not by the fault: {reason}", sign.container_label()),
+    )
 }
 
 /// Returns the last log line of the latest start in which the server did not come up.

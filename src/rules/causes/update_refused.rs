@@ -1,18 +1,18 @@
 //! Rule: the API server refuses to update an existing object, usually for an immutable field.
 
 use crate::{
-    rules::{Rule, context::Context, explanation::Explanation},
-    survival::{observation::Refused, result::SymptomKind},
+    rules::{CauseRule, context::SymptomContext, explanation::Explanation},
+    survival::{observation::RefusedUpdate, result::SymptomKind},
 };
 
-pub(in crate::rules) const RULE: Rule = Rule {
+pub(in crate::rules) const RULE: CauseRule = CauseRule {
     id: "update-refused",
     title: "The API server refuses a change of an existing object",
     explanation: "Some fields cannot change once an object exists, so manifests that work on a \
                   new cluster fail on yours.",
     fix: "Keep the old value, or create the object under a new name and move the data to it.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// The end of each advice that replaces a StatefulSet without touching its pods.
@@ -20,7 +20,7 @@ const RECREATE_STATEFUL_SET: &str = "run `kubectl delete --cascade=orphan` on th
                                      apply it again. Its pods and claims stay.";
 
 /// Explains an update that was refused during an upgrade.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let SymptomKind::Refused { update } = context.symptom.kind else { return None };
     let refused = context.observation.upgrade.as_ref()?.refused.get(update)?;
 
@@ -31,7 +31,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(add_advice(explanation, refused))
 }
 
-fn describe(refused: &Refused) -> String {
+fn describe(refused: &RefusedUpdate) -> String {
     let object = &refused.object;
     let field = refused.field.as_deref().unwrap_or_default();
 
@@ -54,7 +54,7 @@ fn describe(refused: &Refused) -> String {
 }
 
 /// Adds the advice that fits the kind of the object and the refused field.
-fn add_advice(explanation: Explanation, refused: &Refused) -> Explanation {
+fn add_advice(explanation: Explanation, refused: &RefusedUpdate) -> Explanation {
     if refused.depends_on_cluster {
         return explanation.predicted().fix("Check the class with `kubectl get pvc,storageclass`.");
     }

@@ -6,14 +6,14 @@
 
 use crate::{
     manifest::{
-        Edit, Source, Workload,
+        Edit, FactSource, Workload,
         roles::{Config, Script, Setting, Variable},
     },
-    rules::{Facts, Rule, explanation::Explanation},
+    rules::{CauseRule, ManifestFacts, explanation::Explanation},
     verdicts::finding::Finding,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "variable-without-effect",
     title: "A variable has no effect on Redis",
     explanation: "Variables such as `REDIS_PASSWORD` configure Bitnami's image. The official \
@@ -29,7 +29,7 @@ pub(super) const RULE: Rule = Rule {
          $(REDIS_PASSWORD)]}",
     ]),
     sketch: Some(sketch),
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Variable names without `REDIS_` or `VALKEY_`, each with the setting that it stands for.
@@ -51,16 +51,16 @@ struct IgnoredVariable {
 }
 
 /// Reports each variable that the official image ignores.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+fn predict(facts: &ManifestFacts<'_>) -> Vec<Explanation> {
     ignored_variables(facts).iter().filter_map(|ignored| explain_ignored(facts, ignored)).collect()
 }
 
 /// Whether Redis runs the official image, and the manifests show all of its start.
-fn has_known_start(facts: &Facts<'_>) -> bool {
+fn has_known_start(facts: &ManifestFacts<'_>) -> bool {
     facts.redis.server.id.image.is_official() && facts.redis.hidden_start.is_none()
 }
 
-fn ignored_variables(facts: &Facts<'_>) -> Vec<IgnoredVariable> {
+fn ignored_variables(facts: &ManifestFacts<'_>) -> Vec<IgnoredVariable> {
     let server = &facts.redis.server;
     let Some(container) = facts.container(server) else { return Vec::new() };
     if !has_known_start(facts) {
@@ -116,7 +116,7 @@ fn uses_variable(workload: Workload<'_>, script: &Script, name: &str) -> bool {
     is_expanded_by_kubernetes || is_read_by_command || !script.lines_with(name).is_empty()
 }
 
-fn explain_ignored(facts: &Facts<'_>, ignored: &IgnoredVariable) -> Option<Explanation> {
+fn explain_ignored(facts: &ManifestFacts<'_>, ignored: &IgnoredVariable) -> Option<Explanation> {
     let name = ignored.name.as_str();
     let setting = ignored.setting;
     let server = &facts.redis.server;
@@ -143,7 +143,7 @@ fn explain_ignored(facts: &Facts<'_>, ignored: &IgnoredVariable) -> Option<Expla
 }
 
 /// Passes each ignored variable to Redis as an argument.
-fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+fn sketch(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // `replicaof` needs the master's address, which none of these variables holds.
     let ignored = ignored_variables(facts);
     if ignored.is_empty() || ignored.iter().any(|variable| variable.setting == "replicaof") {
@@ -160,7 +160,7 @@ fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 }
 
 /// Warns about a setting whose value refers to a variable of the container that nothing expands.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
+fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let candidates = settings_with_placeholder(&server.config);
     if candidates.is_empty() || !has_known_start(facts) {
@@ -212,7 +212,7 @@ fn referenced_variable<'s>(setting: &'s Setting, environment: &[Variable]) -> Op
 }
 
 fn explain_placeholder(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     name: &str,
     setting: &Setting,
     variable: &str,
@@ -229,6 +229,6 @@ fn explain_placeholder(
         format!("Pass `--{name}` and `$({variable})` in `args`.")
     };
 
-    let source = Source::inferred("no tool fills it in before it is deployed");
+    let source = FactSource::inferred("no tool fills it in before it is deployed");
     facts.warn(why).at(setting.place.clone()).fix(fix).rests_on(source)
 }

@@ -2,12 +2,12 @@
 
 use crate::{
     manifest::{Workload, roles::Server},
-    rules::{Category, Rule, context::Context, explanation::Explanation},
-    survival::{observation::Shard, persistence::Storage},
+    rules::{Category, CauseRule, context::SymptomContext, explanation::Explanation},
+    survival::{observation::ShardRecord, persistence::StorageKind},
     verdicts::rule_ids,
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::VOLUME_REPLACED,
     title: "The change can leave Redis without its old volume",
     category: Category::DataLeftBehind,
@@ -16,7 +16,7 @@ pub(super) const RULE: Rule = Rule {
     fix: "Keep the old names, or mount the old claim with `claimName`. Otherwise stop the writers \
           and copy the data to the new volume first.",
     confirm,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// How an upgrade changed the identity of the Redis workload.
@@ -29,7 +29,7 @@ struct WorkloadChange {
 }
 
 /// Explains writes that were lost in an upgrade, if the new master has another volume.
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
+fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let (old_shard, new_shard) = context.upgraded_shard()?;
     let old_volume = old_shard.persistence.source.as_ref()?;
     let server = context.new_server();
@@ -39,7 +39,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let old_workload = &context.member()?.workload;
     let namespace = &server.id.workload.namespace;
     let change = WorkloadChange {
-        left_claim_namespace: old_shard.persistence.storage == Storage::Claim
+        left_claim_namespace: old_shard.persistence.storage == StorageKind::Claim
             && !old_workload.contains(&format!(" {namespace}/")),
         is_renamed: *old_workload != server.id.workload.to_string(),
     };
@@ -70,7 +70,7 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 /// Whether the new master runs on a volume that the deployment already had.
-fn keeps_volume(old_shard: &Shard, new_shard: &Shard, change: WorkloadChange) -> bool {
+fn keeps_volume(old_shard: &ShardRecord, new_shard: &ShardRecord, change: WorkloadChange) -> bool {
     let Some(old_volume) = &old_shard.persistence.source else { return false };
     let Some(new_volume) = &new_shard.persistence.source else { return false };
     if change.left_claim_namespace {
@@ -87,7 +87,7 @@ fn keeps_volume(old_shard: &Shard, new_shard: &Shard, change: WorkloadChange) ->
 fn field_to_blame(
     workload: Workload<'_>,
     server: &Server,
-    new_shard: &Shard,
+    new_shard: &ShardRecord,
     change: WorkloadChange,
 ) -> String {
     if change.left_claim_namespace {

@@ -1,23 +1,23 @@
 //! Rule: Kubernetes recorded a `Warning` event that no other rule explains.
 
 use crate::rules::{
-    Facts, Rule,
+    CauseRule, ManifestFacts,
     explanation::Explanation,
     signs::{Sign, SignKind},
 };
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: "warning-event",
     title: "Kubernetes reports a warning",
     explanation: "Kubernetes recorded a warning that neither the start nor the fault explains. It \
                   may come from the test cluster, so it is a hint, unless a pod of Redis or \
                   Sentinel was evicted.",
     explain_sign,
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };
 
 /// Quotes the event. It is only a hint, unless a pod of Redis or Sentinel was evicted.
-fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
+fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Event(warning) = sign.kind else { return None };
 
     let why = format!("Kubernetes reports {} for {}", warning.reason, warning.object);

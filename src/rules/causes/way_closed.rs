@@ -3,13 +3,13 @@
 //! The `gate` command detects this by comparing the old and the new manifests. This file has only
 //! the rule's texts.
 
-use crate::{rules::Rule, verdicts::rule_ids};
+use crate::{rules::CauseRule, verdicts::rule_ids};
 
-pub(super) const RULE: Rule = Rule {
+pub(super) const RULE: CauseRule = CauseRule {
     id: rule_ids::WAY_CLOSED,
     title: "The change closes a way to Redis",
     explanation: "A Service or one of its ports no longer leads to Redis, or a network policy \
                   admits fewer clients. Clients in other repositories may still use that way.",
     fix: "Keep the old way open until all clients use the new one.",
-    ..Rule::UNKNOWN
+    ..CauseRule::UNKNOWN
 };

@@ -3,15 +3,15 @@
 use crate::{
     manifest::{
         Container,
-        roles::{Command, Script},
+        roles::{Script, ScriptCommand},
     },
-    rules::Facts,
+    rules::ManifestFacts,
 };
 
 /// `redis-cli` needs three masters, so it gives replicas to no smaller cluster.
 const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
 
-impl<'a> Facts<'a> {
+impl<'a> ManifestFacts<'a> {
     /// Returns the containers in the namespace of this cluster node that may run
     /// `redis-cli --cluster` or `CLUSTER REPLICATE`.
     pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
@@ -21,7 +21,7 @@ impl<'a> Facts<'a> {
 
         let namespace = &self.redis.server.id.workload.namespace;
         self.set
-            .all
+            .manifests
             .workloads()
             .filter(|workload| workload.object.namespace() == *namespace)
             .flat_map(|workload| workload.containers())
@@ -50,12 +50,12 @@ impl<'a> Facts<'a> {
             return false;
         }
 
-        let commands: Vec<Command> = self
+        let commands: Vec<ScriptCommand> = self
             .cluster_setups()
             .iter()
             .flat_map(|setup| Script::all_commands(self.set, setup))
             .collect();
-        if commands.iter().any(Command::adds_replicas) {
+        if commands.iter().any(ScriptCommand::adds_replicas) {
             return false;
         }
 
@@ -67,7 +67,7 @@ impl<'a> Facts<'a> {
             .filter(|redis| redis.is_cluster() && redis.server.id.workload.namespace == *namespace)
             .map(|redis| redis.server.replicas)
             .sum();
-        commands.iter().any(Command::creates_only_masters)
+        commands.iter().any(ScriptCommand::creates_only_masters)
             || node_count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
     }
 }

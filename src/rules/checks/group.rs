@@ -4,7 +4,7 @@
 
 use crate::{
     manifest::roles::{Redis, Sentinel, Server},
-    rules::Facts,
+    rules::ManifestFacts,
 };
 use std::cell::LazyCell;
 
@@ -14,7 +14,7 @@ struct SentinelWatch<'a> {
     watched: Vec<&'a Redis>,
 }
 
-impl<'a> Facts<'a> {
+impl<'a> ManifestFacts<'a> {
     fn redis_in(&self, namespace: &'a str) -> impl Iterator<Item = &'a Redis> + use<'a> {
         self.roles.redis.iter().filter(move |redis| redis.server.id.workload.namespace == namespace)
     }
@@ -47,7 +47,7 @@ impl<'a> Facts<'a> {
 
     /// Returns the number of pods that may hold the data of this Redis, minus one for the master.
     /// `None` if one of their workloads has no fixed number of pods.
-    pub(in crate::rules) fn replicas(&self) -> Option<u64> {
+    pub(in crate::rules) fn replica_count(&self) -> Option<u64> {
         let mut pods = 0_u64;
         for redis in self.neighbours() {
             let has_unknown_config =
@@ -139,7 +139,8 @@ impl<'a> Facts<'a> {
         if !self.sentinels().into_iter().any(|sentinel| self.is_meant_to_watch(sentinel)) {
             return false;
         }
-        self.replicas() != Some(0) || self.neighbours().any(|redis| redis.server.replicas > Some(1))
+        self.replica_count() != Some(0)
+            || self.neighbours().any(|redis| redis.server.replicas > Some(1))
     }
 
     /// Whether one of [`Self::sentinels`] is evidently meant for this Redis.
@@ -147,7 +148,7 @@ impl<'a> Facts<'a> {
         if self.redis.replicates || self.watched_by(sentinel).next().is_some() {
             return true;
         }
-        self.pods() > 1 && sentinel.stray_monitor(self.set).is_none()
+        self.pod_count() > 1 && sentinel.stray_monitor(self.set).is_none()
     }
 
     /// Whether every Sentinel of the set, in any namespace, evidently watches another Redis.

@@ -1,6 +1,6 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 //!
-//! The questions are methods of [`Facts`]. In their docs, "this Redis" is the Redis under test.
+//! The questions are methods of [`ManifestFacts`]. In their docs, "this Redis" is the Redis under test.
 
 mod cluster;
 mod group;
@@ -10,14 +10,14 @@ mod tests;
 
 use crate::{
     manifest::{
-        Ends, Index, LooseEnd, Object, Roles, Source, Workload,
-        applications::{Applications, Connection, FaultKind, Usage},
-        json, on_all_cores,
-        roles::{Command, Redis, Server, commands_of},
+        FactSource, LooseEnd, LooseEndFinder, Object, ObjectIndex, Roles, Workload,
+        applications::{AppConnection, ApplicationAnalysis, ConnectionFaultKind, RedisUsage},
+        json, parallel_map,
+        roles::{Redis, ScriptCommand, Server, commands_of},
     },
     rules::{
-        Facts, Rule, causes::sentinel_monitors_wrong_address, conclude, connections, draft::Draft,
-        explanation::Explanation,
+        CauseRule, ManifestFacts, causes::sentinel_monitors_wrong_address, connections,
+        draft::FindingDraft, explanation::Explanation, finalize_findings,
     },
     verdicts::{finding::Finding, outlook::Outlook},
 };
@@ -26,9 +26,9 @@ use std::collections::BTreeSet;
 
 /// Returns the predicted findings for each Redis of a set.
 pub(crate) fn check(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     roles: &Roles,
-    usage: impl Fn(&Redis) -> Usage,
+    usage: impl Fn(&Redis) -> RedisUsage,
 ) -> Vec<Finding> {
     let (findings, _outlooks) = predict(set, roles, usage);
     findings
@@ -37,15 +37,15 @@ pub(crate) fn check(
 /// Like [`check`], but also returns the outlook of each Redis: which data it keeps and which
 /// clients reach it.
 pub(crate) fn predict(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     roles: &Roles,
-    usage: impl Fn(&Redis) -> Usage,
+    usage: impl Fn(&Redis) -> RedisUsage,
 ) -> (Vec<Finding>, Vec<Outlook>) {
-    let ends = Ends::of(set, roles);
-    let usages: Vec<(&Redis, Usage)> =
+    let ends = LooseEndFinder::new(set, roles);
+    let usages: Vec<(&Redis, RedisUsage)> =
         roles.redis.iter().map(|redis| (redis, usage(redis))).collect();
-    let predictions = on_all_cores(&usages, |(redis, usage)| {
-        predict_for_redis(&Facts::new(set, roles, redis, usage), &ends.loose(redis))
+    let predictions = parallel_map(&usages, |(redis, usage)| {
+        predict_for_redis(&ManifestFacts::new(set, roles, redis, usage), &ends.find(redis))
     });
 
     let mut findings = Vec::new();
@@ -72,26 +72,26 @@ struct RedisPrediction {
     outlook: Option<Outlook>,
 }
 
-fn predict_for_redis(facts: &Facts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
+fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
     let is_running = facts.redis.server.replicas != Some(0);
     let predicted = if is_running { apply_rules(facts, loose_ends) } else { Vec::new() };
-    let outlook = facts.object().map(|object| outlook::of(facts, object, &predicted));
+    let outlook = facts.object().map(|object| outlook::predict_outlook(facts, object, &predicted));
 
     let mut drafts = Vec::new();
     for (rule, explanation) in predicted {
-        Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
+        FindingDraft::new(rule, explanation.predicted()).add_to(&mut drafts);
     }
-    let findings = if is_running { conclude(facts, drafts, None) } else { Vec::new() };
+    let findings = if is_running { finalize_findings(facts, drafts, None) } else { Vec::new() };
     RedisPrediction { findings, outlook }
 }
 
 /// Returns each prediction of each rule, with that rule.
 fn apply_rules(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     loose_ends: &[LooseEnd<'_>],
-) -> Vec<(&'static Rule, Explanation)> {
+) -> Vec<(&'static CauseRule, Explanation)> {
     let mut predicted = Vec::new();
-    for rule in Rule::all() {
+    for rule in CauseRule::all() {
         let mut explanations = (rule.predict)(facts);
         explanations.extend((rule.check)(facts));
         explanations.extend(loose_ends.iter().filter_map(|end| (rule.explain_end)(facts, end)));
@@ -101,19 +101,24 @@ fn apply_rules(
 }
 
 /// Reports the Sentinels of a set without a Redis that monitor a host which does not exist.
-fn check_sentinels_without_redis(set: &Index<'_>, roles: &Roles) -> Vec<Finding> {
+fn check_sentinels_without_redis(set: &ObjectIndex<'_>, roles: &Roles) -> Vec<Finding> {
     let rule = &sentinel_monitors_wrong_address::RULE;
     roles
         .sentinels
         .iter()
-        .filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel))
-        .map(|explanation| Draft::new(rule, explanation.predicted()).finish())
+        .filter_map(|sentinel| {
+            sentinel_monitors_wrong_address::explain_unknown_master_host(set, sentinel)
+        })
+        .map(|explanation| FindingDraft::new(rule, explanation.predicted()).finish())
         .collect()
 }
 
 /// Checks a set without a Redis. Reports each client whose host is a bare name, such as `redis`,
 /// that nothing in the set has.
-pub(crate) fn without_redis(set: &Index<'_>, applications: &Applications) -> Vec<Finding> {
+pub(crate) fn check_without_redis(
+    set: &ObjectIndex<'_>,
+    applications: &ApplicationAnalysis,
+) -> Vec<Finding> {
     applications
         .connections
         .iter()
@@ -121,7 +126,7 @@ pub(crate) fn without_redis(set: &Index<'_>, applications: &Applications) -> Vec
         .collect()
 }
 
-fn report_missing_host(set: &Index<'_>, connection: &Connection) -> Option<Finding> {
+fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Option<Finding> {
     let client = set.get(&connection.workload)?;
     let host = connection.address.split(':').next()?;
     let is_bare_name =
@@ -129,15 +134,15 @@ fn report_missing_host(set: &Index<'_>, connection: &Connection) -> Option<Findi
     // Docker's names are all known. In a cluster, a namespace without a Redis counts as the
     // outside.
     let is_missing = match &connection.fault {
-        Some(fault) => fault.kind == FaultKind::Host,
+        Some(fault) => fault.kind == ConnectionFaultKind::Host,
         None => connection.is_external && !client.is_of_compose(),
     };
     if !is_bare_name || !is_missing || set.named("Service", client.namespace(), host).is_some() {
         return None;
     }
 
-    let name = connection.client();
-    let Connection { address, setting, .. } = connection;
+    let name = connection.describe_clients();
+    let AppConnection { address, setting, .. } = connection;
     let why = format!(
         "{name} cannot use {address} ({setting}): these files have no Redis, and nothing named \
          {host}"
@@ -146,13 +151,15 @@ fn report_missing_host(set: &Index<'_>, connection: &Connection) -> Option<Findi
     let explanation = Explanation { subject, why, ..Explanation::default() }
         .at(connection.place.clone())
         .fix(format!("Add a Redis named {host}, or correct the address."))
-        .rests_on(Source::inferred("the application uses this host and no other files deploy it"))
+        .rests_on(FactSource::inferred(
+            "the application uses this host and no other files deploy it",
+        ))
         .hint_if(client.development().is_some())
         .predicted();
-    Some(Draft::new(&connections::HOST_NOT_FOUND, explanation).finish())
+    Some(FindingDraft::new(&connections::HOST_NOT_FOUND, explanation).finish())
 }
 
-impl<'a> Facts<'a> {
+impl<'a> ManifestFacts<'a> {
     /// Returns an explanation that blames this Redis and points at its container.
     pub(super) fn warn(&self, why: impl Into<String>) -> Explanation {
         Explanation::new(&self.redis.server, why)
@@ -164,7 +171,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns a field of the Redis container, or else of its pod spec.
-    pub(super) fn value(&self, field: &str) -> Option<&'a Value> {
+    pub(super) fn field_value(&self, field: &str) -> Option<&'a Value> {
         let server = &self.redis.server;
         let object = self.object()?;
         object
@@ -173,18 +180,18 @@ impl<'a> Facts<'a> {
     }
 
     /// Like [`Self::warn`], but points at a field of the container or the pod.
-    pub(super) fn warn_at(&self, field: &str, why: impl Into<String>) -> Explanation {
+    pub(super) fn warn_at_field(&self, field: &str, why: impl Into<String>) -> Explanation {
         self.warn(why).at(self.field(&self.redis.server, field))
     }
 
     /// Like [`Self::warn`], but points at a setting, or at the config file that lacks it.
-    pub(super) fn warn_of(&self, setting: &str, why: impl Into<String>) -> Explanation {
+    pub(super) fn warn_at_setting(&self, setting: &str, why: impl Into<String>) -> Explanation {
         self.warn(why).at(self.redis.server.place_of_setting(setting))
     }
 
     /// Returns the value of a setting, or `default` if it is not set. `None` if the value is only
     /// known at run time.
-    pub(super) fn known(&self, name: &str, default: &'a str) -> Option<&'a str> {
+    pub(super) fn known_setting(&self, name: &str, default: &'a str) -> Option<&'a str> {
         let config = &self.redis.server.config;
         if config.unknown(name).is_some() {
             return None;
@@ -198,22 +205,25 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the source of the fact that Redis starts with the settings that were read.
-    pub(super) fn start_source(&self) -> Source {
+    pub(super) fn start_source(&self) -> FactSource {
         let is_fully_read =
             self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
-        Source::written_if(is_fully_read, "nothing changes its settings at the start")
+        FactSource::written_if(is_fully_read, "nothing changes its settings at the start")
             .max(Self::image_source(&self.redis.server))
     }
 
     /// Returns the source of the fact that the server's image behaves like the official one.
-    pub(super) fn image_source(server: &Server) -> Source {
-        Source::written_if(server.id.image.is_official(), "its image starts like the official one")
+    pub(super) fn image_source(server: &Server) -> FactSource {
+        FactSource::written_if(
+            server.id.image.is_official(),
+            "its image starts like the official one",
+        )
     }
 
     /// Returns the source of the server's number of pods. Compose also takes that number from its
     /// command line.
-    pub(super) fn scale_source(&self, server: &Server) -> Source {
-        Source::written_if(
+    pub(super) fn scale_source(&self, server: &Server) -> FactSource {
+        FactSource::written_if(
             !self.is_compose(server) && server.replicas > Some(1),
             "no more are started than these files name",
         )
@@ -222,15 +232,15 @@ impl<'a> Facts<'a> {
     /// Whether this Redis has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
         let config = &self.redis.server.config;
-        let may_have_password = self.known("requirepass", "") != Some("");
+        let may_have_password = self.known_setting("requirepass", "") != Some("");
         may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
 
     /// Returns whether the append-only file is on, and whether snapshots are on. `None` if that is
     /// only known at run time.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
-        let append_only = self.known("appendonly", "no")?.eq_ignore_ascii_case("yes");
-        if !append_only && self.known("save", "").is_none() {
+        let append_only = self.known_setting("appendonly", "no")?.eq_ignore_ascii_case("yes");
+        if !append_only && self.known_setting("save", "").is_none() {
             return None;
         }
         let saves_snapshots = !self.redis.server.config.saves().is_empty();
@@ -252,7 +262,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the number of pods of this Redis. A workload with one pod per node counts as one.
-    pub(super) fn pods(&self) -> u64 {
+    pub(super) fn pod_count(&self) -> u64 {
         self.redis.server.replicas.unwrap_or(1)
     }
 
@@ -273,8 +283,8 @@ impl<'a> Facts<'a> {
     pub(super) fn is_replicated(&self) -> bool {
         let has_copies = self.redis.replicates
             || self.is_watched()
-            || self.known("cluster-enabled", "no") == Some("yes");
-        self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
+            || self.known_setting("cluster-enabled", "no") == Some("yes");
+        self.pod_count() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
     /// Whether a probe, such as `livenessProbe`, passes only on `PONG`. `None` if there is no such
@@ -291,13 +301,13 @@ impl<'a> Facts<'a> {
             return Some(mentions("PONG") || ping.has_argument("-e"));
         }
 
-        let is_tcp_probe = self.value(probe)?.get("tcpSocket").is_some();
+        let is_tcp_probe = self.field_value(probe)?.get("tcpSocket").is_some();
         if is_tcp_probe { Some(false) } else { None }
     }
 
     /// Returns the commands that an `exec` probe runs. Empty for any other probe.
-    pub(super) fn probe_commands(&self, probe: &str) -> Vec<Command> {
-        self.value(probe)
+    pub(super) fn probe_commands(&self, probe: &str) -> Vec<ScriptCommand> {
+        self.field_value(probe)
             .map(|probe| commands_of(json::list(probe, "/exec/command")))
             .unwrap_or_default()
     }

@@ -5,20 +5,20 @@
 //! unknown, with the reason.
 
 use crate::{
-    base::assumption::{Claim, Topic, hold},
+    base::assumption::{ProposedVerdict, VerdictTopic, check_against_assumptions},
     manifest::{
-        Object, Source,
-        applications::{Connection, FaultKind},
-        roles::{Parent, Script, ServicePort, Volume},
+        FactSource, Object,
+        applications::{AppConnection, ConnectionFaultKind},
+        roles::{ParentProcess, Script, ServicePort, Volume},
     },
     rules::{
-        Category, Facts, Rule,
-        data_files::{DataFiles, Effect},
+        Category, CauseRule, ManifestFacts,
+        data_files::{DataFileEffect, DataFiles},
         explanation::Explanation,
-        severity::Impact,
+        severity::FindingImpact,
     },
     survival::Event,
-    verdicts::outlook::{Kept, Outlook},
+    verdicts::outlook::{KeptWrites, Outlook},
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -35,10 +35,10 @@ const MOST_CLIENTS: usize = 2;
 
 /// Returns the outlook of a Redis. `object` is its workload, and `predicted` holds the predictions
 /// of the rules for it.
-pub(super) fn of(
-    facts: &Facts<'_>,
+pub(super) fn predict_outlook(
+    facts: &ManifestFacts<'_>,
     object: &Object,
-    predicted: &[(&Rule, Explanation)],
+    predicted: &[(&CauseRule, Explanation)],
 ) -> Outlook {
     let retention = predict_retention(facts, object, predicted);
     let event_names = if !object.is_of_compose() {
@@ -66,9 +66,9 @@ pub(super) fn of(
 
 /// How much data a Redis keeps at each of [`EVENTS`].
 struct DataRetention {
-    restart: Kept,
-    kill: Kept,
-    rollout: Kept,
+    restart: KeptWrites,
+    kill: KeptWrites,
+    rollout: KeptWrites,
     /// Which files Redis writes, and where: `snapshots on an emptyDir`.
     storage: String,
     /// The first reason why the result of an event is unknown.
@@ -78,9 +78,9 @@ struct DataRetention {
 impl DataRetention {
     fn nothing(storage: &str) -> Self {
         Self {
-            restart: Kept::Nothing,
-            kill: Kept::Nothing,
-            rollout: Kept::Nothing,
+            restart: KeptWrites::Nothing,
+            kill: KeptWrites::Nothing,
+            rollout: KeptWrites::Nothing,
             storage: storage.into(),
             doubt: None,
         }
@@ -88,9 +88,9 @@ impl DataRetention {
 
     fn unknown(why: String) -> Self {
         Self {
-            restart: Kept::Unknown,
-            kill: Kept::Unknown,
-            rollout: Kept::Unknown,
+            restart: KeptWrites::Unknown,
+            kill: KeptWrites::Unknown,
+            rollout: KeptWrites::Unknown,
             storage: String::new(),
             doubt: Some(why),
         }
@@ -100,8 +100,8 @@ impl DataRetention {
     fn mark_unknown(&mut self, events: &[Event], why: &str) {
         let results = [&mut self.restart, &mut self.kill, &mut self.rollout];
         for (kept, event) in results.into_iter().zip(EVENTS) {
-            if *kept != Kept::Nothing && events.contains(&event) {
-                *kept = Kept::Unknown;
+            if *kept != KeptWrites::Nothing && events.contains(&event) {
+                *kept = KeptWrites::Unknown;
                 self.doubt.get_or_insert_with(|| why.to_owned());
             }
         }
@@ -110,8 +110,8 @@ impl DataRetention {
     /// Makes each loss unknown, because a replica may have the data.
     fn allow_for_failover(&mut self) {
         for kept in [&mut self.restart, &mut self.kill, &mut self.rollout] {
-            if *kept != Kept::All {
-                *kept = Kept::Unknown;
+            if *kept != KeptWrites::All {
+                *kept = KeptWrites::Unknown;
                 self.doubt = Some(format!("{}, and a replica may take over", self.storage));
             }
         }
@@ -121,15 +121,15 @@ impl DataRetention {
     /// ignored fields that the other results may rest on.
     fn allow_for_ignored_fields(&mut self, object: &Object) {
         let records = object.ignored_fields();
-        let needs_last_save = self.kill != Kept::All;
+        let needs_last_save = self.kill != KeptWrites::All;
         let mut ignored = BTreeSet::new();
         for event in EVENTS {
-            let topics: &[Topic] = match (event.spec().graceful, needs_last_save) {
-                (false, _) => &[Topic::Start],
-                (true, false) => &[Topic::Start, Topic::Stop],
-                (true, true) => &[Topic::Start, Topic::Stop, Topic::LastSave],
+            let topics: &[VerdictTopic] = match (event.spec().graceful, needs_last_save) {
+                (false, _) => &[VerdictTopic::Start],
+                (true, false) => &[VerdictTopic::Start, VerdictTopic::Stop],
+                (true, true) => &[VerdictTopic::Start, VerdictTopic::Stop, VerdictTopic::LastSave],
             };
-            match hold(Claim::Pass, topics, &records) {
+            match check_against_assumptions(ProposedVerdict::Pass, topics, &records) {
                 Ok(relevant) => {
                     ignored.extend(relevant.into_iter().map(|record| record.subject.as_str()));
                 }
@@ -150,9 +150,9 @@ impl DataRetention {
     /// `event_names` has the order of [`EVENTS`].
     fn describe(&self, event_names: [&str; 3]) -> String {
         let amounts = [
-            (Kept::All, "all"),
-            (Kept::LastSnapshot, "its last snapshot"),
-            (Kept::Nothing, "nothing"),
+            (KeptWrites::All, "all"),
+            (KeptWrites::LastSnapshot, "its last snapshot"),
+            (KeptWrites::Nothing, "nothing"),
         ];
         let mut known = Vec::new();
         for (kept, amount) in amounts {
@@ -165,7 +165,7 @@ impl DataRetention {
         if known.is_empty() {
             return format!("what it keeps is unknown ({why})");
         }
-        let unknown = match self.events_with(Kept::Unknown, event_names) {
+        let unknown = match self.events_with(KeptWrites::Unknown, event_names) {
             Some(events) => format!(", unknown at {events} ({why})"),
             None => String::new(),
         };
@@ -173,7 +173,7 @@ impl DataRetention {
     }
 
     /// Lists the events that have this result. `None` if there are none.
-    fn events_with(&self, result: Kept, event_names: [&str; 3]) -> Option<String> {
+    fn events_with(&self, result: KeptWrites, event_names: [&str; 3]) -> Option<String> {
         let names: Vec<&str> = event_names
             .into_iter()
             .zip([self.restart, self.kill, self.rollout])
@@ -193,9 +193,9 @@ fn join_with_and(items: &[&str]) -> String {
 }
 
 fn predict_retention(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     object: &Object,
-    predicted: &[(&Rule, Explanation)],
+    predicted: &[(&CauseRule, Explanation)],
 ) -> DataRetention {
     if let Some(why) = why_unpredictable(facts, object, predicted) {
         return DataRetention::unknown(why);
@@ -217,20 +217,20 @@ fn predict_retention(
 
 /// Returns the reason why nothing can be said about the data of this Redis, if there is one.
 fn why_unpredictable(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     object: &Object,
-    predicted: &[(&Rule, Explanation)],
+    predicted: &[(&CauseRule, Explanation)],
 ) -> Option<String> {
     let redis = facts.redis;
     let server = &redis.server;
     for (rule, explanation) in predicted {
-        let is_fatal = explanation.impact == Impact::Failure && !rule.category.is_loss();
+        let is_fatal = explanation.impact == FindingImpact::Failure && !rule.category.is_loss();
         if is_fatal && explanation.subject == server.id.workload.to_string() {
             return Some(format!("see {}", rule.id));
         }
     }
 
-    let is_elsewhere = |host: &String| !host.contains('$') && !server.is_behind(host);
+    let is_elsewhere = |host: &String| !host.contains('$') && !server.is_reached_by(host);
     if server.replicas == Some(0) {
         Some("it has 0 replicas".into())
     } else if object.is_of_compose() && object.obstacle().is_some() {
@@ -238,7 +238,7 @@ fn why_unpredictable(
     } else if redis.is_cluster() {
         Some("its cluster must form again".into())
     } else if redis.replicates
-        && (facts.pods() == 1 || server.configured_masters().any(is_elsewhere))
+        && (facts.pod_count() == 1 || server.configured_masters().any(is_elsewhere))
     {
         Some("it copies its master".into())
     } else {
@@ -246,27 +246,31 @@ fn why_unpredictable(
     }
 }
 
-fn may_have_replicas(facts: &Facts<'_>) -> bool {
+fn may_have_replicas(facts: &ManifestFacts<'_>) -> bool {
     if facts.redis.replicates || facts.is_watched() {
         return true;
     }
-    facts.pods() > 1 && facts.known("replicaof", "").is_none()
+    facts.pod_count() > 1 && facts.known_setting("replicaof", "").is_none()
 }
 
 /// Makes results unknown for reasons that no rule reports. The first reason that applies is shown.
-fn add_unreported_doubts(facts: &Facts<'_>, object: &Object, retention: &mut DataRetention) {
+fn add_unreported_doubts(
+    facts: &ManifestFacts<'_>,
+    object: &Object,
+    retention: &mut DataRetention,
+) {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
-    let needs_last_save = retention.kill == Kept::LastSnapshot;
+    let needs_last_save = retention.kill == KeptWrites::LastSnapshot;
     let scripts = facts.scripts(server);
     // The scripts of other images call programs of those images.
     let own_script = if server.id.image.is_official() { scripts.last() } else { None };
 
     let is_shareable = matches!(data.volume, Volume::Claim { .. } | Volume::HostPath { .. });
-    if facts.pods() > 1 && is_shareable {
+    if facts.pod_count() > 1 && is_shareable {
         retention.mark_unknown(&EVENTS, "several servers may write the same files");
     }
-    if facts.value("lifecycle/postStart").is_some() {
+    if facts.field_value("lifecycle/postStart").is_some() {
         retention.mark_unknown(&EVENTS, "a hook runs at its start");
     }
     if own_script.is_some_and(|script| may_change_data(facts, script)) {
@@ -299,44 +303,44 @@ fn add_unreported_doubts(facts: &Facts<'_>, object: &Object, retention: &mut Dat
 }
 
 /// Whether Redis may stop without saving, although the stop is graceful.
-fn may_skip_last_save(facts: &Facts<'_>, own_script: Option<&Script>) -> bool {
-    if facts.start_source() != Source::Written {
+fn may_skip_last_save(facts: &ManifestFacts<'_>, own_script: Option<&Script>) -> bool {
+    if facts.start_source() != FactSource::Written {
         return true;
     }
 
-    let gets_sigterm = own_script.and_then(Script::parent_of_redis) == Some(Parent::None);
+    let gets_sigterm = own_script.and_then(Script::parent_of_redis) == Some(ParentProcess::None);
     let has_custom_stop = ["lifecycle/preStop", "lifecycle/stopSignal"]
         .iter()
-        .any(|field| facts.value(field).is_some());
+        .any(|field| facts.field_value(field).is_some());
     let has_no_grace_period =
-        facts.value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0);
+        facts.field_value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0);
     !gets_sigterm || has_custom_stop || has_no_grace_period
 }
 
-fn may_be_on_host_path(facts: &Facts<'_>) -> bool {
+fn may_be_on_host_path(facts: &ManifestFacts<'_>) -> bool {
     facts
         .workload(&facts.redis.server)
         .is_some_and(|workload| facts.redis.data.may_be_on_host_path(facts.set, &workload))
 }
 
 /// Whether a container sees the data, and runs anything that is not known to leave it alone.
-fn may_change_data(facts: &Facts<'_>, script: &Script) -> bool {
+fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
     let Some(files) = DataFiles::all(facts, script) else { return false };
     script.start.is_empty()
-        || script.start.iter().any(|command| files.effect_of(command) != Effect::None)
+        || script.start.iter().any(|command| files.effect_of(command) != DataFileEffect::None)
 }
 
 /// Returns how much Redis keeps, judging only by its settings and its volume. `None` if one of
 /// them is unknown.
-fn retention_by_settings(facts: &Facts<'_>, object: &Object) -> Option<DataRetention> {
-    if !object.is_of_compose() && facts.value("volumeMounts").is_none() {
+fn retention_by_settings(facts: &ManifestFacts<'_>, object: &Object) -> Option<DataRetention> {
+    if !object.is_of_compose() && facts.field_value("volumeMounts").is_none() {
         return Some(DataRetention::nothing("no volume"));
     }
 
     let (append_only, saves_snapshots) = facts.persistence()?;
     if !append_only && !saves_snapshots && !facts.has_shutdown_flag("save") {
         // A hook may save.
-        if facts.value("lifecycle/preStop").is_some() {
+        if facts.field_value("lifecycle/preStop").is_some() {
             return None;
         }
         return Some(DataRetention::nothing("persistence is off"));
@@ -357,7 +361,7 @@ fn retention_by_settings(facts: &Facts<'_>, object: &Object) -> Option<DataReten
 
 /// Returns how much a Redis that writes data files keeps. `None` if its volume is unknown.
 fn retention_on_volume(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     object: &Object,
     append_only: bool,
 ) -> Option<DataRetention> {
@@ -375,7 +379,7 @@ fn retention_on_volume(
         Volume::EmptyDir { .. } if is_compose => "an anonymous volume".to_owned(),
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
         _ if is_compose => "a volume".to_owned(),
-        Volume::Claim { name, object: None } if facts.set.all.lacks_by_stand_in(name) => {
+        Volume::Claim { name, object: None } if facts.set.manifests.lacks_by_stand_in(name) => {
             "a claim".to_owned()
         }
         Volume::Claim { name, .. } | Volume::Template { name } if may_be_on_host_path(facts) => {
@@ -387,12 +391,21 @@ fn retention_on_volume(
     };
 
     let files = if append_only { "append-only file" } else { "snapshots" };
-    let at_kill = if append_only { Kept::All } else { Kept::LastSnapshot };
-    let at_graceful_stop = if facts.has_shutdown_flag("nosave") { at_kill } else { Kept::All };
+    let at_kill = if append_only { KeptWrites::All } else { KeptWrites::LastSnapshot };
+    let at_graceful_stop =
+        if facts.has_shutdown_flag("nosave") { at_kill } else { KeptWrites::All };
     Some(DataRetention {
-        restart: if object.has_data_in_container() { Kept::Nothing } else { at_graceful_stop },
+        restart: if object.has_data_in_container() {
+            KeptWrites::Nothing
+        } else {
+            at_graceful_stop
+        },
         kill: at_kill,
-        rollout: if data.volume.outlives_the_pod() { at_graceful_stop } else { Kept::Nothing },
+        rollout: if data.volume.outlives_the_pod() {
+            at_graceful_stop
+        } else {
+            KeptWrites::Nothing
+        },
         storage: format!("{files} on {volume}"),
         doubt: None,
     })
@@ -408,21 +421,23 @@ struct ClientGroups<'a> {
 }
 
 impl<'a> ClientGroups<'a> {
-    fn new(facts: &Facts<'a>) -> Self {
+    fn new(facts: &ManifestFacts<'a>) -> Self {
         let mut groups = Self::default();
         for connection in &facts.usage.connections {
             if connection.is_external || connection.is_assumed {
                 continue;
             }
-            let Connection { clients, doubtful, workload, dial, fault, .. } = connection;
+            let AppConnection { clients, doubtful, workload, dial, fault, .. } = connection;
             let is_in_same_workload = *workload == facts.redis.server.id.workload;
             for client in clients {
                 let group = match fault {
                     // An env file that other programs have too does not show which of them
                     // connects.
                     None if doubtful.contains(client) => &mut groups.possible,
-                    Some(fault) if fault.kind == FaultKind::SwitchedOff => &mut groups.switched_off,
-                    Some(fault) if !fault.kind.needs_event() => &mut groups.failing,
+                    Some(fault) if fault.kind == ConnectionFaultKind::SwitchedOff => {
+                        &mut groups.switched_off
+                    }
+                    Some(fault) if !fault.kind.needs_restart_or_failover() => &mut groups.failing,
                     _ if dial.is_some() || is_in_same_workload => &mut groups.reaching,
                     _ => &mut groups.possible,
                 };
@@ -469,7 +484,7 @@ fn list_clients(clients: &BTreeSet<&str>) -> Option<String> {
 /// Describes which clients reach the Redis, and how open it is to others. `is_exposed` says that a
 /// rule predicts an open port.
 fn describe_reach(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     object: &Object,
     clients: &ClientGroups<'_>,
     is_exposed: bool,
@@ -492,7 +507,7 @@ fn describe_reach(
     parts.join("; ")
 }
 
-fn why_no_client(facts: &Facts<'_>, object: &Object) -> String {
+fn why_no_client(facts: &ManifestFacts<'_>, object: &Object) -> String {
     if object.is_of_compose() {
         return "no file gives another service its address".into();
     }
@@ -505,7 +520,7 @@ fn why_no_client(facts: &Facts<'_>, object: &Object) -> String {
     }
 }
 
-fn is_open_to_other_machines(facts: &Facts<'_>, object: &Object) -> bool {
+fn is_open_to_other_machines(facts: &ManifestFacts<'_>, object: &Object) -> bool {
     let server = &facts.redis.server;
     let pod_services = server.pod_services(facts.set);
     let is_published = server
@@ -516,8 +531,8 @@ fn is_open_to_other_machines(facts: &Facts<'_>, object: &Object) -> bool {
         .any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
 
     let uses_host_network =
-        object.is_on_host() || facts.value("hostNetwork") == Some(&Value::Bool(true));
-    let listens_on_host = uses_host_network && facts.known("bind", "") == Some("");
+        object.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
+    let listens_on_host = uses_host_network && facts.known_setting("bind", "") == Some("");
 
     is_published || listens_on_host || object.open_port().is_some()
 }

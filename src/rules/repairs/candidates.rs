@@ -7,7 +7,7 @@
 use super::wanted::Want;
 use crate::{
     base::redact::names::{CREDENTIALS, mentions},
-    manifest::{Change, Difference, Edit, InForce, ManifestSet, pointer},
+    manifest::{Difference, Edit, EffectiveValues, ManifestSet, ValueChange, pointer},
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,7 @@ type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
 
 /// The source of guesses for one chart and one repair.
 pub(super) struct Candidates<'a> {
-    values: &'a InForce<'a>,
+    values: &'a EffectiveValues<'a>,
     /// The pointers of the values that the templates of Redis read.
     read_by_templates: BTreeSet<String>,
     /// The pointers below which the values of the Redis chart are. It may be a subchart.
@@ -93,7 +93,7 @@ pub(super) struct Candidates<'a> {
 /// Changes of values to try together.
 struct Guess {
     penalty: u8,
-    changes: Vec<Change>,
+    changes: Vec<ValueChange>,
 }
 
 impl Guess {
@@ -114,7 +114,7 @@ struct GuessRank {
 impl<'a> Candidates<'a> {
     /// `templates` holds the scope and the text of each template of Redis.
     pub(super) fn new(
-        values: &'a InForce<'a>,
+        values: &'a EffectiveValues<'a>,
         templates: &'a [(String, String)],
         edits: &'a [Edit],
         repaired: &'a ManifestSet,
@@ -134,7 +134,7 @@ impl<'a> Candidates<'a> {
 
     /// Returns the changes to try for one want, the likeliest first. They apply on top of the
     /// values that were `chosen` for other wants.
-    pub(super) fn of(&self, want: &Want, chosen: &[Change]) -> Vec<Vec<Change>> {
+    pub(super) fn changes_for(&self, want: &Want, chosen: &[ValueChange]) -> Vec<Vec<ValueChange>> {
         let current = self.changeable_values(chosen);
 
         let mut ranked = Vec::new();
@@ -153,7 +153,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns the values that a repair may change, as they are with the `chosen` changes.
-    fn changeable_values<'v>(&'v self, chosen: &'v [Change]) -> ValuesByPointer<'v> {
+    fn changeable_values<'v>(&'v self, chosen: &'v [ValueChange]) -> ValuesByPointer<'v> {
         // A template may read a value that has no default.
         let mut values: ValuesByPointer<'v> =
             self.read_by_templates.iter().map(|at| (at.as_str(), &Value::Null)).collect();
@@ -193,7 +193,7 @@ impl<'a> Candidates<'a> {
     }
 
     fn rank(&self, at: &str, mut penalty: u8, want: &Want) -> GuessRank {
-        let is_set_by_user = self.values.entries.get(at).is_some_and(|entry| entry.is_own);
+        let is_set_by_user = self.values.entries.get(at).is_some_and(|entry| entry.is_set_by_user);
         if !is_set_by_user {
             let is_read = ancestors(at).any(|at| self.read_by_templates.contains(at));
             if !is_read {
@@ -339,7 +339,7 @@ impl<'a> Candidates<'a> {
 
 /// Returns the changes that may add a setting to this value, in each form that suits its type: a
 /// line of a config file, a command-line flag, or an entry of a map.
-fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<Change> {
+fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<ValueChange> {
     let line = format!("{name} {value}");
     let flag = format!("--{name} {value}");
     let flag_words: Vec<&str> = flag.split(' ').collect();
@@ -370,12 +370,12 @@ fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<Ch
     }
 }
 
-fn append_to_text(at: &str, old: &Value, added: &str) -> Change {
+fn append_to_text(at: &str, old: &Value, added: &str) -> ValueChange {
     let text = format!("{}{added}", old.as_str().unwrap_or_default().trim_end());
     (at.to_owned(), text.trim_start().into())
 }
 
-fn append_to_list(at: &str, old: &Value, added: &[&str]) -> Change {
+fn append_to_list(at: &str, old: &Value, added: &[&str]) -> ValueChange {
     let mut items = old.as_array().cloned().unwrap_or_default();
     items.extend(added.iter().copied().map(Value::from));
     (at.to_owned(), Value::Array(items))

@@ -1,21 +1,23 @@
 //! Repairs a copy of the manifests in memory, so that a run can go on after a fault that keeps them
 //! from starting.
 
-use super::{concerned, edits, guard};
+use super::{concerned_redis, edits, guard};
 use crate::{
-    manifest::{ManifestSet, Place, Roles, addressed, applications::Applications},
+    manifest::{
+        ManifestSet, Place, Roles, applications::ApplicationAnalysis, with_field_addresses,
+    },
     verdicts::finding::Finding,
 };
 
 /// Returns a copy of the set with the repair of this finding. `None` if the rule knows no repair,
 /// the guard rejects it, or it changes nothing.
-pub(crate) fn repaired(set: &ManifestSet, finding: &Finding) -> Option<ManifestSet> {
+pub(crate) fn apply_repair_to_copy(set: &ManifestSet, finding: &Finding) -> Option<ManifestSet> {
     let roles = Roles::of(set);
-    let applications = Applications::of_set(set);
-    let redis = concerned(&roles, finding).next()?;
+    let applications = ApplicationAnalysis::from_set(set);
+    let redis = concerned_redis(&roles, finding).next()?;
     let usage = applications.usage(redis, None, false);
 
-    let before = addressed(set);
+    let before = with_field_addresses(set);
     let mut after = before.edited(&edits(&before, &usage, finding)?)?;
     guard::judge(&before, &after, &finding.subject).ok()?;
 
@@ -29,7 +31,7 @@ pub(crate) fn repaired(set: &ManifestSet, finding: &Finding) -> Option<ManifestS
 
 /// Lines that a repair has added to a config file or script. They move the lines below them.
 #[derive(Debug)]
-pub(crate) struct Shift {
+pub(crate) struct LineShift {
     /// The last line before the added ones.
     last_unchanged: Place,
     added_lines: u64,
@@ -37,7 +39,7 @@ pub(crate) struct Shift {
     last_line: u64,
 }
 
-impl Shift {
+impl LineShift {
     /// Returns a shift for each text that has more lines in `after` than in `before`.
     pub(crate) fn between(before: &ManifestSet, after: &ManifestSet) -> Vec<Self> {
         let mut shifts = Vec::new();

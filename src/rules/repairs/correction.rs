@@ -5,7 +5,10 @@
 //! advice is to set the value, provided that this edit passes the guard.
 
 use super::{
-    correction_edits::{OF_A_MASTER, has, has_all, is_of_sentinel, server_of},
+    correction_edits::{
+        PER_MASTER_OPTIONS, has_all_corrections, is_in_manifests, is_sentinel_option,
+        server_with_setting,
+    },
     guard,
     proposal::Proposal,
     values::advise_values,
@@ -13,7 +16,7 @@ use super::{
 use crate::{
     base::redact::Redactor,
     manifest::{Place, Releases, pointer},
-    rules::{Facts, causes, check, push_new},
+    rules::{ManifestFacts, causes, check, push_new},
     verdicts::finding::{Correction, Finding, Fix},
 };
 use serde_json::Value;
@@ -21,7 +24,7 @@ use serde_json::Value;
 /// Returns the advice for the corrections of a step that failed at `place`, and the line to edit.
 /// `None` if no edit is known to be right.
 pub(crate) async fn advise_corrections(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     asked: &Fix,
     place: Option<Place>,
     releases: Option<&Releases>,
@@ -44,10 +47,14 @@ pub(crate) async fn advise_corrections(
 
 /// Returns a finding whose fix is the advice for the corrections in `asked`. `None` if no edit is
 /// known to be right.
-fn finding_with_advice(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
+fn finding_with_advice(
+    facts: &ManifestFacts<'_>,
+    asked: &Fix,
+    place: Option<Place>,
+) -> Option<Finding> {
     for correction in &asked.corrections {
         // If the files have the value, something else changes it at run time.
-        if has(facts, correction) || !guard::understands(correction) {
+        if is_in_manifests(facts, correction) || !guard::understands(correction) {
             return None;
         }
     }
@@ -66,10 +73,10 @@ fn finding_with_advice(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> 
     let mut fix = asked.clone();
     fix.text = format!("{} {}", asked.text, sentences.join(" ")).trim().to_owned();
 
-    match Proposal::of(facts.set.all, facts, &finding) {
+    match Proposal::for_finding(facts.set.manifests, facts, &finding) {
         Some(proposal) => {
-            let accepted = guard::judge_correction(facts.set.all, &proposal.after).ok()?;
-            fix.caution(accepted.cautions(), accepted.preparations);
+            let accepted = guard::judge_correction(facts.set.manifests, &proposal.after).ok()?;
+            fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
         }
         // Scripts often write the options of Sentinel from variables. The guard protects none of
         // them.
@@ -80,18 +87,20 @@ fn finding_with_advice(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> 
 }
 
 fn is_single_sentinel_option(corrections: &[Correction]) -> bool {
-    matches!(corrections, [Correction::Setting { name, .. }] if is_of_sentinel(name))
+    matches!(corrections, [Correction::Setting { name, .. }] if is_sentinel_option(name))
 }
 
 /// Returns the finding of a rule that knows why the wanted values are not in force, such as a
 /// config file that Redis does not read.
-fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
+fn cause_elsewhere(facts: &ManifestFacts<'_>, wanted: &Finding) -> Option<Finding> {
     for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
         if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
             continue;
         }
-        let Some(proposal) = Proposal::of(facts.set.all, facts, &cause) else { continue };
-        if has_all(&proposal.after, facts, wanted) {
+        let Some(proposal) = Proposal::for_finding(facts.set.manifests, facts, &cause) else {
+            continue;
+        };
+        if has_all_corrections(&proposal.after, facts, wanted) {
             cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
             return Some(cause);
         }
@@ -100,7 +109,7 @@ fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
 }
 
 /// Returns the sentence that tells the user to make this correction.
-fn describe_correction(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
+fn describe_correction(facts: &ManifestFacts<'_>, correction: &Correction) -> Option<String> {
     let (object, at, value) = match correction {
         Correction::Setting { name, value } => return describe_setting(facts, name, value),
         Correction::Field { object, pointer, value } => (object, pointer, value),
@@ -121,14 +130,14 @@ fn needs_no_quotes(text: &str) -> bool {
     text.parse::<f64>().is_err() && !["", "true", "false", "yes", "no", "on", "off"].contains(&text)
 }
 
-fn describe_setting(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
+fn describe_setting(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Option<String> {
     if name == "quorum" {
         describe_quorum(facts, value)
-    } else if OF_A_MASTER.contains(&name) {
-        let monitor = server_of(facts, name)?.config.sentinel_option("monitor")?;
+    } else if PER_MASTER_OPTIONS.contains(&name) {
+        let monitor = server_with_setting(facts, name)?.config.sentinel_option("monitor")?;
         let master = monitor.values.get(1)?;
         Some(format!("Set `sentinel {name} {master} {value}`, below `sentinel monitor`."))
-    } else if is_of_sentinel(name) {
+    } else if is_sentinel_option(name) {
         Some(format!("Set `sentinel {name} {value}`."))
     } else {
         Some(format!("Set `{name} {value}`."))
@@ -136,7 +145,7 @@ fn describe_setting(facts: &Facts<'_>, name: &str, value: &str) -> Option<String
 }
 
 /// `None` if the value is no sensible quorum for the number of Sentinels.
-fn describe_quorum(facts: &Facts<'_>, value: &str) -> Option<String> {
+fn describe_quorum(facts: &ManifestFacts<'_>, value: &str) -> Option<String> {
     let sentinels: u64 =
         facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
     // A quorum of all Sentinels is lost with the first of them.
@@ -148,7 +157,7 @@ fn describe_quorum(facts: &Facts<'_>, value: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{Index, ManifestSet, ObjectKey, Roles, applications::Usage};
+    use crate::manifest::{ManifestSet, ObjectIndex, ObjectKey, Roles, applications::RedisUsage};
     use rstest::rstest;
     use serde_json::json;
 
@@ -204,9 +213,9 @@ spec:
     fn advice(manifests: &str, correction: Correction) -> Option<Fix> {
         let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
         let roles = Roles::of(&set);
-        let index = Index::of(&set);
-        let usage = Usage::default();
-        let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
+        let index = ObjectIndex::new(&set);
+        let usage = RedisUsage::default();
+        let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
         finding_with_advice(
             &facts,
             &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) },

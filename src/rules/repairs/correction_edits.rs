@@ -2,28 +2,29 @@
 //!
 //! A correction is a value that the step expected for a setting or a field, and did not find.
 
-use super::concerned;
+use super::concerned_redis;
 use crate::{
     manifest::{
-        Edit, Index, ManifestSet, Roles, pointer,
+        Edit, ManifestSet, ObjectIndex, Roles, pointer,
         roles::{self, Server},
     },
-    rules::Facts,
+    rules::ManifestFacts,
     verdicts::finding::{Correction, Finding},
 };
 
 /// The options of Sentinel whose line names a master.
-pub(super) const OF_A_MASTER: [&str; 4] =
+pub(super) const PER_MASTER_OPTIONS: [&str; 4] =
     ["quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs"];
 
 /// Whether `name` is an option of Sentinel that advice can set.
-pub(crate) fn is_of_sentinel(name: &str) -> bool {
-    OF_A_MASTER.contains(&name) || ["resolve-hostnames", "announce-hostnames"].contains(&name)
+pub(crate) fn is_sentinel_option(name: &str) -> bool {
+    PER_MASTER_OPTIONS.contains(&name)
+        || ["resolve-hostnames", "announce-hostnames"].contains(&name)
 }
 
 /// Returns the server to which this setting belongs: the first Sentinel, or the Redis under test.
-pub(super) fn server_of<'a>(facts: &Facts<'a>, name: &str) -> Option<&'a Server> {
-    if is_of_sentinel(name) {
+pub(super) fn server_with_setting<'a>(facts: &ManifestFacts<'a>, name: &str) -> Option<&'a Server> {
+    if is_sentinel_option(name) {
         facts.sentinels().into_iter().next().map(|sentinel| &sentinel.server)
     } else {
         Some(&facts.redis.server)
@@ -35,7 +36,7 @@ pub(super) fn server_of<'a>(facts: &Facts<'a>, name: &str) -> Option<&'a Server>
 /// Returns the edits of the settings, and the corrected set. `None` unless that set has each value.
 pub(super) fn apply(
     mut set: ManifestSet,
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     finding: &Finding,
 ) -> Option<(Vec<Edit>, ManifestSet)> {
     let mut edits = Vec::new();
@@ -57,14 +58,18 @@ pub(super) fn apply(
     }
 
     let after = set.edited(&edits)?;
-    has_all(&after, facts, finding).then_some((edits, after))
+    has_all_corrections(&after, facts, finding).then_some((edits, after))
 }
 
 /// Whether the set has each value that the corrections of the finding ask for.
-pub(super) fn has_all(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> bool {
+pub(super) fn has_all_corrections(
+    set: &ManifestSet,
+    facts: &ManifestFacts<'_>,
+    finding: &Finding,
+) -> bool {
     let mut corrections = finding.fix.iter().flat_map(|fix| &fix.corrections);
     let has_each = with_facts_of(set, facts, finding, |facts| {
-        Some(corrections.all(|correction| has(facts, correction)))
+        Some(corrections.all(|correction| is_in_manifests(facts, correction)))
     });
     has_each == Some(true)
 }
@@ -73,18 +78,18 @@ pub(super) fn has_all(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -
 /// such Redis, or `query` returns `None`.
 fn with_facts_of<T>(
     set: &ManifestSet,
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     finding: &Finding,
-    query: impl FnOnce(&Facts<'_>) -> Option<T>,
+    query: impl FnOnce(&ManifestFacts<'_>) -> Option<T>,
 ) -> Option<T> {
-    let index = Index::under(set, facts.set.root);
-    let roles = Roles::of_index(&index);
-    let redis = concerned(&roles, finding).next()?;
-    query(&Facts::new(&index, &roles, redis, facts.usage))
+    let index = ObjectIndex::with_root(set, facts.set.root);
+    let roles = Roles::from_index(&index);
+    let redis = concerned_redis(&roles, finding).next()?;
+    query(&ManifestFacts::new(&index, &roles, redis, facts.usage))
 }
 
 /// Whether the manifests have the value that the correction asks for.
-pub(super) fn has(facts: &Facts<'_>, correction: &Correction) -> bool {
+pub(super) fn is_in_manifests(facts: &ManifestFacts<'_>, correction: &Correction) -> bool {
     match correction {
         Correction::Setting { name, value } => {
             written_value(facts, name).is_some_and(|written| is_same_value(&written, value))
@@ -101,9 +106,9 @@ fn is_same_value(left: &str, right: &str) -> bool {
 }
 
 /// Returns the value that the manifests give a setting of Redis or Sentinel.
-fn written_value(facts: &Facts<'_>, name: &str) -> Option<String> {
-    let config = &server_of(facts, name)?.config;
-    if is_of_sentinel(name) {
+fn written_value(facts: &ManifestFacts<'_>, name: &str) -> Option<String> {
+    let config = &server_with_setting(facts, name)?.config;
+    if is_sentinel_option(name) {
         config.sentinel_option(name)?.values.last().cloned()
     } else if name == "save" {
         let save_points: Vec<String> = config
@@ -118,9 +123,9 @@ fn written_value(facts: &Facts<'_>, name: &str) -> Option<String> {
 }
 
 /// Returns the edits that give a setting this value. An option of Sentinel must be written already.
-fn setting_edits(facts: &Facts<'_>, name: &str, value: &str) -> Option<Vec<Edit>> {
-    let config = &server_of(facts, name)?.config;
-    if is_of_sentinel(name) {
+fn setting_edits(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Option<Vec<Edit>> {
+    let config = &server_with_setting(facts, name)?.config;
+    if is_sentinel_option(name) {
         let line = config.sentinel_option(name)?;
         let [.., before, old] = &line.values[..] else { return None };
         let from = format!("{before} {old}");

@@ -2,7 +2,7 @@
 //!
 //! A repair is the list of edits that a rule proposes for its finding. The `fix` command writes
 //! repairs to files. Other commands only apply them in memory, to work out their advice. The shared
-//! edits are methods of [`Facts`].
+//! edits are methods of [`ManifestFacts`].
 
 mod candidates;
 mod copy;
@@ -16,22 +16,22 @@ mod values;
 mod wanted;
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
-        Container, Edit, Family, Index, ManifestSet, Place, Releases, Roles,
-        applications::{Applications, Usage},
-        roles::{Monitor, Redis, Runs, Server, Setting, server_commands, with_arguments},
+        Container, Edit, ImageFamily, ManifestSet, ObjectIndex, Place, Releases, Roles,
+        applications::{ApplicationAnalysis, RedisUsage},
+        roles::{Monitor, Redis, Server, Setting, StartedProgram, server_commands, with_arguments},
     },
-    rules::{Facts, Repair, Rule},
+    rules::{CauseRule, ManifestFacts, RepairFn},
     verdicts::finding::Finding,
 };
-pub(crate) use copy::{Shift, repaired};
+pub(crate) use copy::{LineShift, apply_repair_to_copy};
 pub(crate) use correction::advise_corrections;
-pub(crate) use correction_edits::is_of_sentinel;
+pub(crate) use correction_edits::is_sentinel_option;
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
-pub(crate) use trial::{Reader, new_findings, try_advice};
+pub(crate) use trial::{TrialDeployment, new_findings, try_advice};
 pub(crate) use values::advise_values;
 
 /// The id of the group `redis` in the official images that are based on Alpine.
@@ -45,20 +45,20 @@ pub(crate) async fn repair(
     set: &ManifestSet,
     releases: &Releases,
     finding: &Finding,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Option<Vec<Edit>> {
-    let index = &Index::under(set, root);
-    let roles = &Roles::of_index(index);
-    let redis = concerned(roles, finding).next()?;
-    let usage = &Applications::of(index, roles).usage(redis, None, false);
-    values::edits(&Facts::new(index, roles, redis, usage), releases, finding)
+    let index = &ObjectIndex::with_root(set, root);
+    let roles = &Roles::from_index(index);
+    let redis = concerned_redis(roles, finding).next()?;
+    let usage = &ApplicationAnalysis::analyze(index, roles).usage(redis, None, false);
+    values::edits(&ManifestFacts::new(index, roles, redis, usage), releases, finding)
         .await
-        .or_else(|| edits_of(Rule::with_id(&finding.id)?.repair?, index, usage, finding))
+        .or_else(|| run_repair(CauseRule::with_id(&finding.id)?.repair?, index, usage, finding))
 }
 
 /// Returns each Redis that a finding may be about. A finding about Sentinels or a Service may
 /// belong to any Redis of its namespace.
-pub(crate) fn concerned<'r>(
+pub(crate) fn concerned_redis<'r>(
     roles: &'r Roles,
     finding: &Finding,
 ) -> impl Iterator<Item = &'r Redis> {
@@ -80,25 +80,26 @@ fn may_share_namespace(finding: &Finding, redis: &Redis) -> bool {
 }
 
 /// Returns the edits that the finding's rule makes in these objects.
-pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
-    edits_of(Rule::with_id(&finding.id)?.repair?, &Index::of(set), usage, finding)
+pub(super) fn edits(set: &ManifestSet, usage: &RedisUsage, finding: &Finding) -> Option<Vec<Edit>> {
+    run_repair(CauseRule::with_id(&finding.id)?.repair?, &ObjectIndex::new(set), usage, finding)
 }
 
 /// Calls `repair` for each Redis that the finding may be about, until it returns some edits.
-fn edits_of(
-    repair: Repair,
-    set: &Index<'_>,
-    usage: &Usage,
+fn run_repair(
+    repair: RepairFn,
+    set: &ObjectIndex<'_>,
+    usage: &RedisUsage,
     finding: &Finding,
 ) -> Option<Vec<Edit>> {
-    let roles = &Roles::of_index(set);
-    concerned(roles, finding).find_map(|redis| {
-        repair(&Facts::new(set, roles, redis, usage), finding).filter(|edits| !edits.is_empty())
+    let roles = &Roles::from_index(set);
+    concerned_redis(roles, finding).find_map(|redis| {
+        repair(&ManifestFacts::new(set, roles, redis, usage), finding)
+            .filter(|edits| !edits.is_empty())
     })
 }
 
 /// Edits of the workload and its storage.
-impl Facts<'_> {
+impl ManifestFacts<'_> {
     /// Sets a field of the Redis container.
     pub(super) fn set_in_container(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
         let pointer = format!("{}/{field}", self.redis.server.id.pointer);
@@ -112,12 +113,12 @@ impl Facts<'_> {
     }
 
     /// Appends to a list in the workload of Redis. The list may be missing.
-    pub(super) fn push(&self, pointer: &str, value: Value) -> Option<Edit> {
+    pub(super) fn push_to_list(&self, pointer: &str, value: Value) -> Option<Edit> {
         Some(Edit::push(self.object()?, pointer, value))
     }
 
     /// Replaces the rolling update of a Deployment by `Recreate`. `None` if there is none.
-    pub(super) fn recreate(&self) -> Option<Edit> {
+    pub(super) fn set_recreate_strategy(&self) -> Option<Edit> {
         let object = self.object()?;
         let has_rolling_update = object.kind() == "Deployment"
             && object.str_at("/spec/strategy/type") != Some("Recreate");
@@ -127,7 +128,7 @@ impl Facts<'_> {
     /// Returns the group to which a new disk must belong. `None` if the pod has an `fsGroup`, or
     /// Redis takes the disk over by itself.
     pub(super) fn needed_group(&self) -> Option<u64> {
-        let security_field = |field: &str| self.value(&format!("securityContext/{field}"));
+        let security_field = |field: &str| self.field_value(&format!("securityContext/{field}"));
         if security_field("fsGroup").is_some() {
             return None;
         }
@@ -139,16 +140,16 @@ impl Facts<'_> {
         }
 
         let image = &self.redis.server.id.image;
-        let is_redis_8_or_later =
-            image.family() == Some(Family::Redis) && image.major().is_none_or(|major| major >= 8);
-        if !is_redis_8_or_later || self.value("command").is_some() {
+        let is_redis_8_or_later = image.family() == Some(ImageFamily::Redis)
+            && image.major().is_none_or(|major| major >= 8);
+        if !is_redis_8_or_later || self.field_value("command").is_some() {
             return None;
         }
         Some(if image.full().contains("alpine") { ALPINE_GROUP_ID } else { DEBIAN_GROUP_ID })
     }
 
     /// Sets the `fsGroup` of the pod to [`Self::needed_group`].
-    pub(super) fn fs_group(&self) -> Option<Edit> {
+    pub(super) fn set_fs_group(&self) -> Option<Edit> {
         self.set_in_pod("securityContext/fsGroup", self.needed_group()?)
     }
 
@@ -172,9 +173,9 @@ impl Facts<'_> {
 
         let mut edits: Vec<Edit> = Vec::new();
         // A rolling update would start a second Redis on the claim.
-        edits.extend(self.recreate());
-        edits.extend(self.fs_group());
-        if let Some(unused_claim) = self.meant_claim(&self.redis.server) {
+        edits.extend(self.set_recreate_strategy());
+        edits.extend(self.set_fs_group());
+        if let Some(unused_claim) = self.intended_claim(&self.redis.server) {
             return Some((volume_on(unused_claim.name()), edits));
         }
 
@@ -201,13 +202,13 @@ impl Facts<'_> {
 }
 
 /// Edits of the command line and the settings of a server.
-impl Facts<'_> {
+impl ManifestFacts<'_> {
     /// Returns whether the server runs as a Sentinel or as a Redis.
-    fn runs(&self, server: &Server) -> Runs {
+    fn runs(&self, server: &Server) -> StartedProgram {
         if self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id) {
-            Runs::Sentinel
+            StartedProgram::Sentinel
         } else {
-            Runs::Redis
+            StartedProgram::Redis
         }
     }
 
@@ -262,7 +263,7 @@ impl Facts<'_> {
     /// further `arguments`. `map_word` rewrites each word of the container's own command.
     ///
     /// `None` in Compose, and for an unofficial image whose container has no command.
-    pub(super) fn wrap(
+    pub(super) fn wrap_in_script(
         &self,
         server: &Server,
         lines: &[String],
@@ -306,7 +307,7 @@ impl Facts<'_> {
 
     /// Makes a word the first argument of the server. Only for a sketch: a file may have variables
     /// where the objects have values.
-    pub(super) fn first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
+    pub(super) fn insert_first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
         let container = self.container(server)?;
         for field in ["command", "args"] {
             let program = container.items(field).position(|(_, item)| is_server_program(item));
@@ -324,8 +325,9 @@ impl Facts<'_> {
 
     /// Appends words to each command line of the server.
     pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Vec<Edit>> {
-        let append_to =
-            |(line, place): (String, Place)| self.append(server, &line, &place, &words.join(" "));
+        let append_to = |(line, place): (String, Place)| {
+            self.append_to_line(server, &line, &place, &words.join(" "))
+        };
         let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append_to).collect();
         if !in_script.is_empty() {
             return Some(in_script);
@@ -366,7 +368,7 @@ impl Facts<'_> {
         if has_script {
             self.add_arguments(server, &[arguments])
         } else {
-            Some(vec![self.wrap(server, &[], arguments, Value::clone)?])
+            Some(vec![self.wrap_in_script(server, &[], arguments, Value::clone)?])
         }
     }
 
@@ -394,7 +396,13 @@ impl Facts<'_> {
     }
 
     /// Appends `words` to each command in `line` that starts the server.
-    pub(super) fn append(&self, server: &Server, line: &str, place: &Place, words: &str) -> Edit {
+    pub(super) fn append_to_line(
+        &self,
+        server: &Server,
+        line: &str,
+        place: &Place,
+        words: &str,
+    ) -> Edit {
         let new_line = if runs_arguments(line) {
             format!("{line} {words}")
         } else {
@@ -428,7 +436,7 @@ impl Facts<'_> {
 /// Replaces the value of a setting that the Redis under test has already. `None` if its old value
 /// is empty or only known at run time.
 fn change_setting(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     setting: &Setting,
     name: &str,
     value: &str,
@@ -458,7 +466,7 @@ fn has_argument(line: &str, name: &str, value: &str) -> bool {
 }
 
 /// Returns the location of some setting of the Redis under test that is a line of a config file.
-fn place_in_config_file(facts: &Facts<'_>) -> Option<Place> {
+fn place_in_config_file(facts: &ManifestFacts<'_>) -> Option<Place> {
     let server = &facts.redis.server;
     let lines = facts.lines(server);
     for name in server.config.names() {

@@ -4,10 +4,10 @@
 //! The edits come from the corrections that a failed step asks for, from the rule's `repair`, or
 //! from the rule's `sketch`. A sketch is never written to a file, so it may invent a value.
 
-use super::{correction_edits, edits_of, guard};
+use super::{correction_edits, guard, run_repair};
 use crate::{
-    manifest::{Edit, Index, ManifestSet, Object, addressed, json::every_text},
-    rules::{Facts, Rule, push_new},
+    manifest::{Edit, ManifestSet, Object, ObjectIndex, json::every_text, with_field_addresses},
+    rules::{CauseRule, ManifestFacts, push_new},
     verdicts::finding::{Basis, Finding, Fix, Severity},
 };
 use std::collections::BTreeMap;
@@ -20,28 +20,37 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// `None` if no edits are known for the finding, or they cannot be applied to this set.
-    pub(super) fn of(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> Option<Self> {
-        let set = addressed(set);
+    pub(super) fn for_finding(
+        set: &ManifestSet,
+        facts: &ManifestFacts<'_>,
+        finding: &Finding,
+    ) -> Option<Self> {
+        let set = with_field_addresses(set);
         if is_correction(finding) {
             let (edits, after) = correction_edits::apply(set, facts, finding)?;
             return Some(Self { edits, after });
         }
 
-        let rule = Rule::with_id(&finding.id)?;
+        let rule = CauseRule::with_id(&finding.id)?;
         let repair = rule.repair.or(rule.sketch)?;
-        let edits = edits_of(repair, &Index::under(&set, facts.set.root), facts.usage, finding)?;
+        let edits = run_repair(
+            repair,
+            &ObjectIndex::with_root(&set, facts.set.root),
+            facts.usage,
+            finding,
+        )?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }
 
 /// Returns the rule of the finding, if a report may show its advice. `--require` shows an observed
 /// hint.
-fn rule_if_shown(finding: &Finding) -> Option<&'static Rule> {
+fn rule_if_shown(finding: &Finding) -> Option<&'static CauseRule> {
     let is_predicted_hint = finding.is_hint && finding.basis != Basis::Observed;
     if is_predicted_hint || finding.severity == Severity::Untested {
         return None;
     }
-    Rule::with_id(&finding.id)
+    CauseRule::with_id(&finding.id)
 }
 
 /// Whether the edits of the finding come from a failed step, and not from a rule.
@@ -60,7 +69,7 @@ pub(super) fn is_sketched(finding: &Finding) -> bool {
 }
 
 /// Adds the risks and preparations that the guard finds in a repair to the advice of its finding.
-pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
+pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Finding) {
     if facts.usage.needs_no_advice {
         return;
     }
@@ -73,22 +82,22 @@ pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
     }
 
     let before = objects_to_repair(facts);
-    let Some(proposal) = Proposal::of(&before, facts, finding) else { return };
+    let Some(proposal) = Proposal::for_finding(&before, facts, finding) else { return };
     let Ok(accepted) = guard::judge(&before, &proposal.after, &finding.subject) else { return };
     if let Some(fix) = &mut finding.fix {
         // The guard's answer replaces the rule's mark.
         fix.safe_for_existing_data |= is_unsafe_sketch;
-        fix.caution(accepted.cautions(), accepted.preparations);
+        fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
     }
 }
 
 /// Returns the workloads of the Redis and its Sentinels, with the objects that they use or are
 /// meant to use.
-fn objects_to_repair(facts: &Facts<'_>) -> ManifestSet {
+fn objects_to_repair(facts: &ManifestFacts<'_>) -> ManifestSet {
     let mut objects: Vec<&Object> =
         facts.own_servers().filter_map(|server| facts.set.get(&server.id.workload)).collect();
     if !facts.redis.data.volume.outlives_the_pod() {
-        objects.extend(facts.meant_claim(&facts.redis.server));
+        objects.extend(facts.intended_claim(&facts.redis.server));
     }
 
     let objects = with_references(facts.set, objects);
@@ -97,7 +106,7 @@ fn objects_to_repair(facts: &Facts<'_>) -> ManifestSet {
 
 /// Returns the workloads with the ConfigMaps, Secrets and claims that they name.
 pub(super) fn with_references<'s>(
-    set: &Index<'s>,
+    set: &ObjectIndex<'s>,
     workloads: impl IntoIterator<Item = &'s Object>,
 ) -> Vec<&'s Object> {
     let mut objects = BTreeMap::new();
@@ -120,7 +129,7 @@ pub(super) fn with_references<'s>(
 impl Fix {
     /// Replaces the rollout steps by these risks and preparations. Any risk makes the fix unsafe
     /// for existing data.
-    pub(super) fn caution(&mut self, mut risks: Vec<String>, preparations: Vec<String>) {
+    pub(super) fn set_rollout_steps(&mut self, mut risks: Vec<String>, preparations: Vec<String>) {
         self.safe_for_existing_data &= risks.is_empty();
         self.steps.clear();
         risks.retain(|risk| !repeats_advice(risk, &self.text));

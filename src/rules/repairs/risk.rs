@@ -4,7 +4,7 @@
 //! step that the user should take before the rollout, or `None` if there is no such risk.
 
 use crate::manifest::{
-    Difference, Index, Object, Quantity,
+    Difference, Object, ObjectIndex, Quantity,
     json::every_text,
     roles::{Redis, Volume},
 };
@@ -39,7 +39,7 @@ fn is_changed(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
 
 /// Whether the repaired Redis cannot find files of an earlier version: no volume kept them, and it
 /// gets no volume that exists already.
-pub(super) fn has_no_old_files(set: &Index<'_>, old: &Redis, new: &Redis) -> bool {
+pub(super) fn has_no_old_files(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> bool {
     let Some(workload) = set.get(&old.server.id.workload) else { return false };
     // Docker Compose keeps an anonymous volume.
     if workload.is_of_compose() {
@@ -83,7 +83,7 @@ struct DataLocation<'a> {
 }
 
 impl<'a> DataLocation<'a> {
-    fn new(set: &Index<'a>, redis: &'a Redis) -> Self {
+    fn new(set: &ObjectIndex<'a>, redis: &'a Redis) -> Self {
         let data = &redis.data;
         let workload = set.get(&redis.server.id.workload);
         let mount_field = |field: &str| workload?.at(&format!("{}/{field}", data.mount));
@@ -100,9 +100,9 @@ impl<'a> DataLocation<'a> {
 
 /// Warns if Redis starts from other files, or from the data of a master.
 pub(super) fn other_data(
-    old_set: &Index<'_>,
+    old_set: &ObjectIndex<'_>,
     old: &Redis,
-    new_set: &Index<'_>,
+    new_set: &ObjectIndex<'_>,
     new: &Redis,
 ) -> Option<String> {
     let mut changed: Vec<&str> = LOADING_SETTINGS
@@ -171,7 +171,7 @@ pub(super) fn eviction(old: &Redis, new: &Redis) -> Option<String> {
 }
 
 /// Warns if Redis may hold more today than the new `maxmemory` allows.
-pub(super) fn lower_maxmemory(set: &Index<'_>, old: &Redis, new: &Redis) -> Option<String> {
+pub(super) fn lower_maxmemory(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> Option<String> {
     let new_maxmemory = new.maxmemory().flatten()?;
 
     // A line with further words was never in force.
@@ -211,7 +211,7 @@ pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> 
 /// Warns if the spec of a claim changes. The API server only lets a claim grow.
 pub(super) fn other_claim(difference: &Difference) -> Option<String> {
     let size =
-        |value: &Option<Value>| value.as_ref().and_then(Quantity::of_limit).map(Quantity::units);
+        |value: &Option<Value>| value.as_ref().and_then(Quantity::parse_limit).map(Quantity::units);
     let grows = difference.pointer.ends_with("/requests/storage")
         && size(&difference.after) > size(&difference.before);
     let is_in_claim_spec =

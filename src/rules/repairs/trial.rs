@@ -5,19 +5,19 @@
 //! of one base do. Nothing is rendered again.
 
 use super::{
-    Shift, concerned,
+    LineShift, concerned_redis,
     proposal::{Proposal, is_advised, is_correction, is_sketched, with_references},
 };
 use crate::{
     base::redact::Redactor,
     config_file::Config,
     manifest::{
-        Difference, Edit, Index, ManifestSet, Object, Place, Releases, Roles,
-        applications::{Applications, Usage, Use},
-        normal, on_all_cores, pointer,
+        Difference, Edit, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
+        applications::{ApplicationAnalysis, RedisUsage, Use},
+        normalize_path, parallel_map, pointer,
         roles::Redis,
     },
-    rules::{Category, Facts, category, check, priority},
+    rules::{Category, ManifestFacts, category, check, priority},
     verdicts::finding::{Finding, Fix, Severity},
 };
 use serde_json::Value;
@@ -42,12 +42,12 @@ enum TrialOutcome {
 }
 
 /// A deployment that may read a line which advice changes.
-pub(crate) struct Reader {
+pub(crate) struct TrialDeployment {
     /// The name that its findings have as their `system`.
     pub(crate) name: String,
     pub(crate) set: Arc<ManifestSet>,
     pub(crate) roles: Roles,
-    pub(crate) applications: Arc<Applications>,
+    pub(crate) applications: Arc<ApplicationAnalysis>,
     pub(crate) releases: Arc<Releases>,
     pub(crate) redactor: Redactor,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Reader {
 /// Adds to the advice of each finding what else it would break, or withdraws the advice. Each
 /// finding comes with the name of its deployment.
 pub(crate) fn try_advice<'f>(
-    deployments: &[Reader],
+    deployments: &[TrialDeployment],
     config: &Config,
     findings: impl IntoIterator<Item = (&'f str, &'f mut Finding)>,
 ) {
@@ -89,12 +89,12 @@ pub(crate) fn try_advice<'f>(
 
 /// Returns the outcome for each finding whose advice can be applied.
 fn run_trials(
-    deployments: &[Reader],
+    deployments: &[TrialDeployment],
     config: &Config,
     findings: &[(&str, &Finding)],
 ) -> HashMap<TrialKey, TrialOutcome> {
-    let indices: Vec<Index<'_>> =
-        deployments.iter().map(|deployment| Index::of(&deployment.set)).collect();
+    let indices: Vec<ObjectIndex<'_>> =
+        deployments.iter().map(|deployment| ObjectIndex::new(&deployment.set)).collect();
     let trials = AdviceTrials::new(deployments, &indices, config, findings);
 
     // A run has the same finding at several events.
@@ -104,14 +104,14 @@ fn run_trials(
         .collect();
     let distinct = Vec::from_iter(distinct);
     let followed =
-        on_all_cores(&distinct, |(key, finding)| trials.try_on_own_site(&key.system, finding));
+        parallel_map(&distinct, |(key, finding)| trials.try_on_own_site(&key.system, finding));
 
     // Overlays get the same advice for a line of their base, so each edit is tried once.
     let by_edit: HashMap<_, &FollowedAdvice<'_>> =
         followed.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
     let by_edit = Vec::from_iter(by_edit);
     let affected =
-        on_all_cores(&by_edit, |(edit_key, advice)| (*edit_key, trials.try_on_other_sites(advice)));
+        parallel_map(&by_edit, |(edit_key, advice)| (*edit_key, trials.try_on_other_sites(advice)));
     let affected_by_edit: HashMap<_, _> = affected.into_iter().collect();
 
     let mut outcomes = HashMap::new();
@@ -150,7 +150,7 @@ impl TrialKey {
 pub(crate) fn new_findings(
     [before, after]: [&ManifestSet; 2],
     fixed: &Finding,
-    usage: impl Fn(&Applications, &Redis) -> Usage,
+    usage: impl Fn(&ApplicationAnalysis, &Redis) -> RedisUsage,
 ) -> Vec<Finding> {
     let mut new = predict_without_advice(after, &usage);
     new.retain(|finding| may_be_side_effect(finding, fixed));
@@ -169,12 +169,15 @@ pub(crate) fn new_findings(
 
 fn predict_without_advice(
     set: &ManifestSet,
-    usage: &impl Fn(&Applications, &Redis) -> Usage,
+    usage: &impl Fn(&ApplicationAnalysis, &Redis) -> RedisUsage,
 ) -> Vec<Finding> {
-    let index = Index::of(set);
-    let roles = Roles::of_index(&index);
-    let applications = Applications::of(&index, &roles);
-    check(&index, &roles, |redis| Usage { needs_no_advice: true, ..usage(&applications, redis) })
+    let index = ObjectIndex::new(set);
+    let roles = Roles::from_index(&index);
+    let applications = ApplicationAnalysis::analyze(&index, &roles);
+    check(&index, &roles, |redis| RedisUsage {
+        needs_no_advice: true,
+        ..usage(&applications, redis)
+    })
 }
 
 /// Whether the finding can count against the change that was made for `fixed`.
@@ -192,8 +195,8 @@ fn may_be_side_effect(finding: &Finding, fixed: &Finding) -> bool {
 /// One Redis of one deployment.
 #[derive(Clone, Copy)]
 struct RedisSite<'t> {
-    deployment: &'t Reader,
-    set: &'t Index<'t>,
+    deployment: &'t TrialDeployment,
+    set: &'t ObjectIndex<'t>,
     redis: &'t Redis,
 }
 
@@ -205,8 +208,8 @@ struct ValueLine {
 }
 
 impl<'t> RedisSite<'t> {
-    fn facts(&self, usage: &'t Usage) -> Facts<'t> {
-        Facts::new(self.set, &self.deployment.roles, self.redis, usage)
+    fn facts(&self, usage: &'t RedisUsage) -> ManifestFacts<'t> {
+        ManifestFacts::new(self.set, &self.deployment.roles, self.redis, usage)
     }
 
     fn own_workload(&self) -> Option<&'t Object> {
@@ -215,7 +218,7 @@ impl<'t> RedisSite<'t> {
 
     /// Returns the workloads of the Sentinels of this Redis, and its own.
     fn workloads(&self) -> Vec<&'t Object> {
-        let usage = Usage::default();
+        let usage = RedisUsage::default();
         let sentinels = self.facts(&usage).sentinels();
         let mut workloads: Vec<&'t Object> = sentinels
             .iter()
@@ -259,8 +262,10 @@ impl<'t> RedisSite<'t> {
         let change = [(format!("/{}", key.replace('.', "/")), Value::Null)];
         let place = values.place(&change)?;
         let edits = values.edits(&change).unwrap_or_default();
-        let is_edited =
-            edits.iter().filter_map(Edit::file).any(|file| normal(file) == normal(&place.file));
+        let is_edited = edits
+            .iter()
+            .filter_map(Edit::file)
+            .any(|file| normalize_path(file) == normalize_path(&place.file));
         Some(ValueLine { place: with_normal_path(&place), is_edited })
     }
 }
@@ -274,7 +279,7 @@ fn follows(replica: &Redis, master: &Redis) -> bool {
 
 /// Normalizes the path of a location, so that the locations of different deployments compare.
 fn with_normal_path(place: &Place) -> Place {
-    Place { file: Arc::new(normal(&place.file)), ..place.clone() }
+    Place { file: Arc::new(normalize_path(&place.file)), ..place.clone() }
 }
 
 /// A field of an object that belongs to a site.
@@ -349,8 +354,8 @@ struct AdviceTrials<'t> {
 
 impl<'t> AdviceTrials<'t> {
     fn new(
-        deployments: &'t [Reader],
-        indices: &'t [Index<'t>],
+        deployments: &'t [TrialDeployment],
+        indices: &'t [ObjectIndex<'t>],
         config: &'t Config,
         findings: &[(&str, &Finding)],
     ) -> Self {
@@ -390,7 +395,7 @@ impl<'t> AdviceTrials<'t> {
 
         // The subject is no Redis workload, but Sentinels or a Service, for example.
         let site = self.sites.iter().find(|site| site.deployment.name == system)?;
-        let redis = concerned(&site.deployment.roles, finding).next()?;
+        let redis = concerned_redis(&site.deployment.roles, finding).next()?;
         index_of(redis.server.id.workload.to_string())
     }
 
@@ -399,7 +404,7 @@ impl<'t> AdviceTrials<'t> {
         let site = self.sites[self.site_index_of(system, finding)?];
         let before = site.relevant_objects();
         let usage = self.config.usage(&site.deployment.applications, site.redis);
-        let proposal = Proposal::of(&before, &site.facts(&usage), finding)?;
+        let proposal = Proposal::for_finding(&before, &site.facts(&usage), finding)?;
         let differences = before.differences(&proposal.after);
         let caused = self.findings_caused_by(site, &before, &differences, finding);
 
@@ -429,14 +434,14 @@ impl<'t> AdviceTrials<'t> {
         let after = apply_changes(before, changes);
 
         // The relevant objects have only some of the clients that show the use.
-        let usage = |applications: &Applications, redis: &Redis| Usage {
+        let usage = |applications: &ApplicationAnalysis, redis: &Redis| RedisUsage {
             connections: self.config.usage(applications, redis).connections,
             ..self.config.usage(&site.deployment.applications, redis)
         };
         let mut caused = new_findings([before, &after], fixed, usage);
 
         // The findings must point at the lines that the user's files have now.
-        let shifts = Shift::between(before, &after);
+        let shifts = LineShift::between(before, &after);
         for finding in &mut caused {
             for shift in &shifts {
                 finding.place = finding.place.take().map(|place| shift.undo(place));

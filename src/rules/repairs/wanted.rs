@@ -5,7 +5,7 @@
 //! repair is reduced to a list of wanted results, which any way of writing them may meet.
 
 use crate::manifest::{
-    Difference, Index, ManifestSet, ObjectKey, Roles,
+    Difference, ManifestSet, ObjectIndex, ObjectKey, Roles,
     json::every_text,
     pointer,
     roles::{Redis, Server, Volume},
@@ -62,7 +62,7 @@ struct ChangedSetting<'r> {
 }
 
 impl Rendering {
-    pub(super) fn of(set: ManifestSet) -> Self {
+    pub(super) fn new(set: ManifestSet) -> Self {
         let roles = Roles::of(&set);
         let mut all_settings = BTreeMap::new();
         for server in roles.servers() {
@@ -88,7 +88,7 @@ impl Rendering {
             Want::Claim { workload, .. } => {
                 let Some(redis) = self.redis(workload) else { return false };
                 // An existing claim would be a guess, and several pods must not share one.
-                let defines_claim = redis.claim_size(&Index::of(&self.set)).is_some();
+                let defines_claim = redis.claim_size(&ObjectIndex::new(&self.set)).is_some();
                 let has_claim_per_pod = redis.server.replicas == Some(1)
                     || matches!(redis.data.volume, Volume::Template { .. });
                 defines_claim && has_claim_per_pod
@@ -205,7 +205,7 @@ fn is_storage(field: &Difference) -> bool {
 }
 
 /// The goal of a repair.
-pub(super) struct Wanted {
+pub(super) struct RepairGoal {
     /// A claim comes first, then settings, then fields.
     pub(super) wants: Vec<Want>,
     /// The words that the repair itself removes.
@@ -214,10 +214,14 @@ pub(super) struct Wanted {
     spared_workloads: BTreeSet<ObjectKey>,
 }
 
-impl Wanted {
+impl RepairGoal {
     /// Derives the goal from the objects before and after a repair. `needs_claim` is a Redis that
     /// needs a claim, even if the repair knows no edit for that.
-    pub(super) fn of(before: &Rendering, after: &Rendering, needs_claim: Option<&Redis>) -> Self {
+    pub(super) fn between(
+        before: &Rendering,
+        after: &Rendering,
+        needs_claim: Option<&Redis>,
+    ) -> Self {
         let mut fields = before.set.differences(&after.set);
         let removed_words = before.words_missing_in(after, &fields);
         let settings = before.changed_settings(after);
@@ -257,7 +261,7 @@ impl Wanted {
     /// Requires that workloads with another memory limit than `workload` keep their settings. A
     /// `maxmemory` that suits `workload` does not suit them, although all may read one config file.
     pub(super) fn spare_other_sizes(&mut self, before: &Rendering, workload: &ObjectKey) {
-        let index = Index::of(&before.set);
+        let index = ObjectIndex::new(&before.set);
         let limit =
             |key: &ObjectKey| before.redis(key).and_then(|redis| redis.memory_limit(&index));
         let workloads = before.roles.redis.iter().map(|redis| redis.server.id.workload.clone());
@@ -332,7 +336,7 @@ impl Wanted {
 
 /// Returns the size of a new claim for this Redis, in whole GiB.
 fn new_claim_size(rendering: &Rendering, redis: &Redis) -> String {
-    let memory_limit = redis.memory_limit(&Index::of(&rendering.set));
+    let memory_limit = redis.memory_limit(&ObjectIndex::new(&rendering.set));
     let bytes = redis.maxmemory().flatten().or(memory_limit).unwrap_or(1);
     format!("{}Gi", bytes.saturating_mul(CLAIM_SIZE_FACTOR).div_ceil(GIB))
 }

@@ -1,13 +1,13 @@
 //! Decides from its steps and manifests whether a case needs a full-size cluster.
 //!
-//! A case is *small* if it fits on [`FEW_WORKERS`] nodes. Once only small cases are left, a run can
+//! A case is *small* if it fits on [`SMALL_CLUSTER_WORKERS`] nodes. Once only small cases are left, a run can
 //! do without the other nodes. In doubt, a case needs all nodes.
 
-use super::{Case, sharing::PODS_OF_AN_EVENT};
+use super::{Case, sharing::EVENT_PODS_PER_JOB};
 use crate::{
     manifest::{Container, ManifestSet, Quantity, Workload},
     plan::spec::Property,
-    targets::FEW_WORKERS,
+    targets::SMALL_CLUSTER_WORKERS,
 };
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ impl Case {
         self.scenario
             .steps
             .with_roles()
-            .all(|(step, role)| role == StepType::Then || Property::OnlyReads.is_of(step))
+            .all(|(step, role)| role == StepType::Then || Property::OnlyReads.applies_to(step))
     }
 
     /// Whether a step needs more nodes than the manifests show.
@@ -34,8 +34,8 @@ impl Case {
         let steps = &self.scenario.steps;
         let hits_a_node = self.injected_at_least_in_part().any(|event| event.traits().hits_node);
         // Built-in features state how many nodes they need for more pods. Custom ones need not.
-        let may_grow = steps.have(Property::MayAddPods) && !self.is_built_in();
-        steps.have(Property::NeedsNodes) || hits_a_node || may_grow
+        let may_grow = steps.any_has(Property::MayAddPods) && !self.is_built_in();
+        steps.any_has(Property::NeedsNodes) || hits_a_node || may_grow
     }
 
     /// Whether the case runs as well on a small cluster as on a full one, even beside other small
@@ -44,7 +44,7 @@ impl Case {
         if self.asks_for_nodes() || self.mutant.is_some() {
             return false;
         }
-        if self.subject.old().await.is_some() || self.subject.redis().await.is_empty() {
+        if self.subject.old_manifests().await.is_some() || self.subject.redis().await.is_empty() {
             return false;
         }
 
@@ -54,7 +54,7 @@ impl Case {
             self.subject.manifests().await
         };
         let pods = self.subject.weight().await;
-        pods <= FEW_WORKERS && deployed.is_ok_and(|set| fits_few_nodes(&set, pods as u64))
+        pods <= SMALL_CLUSTER_WORKERS && deployed.is_ok_and(|set| fits_few_nodes(&set, pods as u64))
     }
 }
 
@@ -86,7 +86,7 @@ fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
         }
     }
 
-    spread_pods <= FEW_WORKERS as u64
+    spread_pods <= SMALL_CLUSTER_WORKERS as u64
         && total_millicores <= MAX_MILLICORES_PER_POD * servers
         && total_bytes <= MAX_BYTES_PER_POD * servers
 }
@@ -116,18 +116,18 @@ fn effective_request(container: &Container<'_>, resource: &str) -> Quantity {
 }
 
 /// Tracks whether the unfinished cases of a run still need all nodes.
-pub(crate) struct Demand {
+pub(crate) struct NodeDemand {
     /// The indices of the unfinished cases that are not small.
     large_cases: BTreeSet<usize>,
     /// Whether more pods may run at once than fit on a small cluster.
     is_crowded: bool,
 }
 
-impl Demand {
+impl NodeDemand {
     /// `jobs` is the number of running Redis and Sentinel pods at which no further case begins.
-    pub(crate) async fn of(cases: &[Case], jobs: usize) -> Self {
+    pub(crate) async fn for_cases(cases: &[Case], jobs: usize) -> Self {
         let has_events = cases.iter().any(Case::tests_one_redis);
-        let pod_limit = if has_events { jobs * PODS_OF_AN_EVENT } else { jobs };
+        let pod_limit = if has_events { jobs * EVENT_PODS_PER_JOB } else { jobs };
 
         let mut large_cases = BTreeSet::new();
         let mut total_pods: usize = 0;
@@ -232,14 +232,17 @@ spec:
             of(3, "Given Redis runs"),
         ];
         for (jobs, fits) in [(8, true), (16, false)] {
-            let mut demand = Demand::of(&cases, jobs).await;
+            let mut demand = NodeDemand::for_cases(&cases, jobs).await;
             demand.finish(0);
             assert!(!demand.fits_few_nodes());
             demand.finish(1);
             assert_eq!(demand.fits_few_nodes(), fits);
         }
-        assert!(Demand::of(&cases[2..], 32).await.fits_few_nodes());
+        assert!(NodeDemand::for_cases(&cases[2..], 32).await.fits_few_nodes());
         let events = [0; 3].map(|_| of(3, "Given Redis runs with only what it needs"));
-        assert!(!Demand::of(&events, 4).await.fits_few_nodes(), "an event counts as one pod");
+        assert!(
+            !NodeDemand::for_cases(&events, 4).await.fits_few_nodes(),
+            "an event counts as one pod"
+        );
     }
 }

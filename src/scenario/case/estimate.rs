@@ -6,7 +6,7 @@ use super::Case;
 use crate::{
     base::time::duration,
     plan::spec::Property,
-    survival::{Event, events::Replacement},
+    survival::{Event, events::PodReplacement},
     targets::Manner,
 };
 use cucumber::gherkin::{Step, StepType};
@@ -34,7 +34,7 @@ pub(crate) async fn expected_time(case: &Case) -> Duration {
     let pods_time = times(POD_START_TIME, case.subject.weight().await);
 
     // The start of a shared deployment is not counted.
-    let deploys = actions > 0 || steps.have(Property::StartsRedis);
+    let deploys = actions > 0 || steps.any_has(Property::StartsRedis);
     let start_time = match case.manner() {
         Manner::Disturbs => DEPLOY_TIME + pods_time + NODE_RESTART_TIME,
         Manner::Changes if deploys => DEPLOY_TIME + pods_time,
@@ -58,13 +58,15 @@ impl Case {
     /// Whether the scenario has the tag `@long`, waits as long as that tag implies, or fills Redis.
     pub(crate) fn is_long(&self) -> bool {
         let wait = self.total_stated_wait();
-        self.is_tagged("long") || wait >= LONG_WAIT || self.injected().any(Event::is_on_request)
+        self.is_tagged("long")
+            || wait >= LONG_WAIT
+            || self.injected_events().any(Event::is_on_request)
     }
 
     /// Counts the injected events that replace the pods by the workload's update strategy.
     pub(super) fn rollout_count(&self) -> usize {
-        self.injected()
-            .filter(|event| event.traits().replacement == Some(Replacement::ByStrategy))
+        self.injected_events()
+            .filter(|event| event.traits().replacement == Some(PodReplacement::ByStrategy))
             .count()
     }
 

@@ -14,25 +14,25 @@ mod subject;
 mod workloads;
 
 use crate::{
-    manifest::{Index, Object, Roles, roles::ContainerId},
+    manifest::{Object, ObjectIndex, Roles, roles::ContainerId},
     plan::{
         built_in::BuiltIn,
         mutants::Mutant,
         spec::{Property, Scenario},
     },
     report::evidence::slug,
-    survival::{events::Needs, run::unmet_need},
+    survival::{events::EventNeeds, run::unmet_need},
     targets::{Target, TargetError, image::Replacement},
     verdicts::survival,
 };
 use async_trait::async_trait;
-pub(crate) use demand::Demand;
+pub(crate) use demand::NodeDemand;
 pub(crate) use estimate::expected_time;
-pub use sharing::{DISRUPTIVE, Places, SHARED, order};
-pub(crate) use sharing::{PODS_OF_AN_EVENT, WAITS, order_on};
+pub use sharing::{DISRUPTIVE, Environments, Places, SHARED, order};
+pub(crate) use sharing::{EVENT_PODS_PER_JOB, WAITS, order_on};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
-pub(crate) use subject::{Crash, FirstStart, OldManifests, Parts};
+pub(crate) use subject::{ExporterCrash, FirstStart, OldManifests, SubjectParts};
 pub use subject::{Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. A pod that does not start
@@ -236,7 +236,9 @@ impl Case {
         }
 
         let sets = subject.sets.get_or_init(|| {
-            sets::Sets::of(&Index::of(&set), |redis| subject.config.usage(&applications, redis))
+            sets::SetRepresentatives::choose(&ObjectIndex::new(&set), |redis| {
+                subject.config.usage(&applications, redis)
+            })
         });
         for remark in &sets.remarks {
             subject.remark(remark);
@@ -245,7 +247,7 @@ impl Case {
     }
 
     /// Returns the other Redis of the set for which the result of this case counts.
-    pub(crate) fn represented(&self) -> Vec<ContainerId> {
+    pub(crate) fn represented_redis(&self) -> Vec<ContainerId> {
         match (self.subject.sets.get(), self.redis, self.tagged_event()) {
             (Some(sets), Some(redis), Some(event)) => sets.represented_by(redis, event),
             _ => Vec::new(),
@@ -263,7 +265,7 @@ impl Case {
     }
 
     /// Drops the cases whose event the manifests rule out, such as a failover of a single Redis.
-    pub(crate) async fn applicable(cases: Vec<Self>) -> Vec<Self> {
+    pub(crate) async fn retain_applicable(cases: Vec<Self>) -> Vec<Self> {
         let mut applicable = Vec::new();
         for case in Self::known_to_compose(cases).await {
             if case.is_applicable().await {
@@ -277,7 +279,7 @@ impl Case {
     async fn is_applicable(&self) -> bool {
         let Some(event) = self.tagged_event() else { return true };
         let needs = event.spec().needs;
-        if matches!(needs, Needs::Any | Needs::Request) {
+        if matches!(needs, EventNeeds::Any | EventNeeds::Request) {
             return true;
         }
 
@@ -291,8 +293,8 @@ impl Case {
         }
 
         match needs {
-            Needs::Restore => self.subject.applications().await.restores(redis),
-            Needs::OldManifests => match self.subject.old().await {
+            EventNeeds::Restore => self.subject.applications().await.restores(redis),
+            EventNeeds::OldManifests => match self.subject.old_manifests().await {
                 Some(Ok(old_set)) => old_set.counterpart(&set, index).is_some(),
                 Some(Err(_)) => true,
                 None => false,
@@ -303,19 +305,22 @@ impl Case {
 
     /// Whether the scenario deploys one Redis with its dependencies, and not the whole system.
     pub(crate) fn tests_one_redis(&self) -> bool {
-        self.scenario.steps.have(Property::DeploysOneRedis)
+        self.scenario.steps.any_has(Property::DeploysOneRedis)
     }
 
     /// Whether the first thing that the scenario does is to start Redis.
     pub(crate) fn begins_with_start(&self) -> bool {
-        let first_step =
-            self.scenario.steps.iter().find(|step| !Property::BeginsRecommendations.is_of(step));
-        first_step.is_some_and(|step| Property::StartsRedis.is_of(step))
+        let first_step = self
+            .scenario
+            .steps
+            .iter()
+            .find(|step| !Property::BeginsRecommendations.applies_to(step));
+        first_step.is_some_and(|step| Property::StartsRedis.applies_to(step))
     }
 
     /// Whether the scenario starts the applications of its Redis.
     pub(crate) fn runs_applications(&self) -> bool {
-        self.scenario.steps.have(Property::StartsApplications)
+        self.scenario.steps.any_has(Property::StartsApplications)
     }
 
     /// Whether this is a generic scenario about applications, and its Redis has none that may run.
@@ -327,17 +332,17 @@ impl Case {
         let workers = self.subject.workers().await;
         let roles = Roles::of(&workers.set);
         let Some(redis) = roles.redis.get(self.redis.unwrap_or(0)) else { return true };
-        workers.of(&redis.server.id.workload).next().is_none()
+        workers.using_redis(&redis.server.id.workload).next().is_none()
     }
 
     /// Returns the events that the steps inject.
-    pub(crate) fn injected(&self) -> impl Iterator<Item = survival::Event> {
+    pub(crate) fn injected_events(&self) -> impl Iterator<Item = survival::Event> {
         self.events_in_steps(Property::InjectsEvent)
     }
 
-    /// Like [`Self::injected`], but includes events of which a step injects only the last fault.
+    /// Like [`Self::injected_events`], but includes events of which a step injects only the last fault.
     fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
-        self.injected().chain(self.events_in_steps(Property::InjectsEndOfEvent))
+        self.injected_events().chain(self.events_in_steps(Property::InjectsEndOfEvent))
     }
 
     fn events_in_steps(&self, property: Property) -> impl Iterator<Item = survival::Event> {

@@ -9,9 +9,9 @@ use crate::{
     base::{redact::Redactor, wait, wait::Poll},
     manifest::{
         ManifestSet, Object, ObjectKey, Place, Roles, Untested, Workload,
-        inventory::operators::around_group,
+        inventory::operators::load_for_api_group,
         json,
-        operator::{export, installation, named_by},
+        operator::{export, installation, referenced_objects},
     },
     targets::{Target, TargetError},
 };
@@ -133,7 +133,8 @@ impl OperatorDiscovery<'_> {
             if has_definition(&objects, resource) && objects.iter().any(is_workload) {
                 break;
             }
-            objects.extend(around_group(tree, resource.group(), &self.subject.options).await?);
+            objects
+                .extend(load_for_api_group(tree, resource.group(), &self.subject.options).await?);
             objects = installation(resource, &objects);
         }
         Ok(objects)
@@ -172,7 +173,7 @@ impl OperatorDiscovery<'_> {
         new_resources: &[&Object],
         operator_keys: &BTreeSet<ObjectKey>,
     ) -> anyhow::Result<Option<ManifestSet>> {
-        let Some(original) = self.subject.old_as_written().await.transpose()? else {
+        let Some(original) = self.subject.all_old_manifests().await.transpose()? else {
             return Ok(None);
         };
         original.teach_secrets(self.redactor);
@@ -260,7 +261,7 @@ impl OperatorDiscovery<'_> {
             "metadata": { "name": resource.namespace() }
         });
         let mut objects = vec![Object::made(namespace, Place::default())];
-        objects.extend(named_by(&resource, &set.objects).cloned());
+        objects.extend(referenced_objects(&resource, &set.objects).cloned());
         objects.push(resource.clone());
         match target.apply(&objects).await {
             Ok(_) => {}

@@ -6,17 +6,17 @@
 
 use crate::{
     manifest::{
-        Index, Object, Roles,
-        applications::{Connection, Usage},
+        Object, ObjectIndex, Roles,
+        applications::{AppConnection, RedisUsage},
         roles::{ContainerId, Redis, Volume},
     },
     report::NOT_RESTARTED,
-    survival::{Event, events::Needs},
+    survival::{Event, events::EventNeeds},
 };
 
 /// The representatives of all Redis servers of a subject.
 #[derive(Debug, Default)]
-pub(crate) struct Sets {
+pub(crate) struct SetRepresentatives {
     /// One entry for each Redis, in the order of [`Roles::redis`].
     members: Vec<SetMember>,
     /// A sentence for the report about each Redis that represents others.
@@ -37,18 +37,18 @@ impl SetMember {
     /// Returns the representative for an event, or `None` if the event runs on every Redis.
     fn representative(&self, event: Event) -> Option<usize> {
         match event.spec().needs {
-            Needs::Any | Needs::Request => Some(self.for_workload_events),
-            Needs::SeveralPods | Needs::Replicas => Some(self.for_set_events),
-            Needs::OldManifests | Needs::Restore => None,
+            EventNeeds::Any | EventNeeds::Request => Some(self.for_workload_events),
+            EventNeeds::SeveralPods | EventNeeds::Replicas => Some(self.for_set_events),
+            EventNeeds::OldManifests | EventNeeds::Restore => None,
         }
     }
 }
 
-impl Sets {
+impl SetRepresentatives {
     /// Chooses the representatives. `usage` returns how applications use a Redis.
-    pub(super) fn of(index: &Index<'_>, usage: impl Fn(&Redis) -> Usage) -> Self {
-        let roles = Roles::of_index(index);
-        let usages: Vec<Usage> = roles.redis.iter().map(usage).collect();
+    pub(super) fn choose(index: &ObjectIndex<'_>, usage: impl Fn(&Redis) -> RedisUsage) -> Self {
+        let roles = Roles::from_index(index);
+        let usages: Vec<RedisUsage> = roles.redis.iter().map(usage).collect();
 
         let mut sets = Self::default();
         for (position, redis) in roles.redis.iter().enumerate() {
@@ -59,7 +59,7 @@ impl Sets {
             });
         }
 
-        for set in roles.sets(index) {
+        for set in roles.replication_sets(index) {
             let tested = sets.choose_representatives(&set, &roles, &usages, index);
             for position in tested {
                 if let Some(remark) = sets.remark(position, index) {
@@ -76,8 +76,8 @@ impl Sets {
         &mut self,
         set: &[usize],
         roles: &Roles,
-        usages: &[Usage],
-        index: &Index<'_>,
+        usages: &[RedisUsage],
+        index: &ObjectIndex<'_>,
     ) -> Vec<usize> {
         let mut tested: Vec<usize> = Vec::new();
         for &position in set {
@@ -108,7 +108,7 @@ impl Sets {
     }
 
     /// Returns a sentence on the Redis servers that `tested` represents; `None` if there are none.
-    fn remark(&self, tested: usize, index: &Index<'_>) -> Option<String> {
+    fn remark(&self, tested: usize, index: &ObjectIndex<'_>) -> Option<String> {
         let tested_id = &self.members[tested].id;
         let others: Vec<&str> = self
             .members
@@ -149,7 +149,7 @@ impl Sets {
     }
 
     /// Returns the workloads that this workload represents in any event.
-    pub(crate) fn workloads_behind(&self, workload: &str) -> Vec<String> {
+    pub(crate) fn represented_workloads(&self, workload: &str) -> Vec<String> {
         let mut represented = Vec::new();
         for member in &self.members {
             if self.workload_name(member.for_workload_events) == workload
@@ -182,9 +182,9 @@ fn shares_claim(redis: &Redis, roles: &Roles) -> bool {
 
 /// Whether a run with the `tested` usage tries every connection of `other`, and is judged by the
 /// same purpose.
-fn covers_usage(tested: &Usage, other: &Usage, is_cluster: bool) -> bool {
+fn covers_usage(tested: &RedisUsage, other: &RedisUsage, is_cluster: bool) -> bool {
     let purpose_of =
-        |usage: &Usage| usage.purpose.as_ref().map(|purpose| (purpose.kind, purpose.origin));
+        |usage: &RedisUsage| usage.purpose.as_ref().map(|purpose| (purpose.kind, purpose.origin));
     if other.purpose.is_some() && purpose_of(other) != purpose_of(tested) {
         return false;
     }
@@ -196,7 +196,7 @@ fn covers_usage(tested: &Usage, other: &Usage, is_cluster: bool) -> bool {
 
 /// Whether both are the same connection, or two connections of one client that differ only in the
 /// member that they address.
-fn covers_connection(tried: &Connection, wanted: &Connection, is_cluster: bool) -> bool {
+fn covers_connection(tried: &AppConnection, wanted: &AppConnection, is_cluster: bool) -> bool {
     let is_same_connection =
         tried.place == wanted.place && tried.address == wanted.address && tried.dial == wanted.dial;
     if is_same_connection {

@@ -32,14 +32,14 @@ pub const SHARED: &str = "shared";
 pub(crate) const WAITS: &str = "waits";
 /// This many pods of an event count as one pod. Without applications and exporters, they mostly
 /// wait for their probes.
-pub(crate) const PODS_OF_AN_EVENT: usize = 3;
+pub(crate) const EVENT_PODS_PER_JOB: usize = 3;
 
 impl Case {
     /// Returns how much the scenario may change, according to its tags and its steps.
     #[must_use]
     pub fn manner(&self) -> Manner {
         let disturbs_cluster = self.is_tagged(DISRUPTIVE)
-            || self.scenario.steps.have(Property::DisturbsCluster)
+            || self.scenario.steps.any_has(Property::DisturbsCluster)
             || self.injected_at_least_in_part().any(|event| event.spec().disruptive);
 
         if disturbs_cluster {
@@ -89,7 +89,7 @@ struct SharedEnvironment {
 }
 
 /// The environments of a run.
-pub struct Places {
+pub struct Environments {
     provider: Arc<dyn Provider>,
     shared: Mutex<BTreeMap<SharingKey, SharedEnvironment>>,
     /// The number of unfinished cases that need the cluster for themselves, including those that
@@ -97,7 +97,10 @@ pub struct Places {
     disruptive_cases: AtomicUsize,
 }
 
-impl Places {
+/// The released name.
+pub use self::Environments as Places;
+
+impl Environments {
     /// Plans the environments for these cases. Call [`Self::give_back`] once for each case, even if
     /// it has not taken an environment.
     #[must_use]
@@ -274,7 +277,7 @@ enum CaseGroup {
 impl CaseOrderKey {
     async fn new(index: usize, case: &Case, remove_nodes: bool) -> Self {
         let pods = case.subject.weight().await;
-        let weight = if case.tests_one_redis() { pods.div_ceil(PODS_OF_AN_EVENT) } else { pods };
+        let weight = if case.tests_one_redis() { pods.div_ceil(EVENT_PODS_PER_JOB) } else { pods };
 
         let group = match case.manner() {
             Manner::Looks => CaseGroup::Shared,
@@ -367,19 +370,19 @@ impl Case {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::spec::System, scenario::case::Subject, targets::fake::Fake};
+    use crate::{plan::spec::System, scenario::case::Subject, targets::fake::FakeTarget};
     use async_trait::async_trait;
 
     /// Counts what it gives.
     #[derive(Default)]
     struct Counting {
-        given: Mutex<Vec<Arc<Fake>>>,
+        given: Mutex<Vec<Arc<FakeTarget>>>,
     }
 
     #[async_trait]
     impl Provider for Counting {
         async fn start(&self, _name: &str, _alone: bool) -> Result<Arc<dyn Target>, TargetError> {
-            let target = Arc::new(Fake::default());
+            let target = Arc::new(FakeTarget::default());
             self.given.lock().expect("free").push(Arc::clone(&target));
             Ok(target)
         }
@@ -391,7 +394,7 @@ mod tests {
                 .lock()
                 .expect("free")
                 .iter()
-                .map(|target| target.downs.load(Ordering::Relaxed))
+                .map(|target| target.teardowns.load(Ordering::Relaxed))
                 .collect()
         }
     }
@@ -418,7 +421,7 @@ mod tests {
             case("a", 2, &["shared"]),
         ];
         let provider = Arc::new(Counting::default());
-        let places = Places::of(provider.clone(), &cases);
+        let places = Environments::of(provider.clone(), &cases);
         let mut taken = Vec::new();
         for case in &cases {
             taken.push(places.take(case).await.expect("a place"));
@@ -448,7 +451,7 @@ mod tests {
     async fn who_was_never_begun_holds_nothing_up() {
         let cases = [case("a", 1, &["shared"]), case("b", 1, &["shared"])];
         let provider = Arc::new(Counting::default());
-        let places = Places::of(provider.clone(), &cases);
+        let places = Environments::of(provider.clone(), &cases);
         let taken = places.take(&cases[0]).await.expect("a place");
         places.give_back(&cases[1], None).await.expect("back");
         places.give_back(&cases[0], Some(taken)).await.expect("back");

@@ -7,7 +7,7 @@
 use crate::{
     manifest::{ManifestSet, Place},
     rules,
-    rules::Shift,
+    rules::LineShift,
     targets::WithoutProgram,
     verdicts::{Cause, finding::Finding},
 };
@@ -43,7 +43,7 @@ pub(crate) struct FailedStart {
     pub(crate) places: Vec<Place>,
     pub(crate) findings: Vec<Finding>,
     /// Whether the files show the fault, so that no other start can do better.
-    pub(crate) is_written: bool,
+    pub(crate) is_visible_in_files: bool,
 }
 
 impl FailedStart {
@@ -65,7 +65,7 @@ impl StartAttempts {
         if self.has_succeeded {
             return None;
         }
-        self.failed.iter().find(|start| start.is_written || self.is_repeated(start))
+        self.failed.iter().find(|start| start.is_visible_in_files || self.is_repeated(start))
     }
 
     fn is_repeated(&self, start: &FailedStart) -> bool {
@@ -80,7 +80,7 @@ struct ProposedRepair {
     /// The fault that is repaired.
     finding: Finding,
     /// How the repair moves the lines of the files.
-    shifts: Vec<Shift>,
+    shifts: Vec<LineShift>,
 }
 
 #[derive(Debug, Default)]
@@ -100,7 +100,7 @@ impl RepairHistory {
 
 /// The starts of one system, and the repairs that they led to.
 #[derive(Debug, Default)]
-pub(crate) struct Starts {
+pub(crate) struct StartHistory {
     attempts: watch::Sender<BTreeMap<StartKey, StartAttempts>>,
     repairs: Mutex<RepairHistory>,
     repair_proposed: Notify,
@@ -113,7 +113,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Starts {
+impl StartHistory {
     pub(crate) fn record_success(&self, key: StartKey) {
         self.attempts.send_modify(|attempts| attempts.entry(key).or_default().has_succeeded = true);
     }
@@ -123,7 +123,7 @@ impl Starts {
     }
 
     /// Waits until a start with this key is certain to fail, which may be never.
-    pub(crate) async fn certain_failure(&self, key: &StartKey) -> FailedStart {
+    pub(crate) async fn wait_for_certain_failure(&self, key: &StartKey) -> FailedStart {
         let mut attempts = self.attempts.subscribe();
         loop {
             let failure = attempts
@@ -167,8 +167,8 @@ impl Starts {
         }
 
         let before = with_repairs(Arc::clone(manifests), &repairs.proposed);
-        if let Some(after) = rules::repaired(&before, &finding) {
-            let shifts = Shift::between(&before, &after);
+        if let Some(after) = rules::apply_repair_to_copy(&before, &finding) {
+            let shifts = LineShift::between(&before, &after);
             repairs.proposed.push(ProposedRepair { finding, shifts });
             self.repair_proposed.notify_waiters();
         }
@@ -181,7 +181,7 @@ impl Starts {
     }
 
     /// Waits until [`Self::has_new_repairs`] is true, which may be never.
-    pub(crate) async fn new_repair(&self) {
+    pub(crate) async fn wait_for_new_repair(&self) {
         let proposed = self.repair_proposed.notified();
         if !self.has_new_repairs() {
             proposed.await;
@@ -207,7 +207,7 @@ impl Starts {
     }
 
     /// Returns the repaired faults that made an earlier start end with this crash.
-    pub(crate) fn repaired_faults_behind(&self, crash: &Cause) -> Vec<Finding> {
+    pub(crate) fn repaired_faults_causing(&self, crash: &Cause) -> Vec<Finding> {
         let mut faults = self.repaired_faults();
 
         let attempts = self.attempts.borrow();
@@ -248,7 +248,7 @@ fn is_same_fault(known: &Finding, new: &Finding) -> bool {
 /// Applies the repairs in their order, and skips those that do not fit.
 fn with_repairs(mut set: Arc<ManifestSet>, repairs: &[ProposedRepair]) -> Arc<ManifestSet> {
     for repair in repairs {
-        if let Some(repaired) = rules::repaired(&set, &repair.finding) {
+        if let Some(repaired) = rules::apply_repair_to_copy(&set, &repair.finding) {
             set = Arc::new(repaired);
         }
     }
@@ -258,7 +258,7 @@ fn with_repairs(mut set: Arc<ManifestSet>, repairs: &[ProposedRepair]) -> Arc<Ma
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::{Index, Roles, applications::Applications};
+    use crate::manifest::{ObjectIndex, Roles, applications::ApplicationAnalysis};
     use futures::FutureExt as _;
     use rstest::rstest;
 
@@ -270,7 +270,7 @@ mod tests {
     }
 
     fn written() -> FailedStart {
-        FailedStart { is_written: true, ..crash("a") }
+        FailedStart { is_visible_in_files: true, ..crash("a") }
     }
 
     #[rstest]
@@ -285,20 +285,20 @@ mod tests {
         #[case] has_started: bool,
         #[case] is_certain: bool,
     ) {
-        let (starts, key) = (Starts::default(), StartKey::default());
+        let (starts, key) = (StartHistory::default(), StartKey::default());
         if has_started {
             starts.record_success(key.clone());
         }
         for start in failed {
             starts.record_failure(key.clone(), start);
         }
-        assert_eq!(starts.certain_failure(&key).now_or_never().is_some(), is_certain);
+        assert_eq!(starts.wait_for_certain_failure(&key).now_or_never().is_some(), is_certain);
     }
 
     #[test]
     fn a_start_that_waits_gets_the_failure_of_the_same_manifests_only() {
-        let (starts, key) = (Starts::default(), StartKey::default());
-        let mut waiting = Box::pin(starts.certain_failure(&key));
+        let (starts, key) = (StartHistory::default(), StartKey::default());
+        let mut waiting = Box::pin(starts.wait_for_certain_failure(&key));
         starts.record_failure(StartKey { redis: Some(1), ..key.clone() }, written());
         assert!(waiting.as_mut().now_or_never().is_none());
         starts.record_failure(key.clone(), written());
@@ -331,8 +331,8 @@ spec:
 ";
 
     fn predicted(set: &ManifestSet, id: &str) -> Option<Finding> {
-        let applications = Applications::of_set(set);
-        let findings = rules::check(&Index::of(set), &Roles::of(set), |redis| {
+        let applications = ApplicationAnalysis::from_set(set);
+        let findings = rules::check(&ObjectIndex::new(set), &Roles::of(set), |redis| {
             applications.usage(redis, None, false)
         });
         findings.into_iter().find(|finding| finding.id == id)
@@ -341,12 +341,14 @@ spec:
     #[test]
     fn the_copy_changes_between_rounds_and_its_findings_name_the_original_lines() {
         let set = Arc::new(ManifestSet::parse(UNRESOLVED, "redis.yaml").expect("manifests"));
-        let (starts, fault) =
-            (Starts::default(), predicted(&set, "sentinel-cannot-resolve").expect("a finding"));
+        let (starts, fault) = (
+            StartHistory::default(),
+            predicted(&set, "sentinel-cannot-resolve").expect("a finding"),
+        );
         starts.propose_repair(&set, &fault);
         assert!(!starts.has_new_repairs(), "gate and fix test the manifests as they are");
         starts.allow_repairs();
-        let mut other_start = Box::pin(starts.new_repair());
+        let mut other_start = Box::pin(starts.wait_for_new_repair());
         assert!(other_start.as_mut().now_or_never().is_none());
         starts.propose_repair(&set, &fault);
         assert!(other_start.now_or_never().is_some());

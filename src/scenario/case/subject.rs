@@ -3,17 +3,16 @@
 //! All cases of a system share one [`Subject`]. It renders each path at most once per run, caches
 //! the analysis of the manifests, and collects what scenarios learn about them.
 
-use super::{sets::Sets, starts::Starts};
+use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
     base::{redact::Redactor, root::Under as _},
     config_file::Config,
     manifest::{
-        BuildRepair, Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases,
+        BuildRepair, LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases,
         Roles, Untested,
-        applications::{Applications, RunApplications, Workers},
-        compose,
-        inventory::{Candidate, Kind, OnBuildError},
-        neighbourhood,
+        applications::{ApplicationAnalysis, RunApplications, Workers},
+        compose, folders_near,
+        inventory::{CandidateKind, DeploymentCandidate, OnBuildError},
         roles::ContainerId,
     },
     plan::spec::System,
@@ -32,7 +31,7 @@ use tokio::sync::{Mutex, OnceCell};
 pub type Rendered = Result<Arc<ManifestSet>, Arc<ManifestError>>;
 
 /// The objects that Redis needs, and a sentence on the unrelated objects if there are any.
-pub(super) type Needed = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
+pub(super) type NeededManifests = Result<(Arc<ManifestSet>, Option<String>), Arc<ManifestError>>;
 
 type LoadResult = Result<(ManifestSet, Releases), ManifestError>;
 
@@ -47,7 +46,7 @@ pub enum Variant {
 
 /// An exporter that was seen to crash.
 #[derive(Clone, Debug)]
-pub(crate) struct Crash {
+pub(crate) struct ExporterCrash {
     /// The hashes of the manifests with which it crashed. It may run in another variant.
     pub(crate) manifests: BTreeMap<String, String>,
     pub(crate) exporter: WithoutProgram,
@@ -60,7 +59,7 @@ pub(crate) struct Crash {
 pub(crate) enum FirstStart {
     /// No deployment has finished yet.
     #[default]
-    Open,
+    Pending,
     /// There is no failure to pass on: each event needs its own deployment.
     Done,
     /// No master accepted writes. The result row, the message and its locations apply to every
@@ -81,7 +80,7 @@ pub(crate) struct OldManifests {
 
 /// The further paths and variants of a system that is more than one path.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Parts {
+pub(crate) struct SubjectParts {
     /// The system's files in the order of `-f`, if it has several.
     pub(crate) paths: Vec<PathBuf>,
     /// The variants in the config file, each as a system without features.
@@ -103,7 +102,7 @@ pub struct Subject {
     pub(crate) options: LoadOptions,
     /// The paths of `--with`. They supply objects that the system lacks, such as Secrets.
     with: Vec<PathBuf>,
-    pub(crate) parts: Parts,
+    pub(crate) parts: SubjectParts,
     upgrade_from: Option<OldManifests>,
     run_applications: Option<RunApplications>,
 
@@ -117,18 +116,18 @@ pub struct Subject {
 
     // Recorded while scenarios run.
     remarks: std::sync::Mutex<BTreeSet<String>>,
-    crashes: std::sync::Mutex<Vec<Crash>>,
+    crashes: std::sync::Mutex<Vec<ExporterCrash>>,
     first_starts: std::sync::Mutex<FirstStarts>,
-    pub(crate) starts: Starts,
+    pub(crate) starts: StartHistory,
 
     // Computed from the manifests on first use.
     predictions: OnceCell<Vec<Finding>>,
     weight: OnceCell<usize>,
-    needed: OnceCell<Needed>,
-    applications: OnceCell<Arc<Applications>>,
+    needed: OnceCell<NeededManifests>,
+    applications: OnceCell<Arc<ApplicationAnalysis>>,
     workers: OnceCell<Arc<Workers>>,
     /// Unset if each Redis has its own run of every event.
-    pub(crate) sets: OnceLock<Sets>,
+    pub(crate) sets: OnceLock<SetRepresentatives>,
 }
 
 impl Subject {
@@ -140,7 +139,7 @@ impl Subject {
         config: Config,
         run_applications: Option<RunApplications>,
         options: LoadOptions,
-        parts: Parts,
+        parts: SubjectParts,
     ) -> Arc<Self> {
         Arc::new(Self {
             run_applications,
@@ -195,7 +194,7 @@ impl Subject {
             config,
             options,
             with,
-            parts: Parts::default(),
+            parts: SubjectParts::default(),
             upgrade_from: old,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
@@ -203,7 +202,7 @@ impl Subject {
             remarks: std::sync::Mutex::default(),
             crashes: std::sync::Mutex::default(),
             first_starts: std::sync::Mutex::default(),
-            starts: Starts::default(),
+            starts: StartHistory::default(),
             predictions: OnceCell::new(),
             weight: OnceCell::new(),
             needed: OnceCell::new(),
@@ -227,7 +226,7 @@ impl Subject {
     }
 
     /// Remembers a crash, so that later scenarios can leave the exporter out.
-    pub(crate) fn record_crash(&self, crash: Crash) {
+    pub(crate) fn record_crash(&self, crash: ExporterCrash) {
         let mut crashes = lock(&self.crashes);
         let is_known = crashes
             .iter()
@@ -237,7 +236,7 @@ impl Subject {
         }
     }
 
-    pub(crate) fn crashes(&self) -> Vec<Crash> {
+    pub(crate) fn crashes(&self) -> Vec<ExporterCrash> {
         lock(&self.crashes).clone()
     }
 
@@ -255,14 +254,14 @@ impl Subject {
     pub async fn manifests(&self) -> Rendered {
         let rendered = self.supplied.get_or_init(|| async {
             let own = self.render(&self.system.manifests).await?;
-            self.supply(own).await
+            self.add_supplied_objects(own).await
         });
         rendered.await.clone()
     }
 
     /// Adds the objects of `--with` to a set. They replace objects of the same name, unless the set
     /// is a variant that changes those objects.
-    pub(crate) async fn supply(&self, set: Arc<ManifestSet>) -> Rendered {
+    pub(crate) async fn add_supplied_objects(&self, set: Arc<ManifestSet>) -> Rendered {
         if self.with.is_empty() {
             return Ok(set);
         }
@@ -316,12 +315,12 @@ impl Subject {
 
     /// Returns the applied objects that Redis needs, and a sentence on the unrelated objects if
     /// there are any.
-    pub async fn needed(&self) -> Needed {
+    pub async fn needed(&self) -> NeededManifests {
         let needed = self.needed.get_or_init(|| async {
             let set = self.manifests().await?;
             let roles = Roles::of(&set);
             let applications = self.applications().await;
-            Ok((Arc::new(set.relevant(&roles).set), applications.unrelated(&set, &roles)))
+            Ok((Arc::new(set.relevant(&roles).set), applications.describe_unrelated(&set, &roles)))
         });
         needed.await.clone()
     }
@@ -353,13 +352,13 @@ impl Subject {
     }
 
     /// Returns all applications in the manifests; none if the manifests cannot be read.
-    pub(crate) async fn applications(&self) -> Arc<Applications> {
+    pub(crate) async fn applications(&self) -> Arc<ApplicationAnalysis> {
         Arc::clone(self.applications.get_or_init(|| self.find_applications()).await)
     }
 
-    async fn find_applications(&self) -> Arc<Applications> {
+    async fn find_applications(&self) -> Arc<ApplicationAnalysis> {
         let Ok(set) = self.manifests().await else { return Arc::default() };
-        Arc::new(Applications::of_set(&set))
+        Arc::new(ApplicationAnalysis::from_set(&set))
     }
 
     /// Returns the findings of `check` for the applied manifests; none if they cannot be read.
@@ -370,17 +369,17 @@ impl Subject {
     async fn check_manifests(&self) -> Vec<Finding> {
         let Ok(set) = self.manifests().await else { return Vec::new() };
         let applications = self.applications().await;
-        rules::check(&Index::of(&set), &Roles::of(&set), |redis| {
+        rules::check(&ObjectIndex::new(&set), &Roles::of(&set), |redis| {
             self.config.usage(&applications, redis)
         })
     }
 
     /// Returns the applied manifests in the form in which suggested fixes are tried on them. `None`
     /// if they cannot be read.
-    pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::Reader> {
+    pub(crate) async fn reader(&self, redactor: &Redactor) -> Option<rules::TrialDeployment> {
         let set = self.manifests().await.ok()?;
         let applications = self.applications().await;
-        Some(rules::Reader {
+        Some(rules::TrialDeployment {
             name: self.system.name.clone(),
             roles: Roles::of(&set),
             set,
@@ -421,13 +420,15 @@ impl Subject {
 
     /// Returns the objects that Redis needs in the manifests from before an upgrade. `None` if the
     /// user named no such manifests.
-    pub(crate) async fn old(&self) -> Option<Rendered> {
-        let rendered = self.old_as_written().await?;
+    pub(crate) async fn old_manifests(&self) -> Option<Rendered> {
+        let rendered = self.all_old_manifests().await?;
         Some(rendered.map(|set| Arc::new(set.relevant(&Roles::of(&set)).set)))
     }
 
-    /// Like [`Self::old`], but returns all objects.
-    pub(crate) async fn old_as_written(&self) -> Option<Result<ManifestSet, Arc<ManifestError>>> {
+    /// Like [`Self::old_manifests`], but returns all objects.
+    pub(crate) async fn all_old_manifests(
+        &self,
+    ) -> Option<Result<ManifestSet, Arc<ManifestError>>> {
         let old = self.upgrade_from.as_ref()?;
         Some(self.render_old(old).await)
     }
@@ -483,8 +484,8 @@ impl Subject {
         if declared_releases > 0 {
             return declared_releases == 1;
         }
-        let kind = Candidate::named(&self.system.manifests, &self.options).kind;
-        matches!(kind, Kind::Chart | Kind::Kustomization)
+        let kind = DeploymentCandidate::from_path(&self.system.manifests, &self.options).kind;
+        matches!(kind, CandidateKind::Chart | CandidateKind::Kustomization)
     }
 
     /// Returns the paths of the manifests, as `verify` takes them.
@@ -499,14 +500,14 @@ impl Subject {
     /// Registers the secrets in the system's Helm values, custom features and variants with the
     /// redactor. Releases are included only if they are already rendered.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
-        self.options.charts.teach_secrets(redactor, self.options.root());
+        self.options.charts.register_secrets(redactor, self.options.root());
         if self.config.systems.own.contains_key(&self.system.name) {
             for document in &self.system.documents {
-                document.teach_secrets(redactor);
+                document.register_secrets(redactor);
             }
         }
         if let Some(releases) = self.releases() {
-            releases.teach_secrets(redactor);
+            releases.register_secrets(redactor);
         }
         for variant in self.parts.variants.values() {
             variant.teach_secrets(redactor);
@@ -535,7 +536,7 @@ impl Subject {
         let overlay = self.system.tree.join("overlays").join(name);
         if overlay.under(self.options.root()).is_dir() {
             let rendered = match self.render_overlay(&overlay).await {
-                Ok(set) => self.supply(set).await,
+                Ok(set) => self.add_supplied_objects(set).await,
                 Err(error) => Err(error),
             };
             return Variant::Overlay(overlay, rendered);
@@ -561,14 +562,14 @@ impl Subject {
         if let Ok((_, releases)) = &loaded
             && releases.repaired.iter().all(|repair| self.has_build_repair(repair))
         {
-            self.take(path, loaded).await;
+            self.cache_loaded(path, loaded).await;
         }
         self.render(path).await
     }
 
     async fn load_repaired_copy(&self, path: &Path) -> LoadResult {
         let options = &self.options;
-        let deployment = Candidate::named(path, options).load(options).await;
+        let deployment = DeploymentCandidate::from_path(path, options).load(options).await;
         deployment.repaired(OnBuildError::RepairCopy, options).await.loaded
     }
 
@@ -593,7 +594,7 @@ impl Subject {
     /// the images of the manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
-        let folder = neighbourhood(&self.system.tree, root).into_iter().find(|folder| {
+        let folder = folders_near(&self.system.tree, root).into_iter().find(|folder| {
             folder.under(root).is_dir() && !compose::files_of(folder, root).is_empty()
         })?;
 
@@ -636,13 +637,16 @@ impl Subject {
     async fn load(&self, path: &Path) -> LoadResult {
         let options = &self.options;
         if path == self.system.manifests && self.paths().len() > 1 {
-            return Candidate::of_paths(self.paths(), options).load(options).await.loaded;
+            return DeploymentCandidate::from_paths(self.paths(), options)
+                .load(options)
+                .await
+                .loaded;
         }
         ManifestSet::load_with_releases(path, options).await
     }
 
     /// Caches manifests that were loaded elsewhere, so that the path is not rendered again.
-    pub(crate) async fn take(&self, path: &Path, loaded: LoadResult) {
+    pub(crate) async fn cache_loaded(&self, path: &Path, loaded: LoadResult) {
         let mut cache = self.rendered.lock().await;
         cache.insert(path.to_owned(), self.keep_releases(path, loaded));
     }
@@ -653,7 +657,9 @@ impl Subject {
         let (set, releases) = match loaded {
             // Values may turn off every object of a chart.
             Err(ManifestError::Empty { .. })
-                if has_variants && Candidate::named(path, &self.options).kind == Kind::Chart =>
+                if has_variants
+                    && DeploymentCandidate::from_path(path, &self.options).kind
+                        == CandidateKind::Chart =>
             {
                 (ManifestSet::default(), Releases::default())
             }

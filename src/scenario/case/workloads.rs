@@ -15,10 +15,10 @@ impl Case {
     }
 
     /// Returns the workloads that the `start` key leaves out.
-    pub(crate) fn not_started(&self, set: &ManifestSet) -> BTreeSet<ObjectKey> {
+    pub(crate) fn excluded_workloads(&self, set: &ManifestSet) -> BTreeSet<ObjectKey> {
         let Some(names) = self.allowed_to_start() else { return BTreeSet::new() };
         let is_named = |object: &Object| names.iter().any(|name| object.is_called(name));
-        set.beside_redis(&Roles::of(set))
+        set.non_redis_workloads(&Roles::of(set))
             .into_iter()
             .filter(|object| !is_named(object))
             .map(Object::key)
@@ -26,15 +26,15 @@ impl Case {
     }
 
     /// Returns the workloads that the case may start from this set, as a report names them.
-    pub(crate) async fn started(&self, set: &ManifestSet) -> Vec<String> {
-        let objects = self.deployed(set).await;
+    pub(crate) async fn started_workloads(&self, set: &ManifestSet) -> Vec<String> {
+        let objects = self.deployed_objects(set).await;
         objects.iter().filter(|object| object.starts_pods()).map(Object::subject).collect()
     }
 
     /// Returns the objects that the case may deploy from this set.
-    pub(crate) async fn deployed(&self, set: &ManifestSet) -> Vec<Object> {
+    pub(crate) async fn deployed_objects(&self, set: &ManifestSet) -> Vec<Object> {
         let roles = Roles::of(set);
-        let mut left_out = self.not_started(set);
+        let mut left_out = self.excluded_workloads(set);
         if let Some(system) = self.built_in() {
             let related = (system.related)(set, &roles);
             left_out.extend(set.unrelated(&roles, &related));
@@ -48,7 +48,7 @@ impl Case {
 
         // Of the applications, only the workers that the user allows are started.
         if self.tagged_event().is_some() || self.runs_applications() {
-            self.subject.applications().await.remove_from(&mut objects);
+            self.subject.applications().await.remove_pure_clients(&mut objects);
         }
         if self.runs_applications() {
             let workers = self.subject.workers().await;

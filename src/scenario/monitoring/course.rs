@@ -1,6 +1,6 @@
 //! Simulates the time series with which alert rules are tested.
 //!
-//! A [`Course`] holds the series that Prometheus would scrape from a master, its replicas and the
+//! A [`AlertSimulation`] holds the series that Prometheus would scrape from a master, its replicas and the
 //! cache's client: ten minutes of one state, then an hour of another. Promtool evaluates the rules
 //! against these series.
 
@@ -32,7 +32,7 @@ pub enum Measure {
 
 /// A failure that can be simulated. Unlike a [`Measure`], it has no threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum SimulatedFailure {
     /// The exporter runs, but its Redis does not answer.
     Silent,
     /// The pod does not answer the scrape.
@@ -40,6 +40,9 @@ pub enum Trouble {
     /// A replica does not reach its master.
     Unlinked,
 }
+
+/// The released name.
+pub use self::SimulatedFailure as Trouble;
 
 impl Measure {
     /// Every measure, with the words that steps use for it.
@@ -66,7 +69,7 @@ impl FromStr for Measure {
     }
 }
 
-impl Trouble {
+impl SimulatedFailure {
     /// Every failure, with the words that steps use for it.
     pub const ALL: [(&str, Self); 3] = [
         ("a Redis that does not answer its exporter", Self::Silent),
@@ -75,7 +78,7 @@ impl Trouble {
     ];
 }
 
-impl FromStr for Trouble {
+impl FromStr for SimulatedFailure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
@@ -99,7 +102,7 @@ struct SimulatedState {
     lag_bytes: f64,
     /// The fraction of reads that hit the cache.
     hit_ratio: f64,
-    trouble: Option<Trouble>,
+    trouble: Option<SimulatedFailure>,
 }
 
 const HEALTHY: SimulatedState = SimulatedState {
@@ -120,25 +123,25 @@ const LAG_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0 * 1024.0 / 60.0;
 
 /// How a series develops from one scrape to the next.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Value {
+pub(crate) enum SeriesValue {
     /// Stays at this value.
     Is(f64),
     /// Grows by this much per second.
     Grows(f64),
 }
-use Value::{Grows, Is};
+use SeriesValue::{Grows, Is};
 
 /// One series before and after the change. `None` means that the series does not exist then.
 #[derive(Clone, Debug)]
 struct SimulatedSeries {
     sample: Sample,
-    before: Option<Value>,
-    after: Option<Value>,
+    before: Option<SeriesValue>,
+    after: Option<SeriesValue>,
 }
 
 /// Simulated time series: ten minutes of one state, then a change to another.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct AlertSimulation {
     series: Vec<SimulatedSeries>,
     /// How long the series continue after the change.
     time_after_change: Duration,
@@ -146,7 +149,10 @@ pub struct Course {
     pub(super) watched_from: Duration,
 }
 
-impl Course {
+/// The released name.
+pub use self::AlertSimulation as Course;
+
+impl AlertSimulation {
     /// The time from one scrape to the next.
     pub const STEP: Duration = Duration::from_secs(15);
     /// The time at which the state changes.
@@ -155,12 +161,12 @@ impl Course {
     pub const REST: Duration = Duration::from_secs(3600);
 
     /// Creates an empty simulation, to which steps add their own series.
-    pub(crate) fn stated() -> Self {
+    pub(crate) fn empty() -> Self {
         Self { series: Vec::new(), time_after_change: Self::REST, watched_from: Self::CHANGE }
     }
 
     /// Gives a series this value from the change on, or from the start.
-    pub(crate) fn state(&mut self, sample: Sample, value: Value, from_start: bool) {
+    pub(crate) fn set_series(&mut self, sample: Sample, value: SeriesValue, from_start: bool) {
         let earlier_value = match self.series.iter().position(|series| series.sample == sample) {
             Some(index) => self.series.remove(index).before,
             None => None,
@@ -196,7 +202,7 @@ impl Course {
     }
 
     /// Simulates a healthy Redis whose last pod then fails.
-    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], trouble: Trouble) -> Self {
+    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], trouble: SimulatedFailure) -> Self {
         let failed = SimulatedState { trouble: Some(trouble), ..HEALTHY };
         Self::between(built_ins, pods, HEALTHY, failed)
     }
@@ -223,7 +229,7 @@ impl Course {
         let with_one_replica = &pods[..pods.len().min(2)];
         let only_master = &pods[..pods.len().min(1)];
         for group in [pods, with_one_replica, only_master] {
-            for (_, trouble) in Trouble::ALL {
+            for (_, trouble) in SimulatedFailure::ALL {
                 cases.push(Self::failing(built_ins, group, trouble));
             }
         }
@@ -236,7 +242,7 @@ impl Course {
         before: SimulatedState,
         after: SimulatedState,
     ) -> Self {
-        let values_after: BTreeMap<String, Value> = after
+        let values_after: BTreeMap<String, SeriesValue> = after
             .all_metrics(built_ins, pods)
             .into_iter()
             .map(|(sample, value)| (sample.to_string(), value))
@@ -259,7 +265,7 @@ impl Course {
     }
 
     /// Returns the series that change or appear. One that disappears makes no comparison true.
-    pub(crate) fn with_new_value(&self) -> impl Iterator<Item = &Sample> {
+    pub(crate) fn series_with_new_value(&self) -> impl Iterator<Item = &Sample> {
         self.series
             .iter()
             .filter(|series| series.after.is_some() && series.after != series.before)
@@ -276,8 +282,8 @@ impl Course {
         for series in &mut self.series {
             let name = series.sample.name();
             if built_ins.client_metrics().any(|client| client.hit_rate == name) {
-                series.before = series.before.map(Value::in_percent);
-                series.after = series.after.map(Value::in_percent);
+                series.before = series.before.map(SeriesValue::in_percent);
+                series.after = series.after.map(SeriesValue::in_percent);
             }
         }
         self
@@ -295,7 +301,7 @@ impl Course {
     }
 }
 
-impl Value {
+impl SeriesValue {
     fn in_percent(self) -> Self {
         match self {
             Is(value) => Is(value * 100.0),
@@ -313,10 +319,10 @@ impl SimulatedSeries {
     /// Writes one value per scrape in promtool's notation. `a+bxn` is `a` followed by `n` values
     /// that each add `b`; `_xn` is `n` missing values; `stale` ends the series.
     fn promtool_values(&self, time_after_change: Duration) -> String {
-        let scrapes_before = Course::CHANGE.as_secs() / Course::STEP.as_secs();
+        let scrapes_before = AlertSimulation::CHANGE.as_secs() / AlertSimulation::STEP.as_secs();
         let steps_before = scrapes_before - 1;
-        let steps_after = time_after_change.as_secs() / Course::STEP.as_secs();
-        let step_seconds = Course::STEP.as_secs_f64();
+        let steps_after = time_after_change.as_secs() / AlertSimulation::STEP.as_secs();
+        let step_seconds = AlertSimulation::STEP.as_secs_f64();
 
         let (start, slope) = match self.before {
             None => (0.0, 0.0),
@@ -347,7 +353,7 @@ impl SimulatedSeries {
 struct SimulatedScrape<'a> {
     /// The labels that Prometheus adds to each series of the target.
     target: &'a Labels,
-    metrics: Vec<(Sample, Value)>,
+    metrics: Vec<(Sample, SeriesValue)>,
 }
 
 impl<'a> SimulatedScrape<'a> {
@@ -355,8 +361,8 @@ impl<'a> SimulatedScrape<'a> {
         Self { target, metrics: Vec::new() }
     }
 
-    fn add(&mut self, name: &str, labels: &[(&str, &str)], value: Value) {
-        self.metrics.push((Sample::made(name, labels).at(self.target), value));
+    fn add(&mut self, name: &str, labels: &[(&str, &str)], value: SeriesValue) {
+        self.metrics.push((Sample::synthetic(name, labels).at(self.target), value));
     }
 }
 
@@ -375,7 +381,7 @@ impl SimulatedState {
     }
 
     /// Returns the series of the exporters, followed by those of the clients.
-    fn all_metrics(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, Value)> {
+    fn all_metrics(&self, built_ins: BuiltIns, pods: &[Labels]) -> Vec<(Sample, SeriesValue)> {
         const READS_PER_SECOND: f64 = 100.0;
 
         let mut metrics = Vec::new();
@@ -402,14 +408,14 @@ impl SimulatedState {
         let is_last = index + 1 == pod_count;
         let trouble = if is_last { self.trouble } else { None };
 
-        let exporter_answers = trouble != Some(Trouble::Gone);
-        scrape.add("up", &[], Value::from_bool(exporter_answers));
+        let exporter_answers = trouble != Some(SimulatedFailure::Gone);
+        scrape.add("up", &[], SeriesValue::from_bool(exporter_answers));
         if !exporter_answers {
             return;
         }
 
-        let redis_answers = trouble != Some(Trouble::Silent);
-        scrape.add("redis_up", &[], Value::from_bool(redis_answers));
+        let redis_answers = trouble != Some(SimulatedFailure::Silent);
+        scrape.add("redis_up", &[], SeriesValue::from_bool(redis_answers));
         if !redis_answers {
             return;
         }
@@ -456,7 +462,7 @@ impl SimulatedState {
         scrape.add("redis_master_repl_offset", &[], Is(MASTER_OFFSET));
 
         // A Redis that does not answer Prometheus may still follow its master.
-        let has_lost_replica = self.trouble == Some(Trouble::Unlinked);
+        let has_lost_replica = self.trouble == Some(SimulatedFailure::Unlinked);
         let connected = if has_lost_replica { replicas.saturating_sub(1) } else { replicas };
         let connected_gauge = f64::from(u32::try_from(connected).unwrap_or(u32::MAX));
         scrape.add("redis_connected_slaves", &[], Is(connected_gauge));
@@ -476,7 +482,7 @@ impl SimulatedState {
         let master = [("master_host", "10.0.0.1"), ("master_port", "6379")];
         let offset = MASTER_OFFSET - self.lag_bytes;
         scrape.add("redis_instance_info", &[("role", "slave")], Is(1.0));
-        scrape.add("redis_master_link_up", &master, Value::from_bool(is_link_up));
+        scrape.add("redis_master_link_up", &master, SeriesValue::from_bool(is_link_up));
         scrape.add("redis_master_repl_offset", &[], Is(offset));
         scrape.add("redis_slave_repl_offset", &master, Is(offset));
     }
@@ -490,13 +496,13 @@ mod tests {
         ["redis-0", "redis-1"].map(|pod| Labels::from([("pod".to_owned(), pod.to_owned())])).into()
     }
 
-    fn values(course: &Course, series: &str) -> Option<String> {
+    fn values(course: &AlertSimulation, series: &str) -> Option<String> {
         course.values().find(|(name, _)| name == series).map(|(_, values)| values)
     }
 
     #[test]
     fn a_counter_goes_on_from_where_it_was() {
-        let course = Course::to(&pods(), Measure::Evictions, 100.0);
+        let course = AlertSimulation::to(&pods(), Measure::Evictions, 100.0);
         assert_eq!(
             values(&course, "redis_evicted_keys_total{pod=\"redis-0\"}").as_deref(),
             Some("0+0x39 1500+1500x240")
@@ -509,7 +515,7 @@ mod tests {
 
     #[test]
     fn a_redis_that_does_not_answer_shows_nothing_but_that() {
-        let course = Course::into_trouble(&pods(), Trouble::Silent);
+        let course = AlertSimulation::into_trouble(&pods(), SimulatedFailure::Silent);
         assert_eq!(values(&course, "redis_up{pod=\"redis-1\"}").as_deref(), Some("1+0x39 0+0x240"));
         assert_eq!(
             values(&course, "redis_connected_clients{pod=\"redis-1\"}").as_deref(),
@@ -521,18 +527,18 @@ mod tests {
     #[test]
     fn a_stated_series_begins_at_the_change_unless_it_has_an_earlier_value() {
         let (mut course, named) =
-            (Course::stated().lasting(Duration::from_secs(7200)), |name: &str| {
-                Sample::made(name, &[])
+            (AlertSimulation::empty().lasting(Duration::from_secs(7200)), |name: &str| {
+                Sample::synthetic(name, &[])
             });
-        course.state(named("errors"), Is(5.0), true);
-        course.state(named("errors"), Grows(2.0), false);
-        course.state(named("jobs"), Is(600.0), false);
+        course.set_series(named("errors"), Is(5.0), true);
+        course.set_series(named("errors"), Grows(2.0), false);
+        course.set_series(named("jobs"), Is(600.0), false);
         assert_eq!(values(&course, "errors{}").as_deref(), Some("5+0x39 35+30x480"));
         assert_eq!(values(&course, "jobs{}").as_deref(), Some("_x40 600+0x480"));
     }
 
     #[test]
     fn a_measure_that_stays_changes_nothing() {
-        assert_eq!(Course::at(&pods(), Measure::Hits, 70.0).changed().count(), 0);
+        assert_eq!(AlertSimulation::at(&pods(), Measure::Hits, 70.0).changed().count(), 0);
     }
 }

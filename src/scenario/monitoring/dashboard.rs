@@ -3,7 +3,7 @@
 //! A dashboard is either in a ConfigMap, or in the file that the built-in system's specification
 //! names.
 
-use super::{Selector, promql::Asks};
+use super::{Selector, promql::LabelCondition};
 use crate::manifest::{ManifestSet, Place, json::list, pointer};
 use serde_json::Value;
 use std::{
@@ -54,7 +54,7 @@ impl Dashboard {
                 let Some(text) = content.as_str() else { continue };
                 let Ok(json) = serde_json::from_str::<Value>(text) else { continue };
                 let place = config_map.place_of(&pointer::join("/data", key));
-                if let Some(dashboard) = Self::of(&json, place) {
+                if let Some(dashboard) = Self::from_json(&json, place) {
                     dashboards.push(dashboard);
                 }
             }
@@ -63,7 +63,7 @@ impl Dashboard {
     }
 
     /// Reads a dashboard, which may be wrapped as for Grafana's HTTP API. `None` for other JSON.
-    pub(crate) fn of(json: &Value, place: Place) -> Option<Self> {
+    pub(crate) fn from_json(json: &Value, place: Place) -> Option<Self> {
         let json = json.get("dashboard").unwrap_or(json);
         if !json["panels"].is_array() {
             return None;
@@ -120,10 +120,10 @@ impl Dashboard {
 
 /// Drops the matchers whose value Grafana fills in from a query.
 fn without_unset_variables(mut selector: Selector) -> Selector {
-    selector.matchers.retain(|matcher| match &matcher.asks {
-        Asks::Equal(value) => !value.contains(UNSET),
-        Asks::Like(pattern) => !pattern.as_str().contains(UNSET),
-        Asks::Unequal(_) | Asks::Unlike(_) => true,
+    selector.matchers.retain(|matcher| match &matcher.condition {
+        LabelCondition::Equal(value) => !value.contains(UNSET),
+        LabelCondition::Like(pattern) => !pattern.as_str().contains(UNSET),
+        LabelCondition::Unequal(_) | LabelCondition::Unlike(_) => true,
     });
     selector
 }
@@ -246,13 +246,13 @@ mod tests {
     fn a_variable_without_a_value_matches_any_series() {
         let panel = json!({ "targets": [{ "expr": "redis_up{pod=~\"${pod}\",job=\"a\"}" }] });
         let json = json!({ "dashboard": { "templating": { "list": [{ "name": "pod" }] }, "panels": [panel] } });
-        let (_, selector) = Dashboard::of(&json, Place::default())
+        let (_, selector) = Dashboard::from_json(&json, Place::default())
             .expect("a dashboard")
             .selectors()
             .expect("queries")
             .remove(0);
         let finds = |job| {
-            selector.finds(&crate::scenario::monitoring::Sample::made(
+            selector.finds(&crate::scenario::monitoring::Sample::synthetic(
                 "redis_up",
                 &[("pod", "redis-0"), ("job", job)],
             ))

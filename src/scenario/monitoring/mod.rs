@@ -11,15 +11,17 @@ mod rules;
 mod silence;
 mod stated;
 
-pub(crate) use course::Value;
-pub use course::{Course, Measure, Trouble};
+pub(crate) use course::SeriesValue;
+pub use course::{AlertSimulation, Course, Measure, SimulatedFailure, Trouble};
 pub use dashboard::{Dashboard, Panel};
+pub(crate) use monitor::{has_monitor_without_exporter, monitors_other_targets};
 pub use monitor::{monitored, target};
-pub(crate) use monitor::{scrapes_more_than, selects_more_than};
 pub use promql::Selector;
-pub use promtool::{Expected, Otherwise, Promtool, PromtoolError};
+pub use promtool::{AlertExpectation, AlertMismatch, Expected, Otherwise, Promtool, PromtoolError};
 pub use query::{Labels, Sample};
 pub use rules::Rule;
 pub(crate) use rules::has_rules;
-pub(crate) use silence::{Blame, at_latest, why_early, why_silent, wrong_labels};
-pub(crate) use stated::Inputs;
+pub(crate) use silence::{
+    AlertMistake, why_early, why_silent, with_worst_case_delays, wrong_labels,
+};
+pub(crate) use stated::AlertInputs;

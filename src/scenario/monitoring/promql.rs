@@ -32,12 +32,12 @@ pub struct Selector {
 #[derive(Clone, Debug)]
 pub(super) struct Matcher {
     pub(super) label: String,
-    pub(super) asks: Asks,
+    pub(super) condition: LabelCondition,
 }
 
 /// How a label's value is compared.
 #[derive(Clone, Debug)]
-pub(super) enum Asks {
+pub(super) enum LabelCondition {
     /// `=`
     Equal(String),
     /// `!=`
@@ -48,8 +48,8 @@ pub(super) enum Asks {
     Unlike(Regex),
 }
 
-impl Asks {
-    pub(super) fn holds(&self, value: &str) -> bool {
+impl LabelCondition {
+    pub(super) fn accepts(&self, value: &str) -> bool {
         match self {
             Self::Equal(wanted) => value == wanted,
             Self::Unequal(other) => value != other,
@@ -307,13 +307,13 @@ impl<'q> QueryParser<'q> {
         let label = if is_quoted { self.string()? } else { self.eat_name().to_owned() };
 
         let comparison = if self.eat("=~") {
-            Asks::Like(self.pattern()?)
+            LabelCondition::Like(self.pattern()?)
         } else if self.eat("!~") {
-            Asks::Unlike(self.pattern()?)
+            LabelCondition::Unlike(self.pattern()?)
         } else if self.eat("!=") {
-            Asks::Unequal(self.string()?)
+            LabelCondition::Unequal(self.string()?)
         } else if self.eat("=") {
-            Asks::Equal(self.string()?)
+            LabelCondition::Equal(self.string()?)
         } else if is_quoted {
             return Ok(SelectorItem::Name(label));
         } else {
@@ -323,7 +323,7 @@ impl<'q> QueryParser<'q> {
         if label.is_empty() {
             return Err(self.expected("a label"));
         }
-        Ok(SelectorItem::Matcher(Matcher { label, asks: comparison }))
+        Ok(SelectorItem::Matcher(Matcher { label, condition: comparison }))
     }
 
     /// A regular expression in quotes. As in Prometheus, it must match the whole value.

@@ -1,6 +1,6 @@
 //! Runs promtool, the command-line tool of Prometheus, to validate queries and to test alert rules.
 
-use super::{Course, Rule, rules};
+use super::{AlertSimulation, Rule, rules};
 use serde_json::{Value, json};
 use std::{fs, io, path::PathBuf, process::Stdio, time::Duration};
 
@@ -16,21 +16,27 @@ pub struct Promtool(PathBuf);
 
 /// The expected behaviour of the alerts in a simulation. Times count from its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
+pub enum AlertExpectation {
     /// No alert fires until this time.
     Silence(Duration),
     /// At least one alert fires by this time.
     Alarm(Duration),
 }
 
+/// The released name.
+pub use self::AlertExpectation as Expected;
+
 /// The reason why the alerts did not behave as expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Otherwise {
+pub enum AlertMismatch {
     /// Prometheus would not load the rules. Holds its error message.
     Refused(String),
     /// The result that promtool got instead: `{alertname="RedisDown"} 1E+00`, or `nil`.
     Seen(String),
 }
+
+/// The released name.
+pub use self::AlertMismatch as Otherwise;
 
 /// Promtool gave no result.
 #[derive(Debug, thiserror::Error)]
@@ -85,10 +91,10 @@ impl Promtool {
     pub async fn test(
         &self,
         rules: &[Rule],
-        course: &Course,
-        expected: Expected,
-    ) -> Result<Result<(), Otherwise>, PromtoolError> {
-        let rules_file = rules::file(rules, course);
+        course: &AlertSimulation,
+        expected: AlertExpectation,
+    ) -> Result<Result<(), AlertMismatch>, PromtoolError> {
+        let rules_file = rules::promtool_rule_file(rules, course);
         let test_file = unit_test(course, expected);
         let files = [(RULES_FILE, &rules_file), (TEST_FILE, &test_file)];
         let Err(output) = self.run(&["test", "rules", TEST_FILE], &files).await? else {
@@ -97,14 +103,14 @@ impl Promtool {
 
         // The test also fails if the rules do not load.
         if let Err(message) = self.check_rules(&rules_file).await? {
-            return Ok(Err(Otherwise::Refused(message)));
+            return Ok(Err(AlertMismatch::Refused(message)));
         }
 
         let actual = match output.rsplit_once("got: ") {
             Some((_, actual)) => actual.trim(),
             None => output.as_str(),
         };
-        Ok(Err(Otherwise::Seen(actual.to_owned())))
+        Ok(Err(AlertMismatch::Seen(actual.to_owned())))
     }
 
     async fn check_rules(&self, rules_file: &Value) -> Result<Result<(), String>, PromtoolError> {
@@ -142,21 +148,21 @@ impl Promtool {
 
 /// Builds the input of `promtool test rules`. At the expected time, it queries which alerts have
 /// fired.
-fn unit_test(course: &Course, expected: Expected) -> Value {
-    let (Expected::Silence(end) | Expected::Alarm(end)) = expected;
+fn unit_test(course: &AlertSimulation, expected: AlertExpectation) -> Value {
+    let (AlertExpectation::Silence(end) | AlertExpectation::Alarm(end)) = expected;
     let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
     let fired = format!(
         "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))"
     );
     let (query, samples) = match expected {
-        Expected::Silence(_) => (fired, json!([])),
-        Expected::Alarm(_) => {
+        AlertExpectation::Silence(_) => (fired, json!([])),
+        AlertExpectation::Alarm(_) => {
             (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
         }
     };
 
     let eval_time = format!("{}s", end.as_secs());
-    let interval = format!("{}s", Course::STEP.as_secs());
+    let interval = format!("{}s", AlertSimulation::STEP.as_secs());
     let input_series: Vec<Value> = course
         .values()
         .map(|(series, values)| json!({ "series": series, "values": values }))
@@ -177,10 +183,10 @@ mod tests {
     use super::*;
     use crate::{
         manifest::ManifestSet,
-        scenario::monitoring::{Labels, Trouble},
+        scenario::monitoring::{Labels, SimulatedFailure},
     };
 
-    async fn tested(alert: &str, expected: Expected) -> Result<(), Otherwise> {
+    async fn tested(alert: &str, expected: AlertExpectation) -> Result<(), AlertMismatch> {
         let object = json!({
             "apiVersion": "monitoring.coreos.com/v1", "kind": "PrometheusRule", "metadata": { "name": "a" },
             "spec": { "groups": [{ "name": "a", "rules": [
@@ -192,7 +198,7 @@ mod tests {
         let rules =
             Rule::all(&ManifestSet::parse(&object.to_string(), "a.json").expect("manifests"))
                 .expect("rules");
-        let course = Course::into_trouble(&[Labels::new()], Trouble::Silent);
+        let course = AlertSimulation::into_trouble(&[Labels::new()], SimulatedFailure::Silent);
         Promtool::find()
             .expect("promtool")
             .test(&rules, &course, expected)
@@ -202,14 +208,18 @@ mod tests {
 
     #[tokio::test]
     async fn an_alert_is_silent_until_it_is_due() {
-        let due = Course::CHANGE + Duration::from_secs(300);
-        assert_eq!(tested("down", Expected::Silence(due - Course::STEP)).await, Ok(()));
-        assert_eq!(tested("down", Expected::Alarm(due)).await, Ok(()));
+        let due = AlertSimulation::CHANGE + Duration::from_secs(300);
         assert_eq!(
-            tested("down", Expected::Alarm(due - Course::STEP)).await,
-            Err(Otherwise::Seen("nil".into()))
+            tested("down", AlertExpectation::Silence(due - AlertSimulation::STEP)).await,
+            Ok(())
         );
-        let Err(Otherwise::Seen(seen)) = tested("down", Expected::Silence(due)).await else {
+        assert_eq!(tested("down", AlertExpectation::Alarm(due)).await, Ok(()));
+        assert_eq!(
+            tested("down", AlertExpectation::Alarm(due - AlertSimulation::STEP)).await,
+            Err(AlertMismatch::Seen("nil".into()))
+        );
+        let Err(AlertMismatch::Seen(seen)) = tested("down", AlertExpectation::Silence(due)).await
+        else {
             panic!("it fires")
         };
         assert!(seen.contains("alertname=\"Down\""), "{seen}");
@@ -217,9 +227,10 @@ mod tests {
 
     #[tokio::test]
     async fn what_prometheus_would_not_load_is_reported_in_its_words() {
-        let refused = tested("{{ $labels.pod", Expected::Silence(Course::CHANGE)).await;
+        let refused =
+            tested("{{ $labels.pod", AlertExpectation::Silence(AlertSimulation::CHANGE)).await;
         assert!(
-            matches!(&refused, Err(Otherwise::Refused(words)) if words.contains("template")),
+            matches!(&refused, Err(AlertMismatch::Refused(words)) if words.contains("template")),
             "{refused:?}"
         );
         let promtool = Promtool::find().expect("promtool");

@@ -1,6 +1,6 @@
 //! Parses the series of a Prometheus scrape, and matches selectors against them.
 
-use super::promql::{Asks, Selector};
+use super::promql::{LabelCondition, Selector};
 use std::{collections::BTreeMap, fmt};
 
 /// The labels of a target, as Prometheus attaches them.
@@ -27,7 +27,7 @@ impl Selector {
         }
         for matcher in &self.matchers {
             if matcher.label == NAME_LABEL
-                && let Asks::Equal(name) = &matcher.asks
+                && let LabelCondition::Equal(name) = &matcher.condition
             {
                 return name;
             }
@@ -40,7 +40,10 @@ impl Selector {
     pub fn finds(&self, sample: &Sample) -> bool {
         let name_matches = self.name.is_empty() || self.name == sample.name();
         name_matches
-            && self.matchers.iter().all(|matcher| matcher.asks.holds(sample.label(&matcher.label)))
+            && self
+                .matchers
+                .iter()
+                .all(|matcher| matcher.condition.accepts(sample.label(&matcher.label)))
     }
 
     /// Finds the series of the selected metric that comes closest to matching. Returns its labels
@@ -63,7 +66,7 @@ impl Selector {
         let mut mismatches = Vec::new();
         for matcher in &self.matchers {
             let value = sample.label(&matcher.label);
-            if !matcher.asks.holds(value) {
+            if !matcher.condition.accepts(value) {
                 mismatches.push((matcher.label.as_str(), value));
             }
         }
@@ -111,12 +114,12 @@ impl Sample {
         };
         let (series, rest) = line.split_at(series_end);
         let value: f64 = rest.split_whitespace().next()?.parse().ok()?;
-        Some(Self { value, ..Self::named(series)? })
+        Some(Self { value, ..Self::parse_series(series)? })
     }
 
     /// Parses a metric name with exact labels, such as `jobs{queue="mail"}`. `None` for any other
     /// query.
-    pub(crate) fn named(series: &str) -> Option<Self> {
+    pub(crate) fn parse_series(series: &str) -> Option<Self> {
         let selectors = Selector::of(series).ok()?;
         let [selector] = <[Selector; 1]>::try_from(selectors).ok()?;
         let is_whole_query = selector.text.trim() == series.trim();
@@ -126,14 +129,14 @@ impl Sample {
 
         let mut labels = Labels::from([(NAME_LABEL.to_owned(), selector.name)]);
         for matcher in selector.matchers {
-            let Asks::Equal(value) = matcher.asks else { return None };
+            let LabelCondition::Equal(value) = matcher.condition else { return None };
             labels.insert(matcher.label, value);
         }
         Some(Self { labels, value: 0.0 })
     }
 
     /// Creates a series that was not scraped. Its value is 0.
-    pub(super) fn made(name: &str, labels: &[(&str, &str)]) -> Self {
+    pub(super) fn synthetic(name: &str, labels: &[(&str, &str)]) -> Self {
         let mut labels: Labels =
             labels.iter().map(|&(label, value)| (label.to_owned(), value.to_owned())).collect();
         labels.insert(NAME_LABEL.to_owned(), name.to_owned());
@@ -210,9 +213,9 @@ mod tests {
         #[test]
         fn a_series_is_a_name_with_labels_and_no_other_query(name in "m[a-z_:0-9]{0,9}_x", label in "[a-z]{1,5}", value in "[ -~]{0,9}") {
             let text = format!("{name}{{{label}={value:?}}}");
-            proptest::prop_assert_eq!(Sample::named(&text).map(|series| series.to_string()), Some(text.clone()));
+            proptest::prop_assert_eq!(Sample::parse_series(&text).map(|series| series.to_string()), Some(text.clone()));
             for other in [format!("{text} > 1"), format!("rate({text}[5m])"), format!("{name}{{{label}!='a'}}"), format!("{{{label}='a'}}")] {
-                proptest::prop_assert_eq!(Sample::named(&other), None);
+                proptest::prop_assert_eq!(Sample::parse_series(&other), None);
             }
         }
     }

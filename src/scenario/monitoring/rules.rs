@@ -2,7 +2,7 @@
 //!
 //! Rules are in PrometheusRule objects, or in rule files for Prometheus that ConfigMaps hold.
 
-use super::{Course, Sample, Selector};
+use super::{AlertSimulation, Sample, Selector};
 use crate::{
     manifest,
     manifest::{ManifestSet, Object, Place, json::list, pointer},
@@ -99,7 +99,7 @@ impl Rule {
     }
 
     /// Returns a copy of an alert with this `for`.
-    pub(super) fn pending_for(&self, seconds: u64) -> Self {
+    pub(super) fn with_pending_seconds(&self, seconds: u64) -> Self {
         let mut rule = self.clone();
         rule.json["for"] = json!(format!("{seconds}s"));
         rule
@@ -204,7 +204,7 @@ fn rule_files(config_map: &Object) -> Vec<RuleGroups> {
 /// rules would react to series that are missing only from the simulation.
 ///
 /// All rules are in one group, so that each sees what the earlier ones have recorded.
-pub(super) fn file(rules: &[Rule], course: &Course) -> Value {
+pub(super) fn promtool_rule_file(rules: &[Rule], course: &AlertSimulation) -> Value {
     let mut included: Vec<&Value> = Vec::new();
     for rule in rules {
         if rule.selectors.iter().any(|selector| has_input(selector, rules, course)) {
@@ -215,7 +215,7 @@ pub(super) fn file(rules: &[Rule], course: &Course) -> Value {
 }
 
 /// Whether a selector names a recorded metric, or matches a simulated series.
-fn has_input(selector: &Selector, rules: &[Rule], course: &Course) -> bool {
+fn has_input(selector: &Selector, rules: &[Rule], course: &AlertSimulation) -> bool {
     let is_recorded = rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
     is_recorded || course.series().any(|series| selector.finds(series))
 }

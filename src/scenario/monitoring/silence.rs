@@ -3,13 +3,13 @@
 //! The cause may be a label matcher that selects no series, a `for` or an `interval` that is too
 //! long, a wrong `expr`, or a metric that no alert reads.
 
-use super::{Course, Rule, Sample, Selector};
+use super::{AlertSimulation, Rule, Sample, Selector};
 use crate::manifest::Place;
 use std::{collections::BTreeSet, time::Duration};
 
 /// One mistake in the alert rules, and how to correct it.
 #[derive(Debug)]
-pub(crate) struct Blame {
+pub(crate) struct AlertMistake {
     pub(crate) title: String,
     pub(crate) text: String,
     /// The suggested fix, if one is known.
@@ -17,9 +17,9 @@ pub(crate) struct Blame {
     pub(crate) place: Option<Place>,
 }
 
-impl Blame {
+impl AlertMistake {
     /// Describes an alert that fires when it should not.
-    pub(crate) fn of_firing(alert: &Rule, change: Option<String>) -> Self {
+    pub(crate) fn for_false_alarm(alert: &Rule, change: Option<String>) -> Self {
         Self {
             title: format!("the alert {} fires when it should not", alert.name),
             text: format!("an alert fires: {}", alert.name),
@@ -46,7 +46,7 @@ pub(crate) fn wrong_labels<'s>(
     place: &Place,
     selector: &Selector,
     series: impl Iterator<Item = &'s Sample>,
-) -> Vec<Blame> {
+) -> Vec<AlertMistake> {
     let mut mistakes = Vec::new();
     for (label, value) in selector.missed_labels(series) {
         let (actual, change) = match (label, value) {
@@ -64,7 +64,7 @@ pub(crate) fn wrong_labels<'s>(
                 format!("In {owner}, let the matcher for `{label}` accept {value:?}."),
             ),
         };
-        mistakes.push(Blame {
+        mistakes.push(AlertMistake {
             title: format!("the matcher for `{label}` in {owner} selects no series"),
             text: format!("`{selector}` of {owner} misses the series, which has {actual}"),
             change: Some(change),
@@ -97,11 +97,11 @@ fn reads_metric(rule: &Rule, name: &str) -> bool {
 
 /// Returns the rules with each alert's `for` extended to the worst case: a change that comes just
 /// after its groups were evaluated.
-pub(crate) fn at_latest(rules: &[Rule]) -> Vec<Rule> {
+pub(crate) fn with_worst_case_delays(rules: &[Rule]) -> Vec<Rule> {
     rules
         .iter()
         .map(|rule| match worst_case_delay(rule, rules) {
-            Some(seconds) => rule.pending_for(seconds),
+            Some(seconds) => rule.with_pending_seconds(seconds),
             None => rule.clone(),
         })
         .collect()
@@ -130,10 +130,10 @@ fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
 /// messages, and `longest_for` is the longest `for` that would fire in time.
 pub(crate) fn why_silent(
     rules: &[Rule],
-    course: &Course,
+    course: &AlertSimulation,
     situation: &str,
     longest_for: Duration,
-) -> Vec<Blame> {
+) -> Vec<AlertMistake> {
     let mut mistakes = Vec::new();
     for alert in rules.iter().filter(|rule| rule.is_alert) {
         let chain = with_recordings(alert, rules);
@@ -148,7 +148,7 @@ pub(crate) fn why_silent(
         }
         if alert_mistakes.is_empty() {
             let reason = format!("its `expr` is not true in time at {situation}");
-            alert_mistakes.push(Blame::for_late_alert(alert, &reason, missing_rate(&chain)));
+            alert_mistakes.push(AlertMistake::for_late_alert(alert, &reason, missing_rate(&chain)));
         }
         mistakes.extend(alert_mistakes);
     }
@@ -162,14 +162,14 @@ pub(crate) fn why_silent(
 }
 
 /// Whether the selector names a metric that gets a new value, regardless of its labels.
-fn names_changed_metric(selector: &Selector, course: &Course) -> bool {
-    course.with_new_value().any(|series| series.name() == selector.name())
+fn names_changed_metric(selector: &Selector, course: &AlertSimulation) -> bool {
+    course.series_with_new_value().any(|series| series.name() == selector.name())
 }
 
 /// Reports the wrong matchers of an alert and its recording rules.
-fn wrong_labels_in_chain(chain: &[&Rule], course: &Course) -> Vec<Blame> {
+fn wrong_labels_in_chain(chain: &[&Rule], course: &AlertSimulation) -> Vec<AlertMistake> {
     let reads_changed_series =
-        course.with_new_value().any(|series| chain.iter().any(|rule| rule.reads(series)));
+        course.series_with_new_value().any(|series| chain.iter().any(|rule| rule.reads(series)));
 
     let mut mistakes = Vec::new();
     for rule in chain {
@@ -177,7 +177,7 @@ fn wrong_labels_in_chain(chain: &[&Rule], course: &Course) -> Vec<Blame> {
             // If the rules miss every series that changes, matching an unchanged one does not help.
             let must_match_change = !reads_changed_series && names_changed_metric(selector, course);
             let series: Vec<&Sample> = if must_match_change {
-                course.with_new_value().collect()
+                course.series_with_new_value().collect()
             } else {
                 course.series().collect()
             };
@@ -188,14 +188,14 @@ fn wrong_labels_in_chain(chain: &[&Rule], course: &Course) -> Vec<Blame> {
 }
 
 /// Reports an alert whose `for`, or else whose `interval`, makes it fire too late.
-fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Blame> {
+fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<AlertMistake> {
     if let Some((written, pending)) = alert.pending()
         && pending > longest_for
     {
         let reason = format!("it waits for {written}");
         let minutes = longest_for.as_secs() / 60;
         let change = format!("Lower the `for` of {} to {minutes}m.", alert.name);
-        return Some(Blame::for_late_alert(alert, &reason, Some(change)));
+        return Some(AlertMistake::for_late_alert(alert, &reason, Some(change)));
     }
 
     let seconds = worst_case_delay(alert, rules)?;
@@ -204,7 +204,7 @@ fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<Blame
     }
     let reason = format!("with the `interval` of its rules, it can take {seconds} s");
     let change = format!("Lower the `interval` of the groups that evaluate {}.", alert.name);
-    Some(Blame::for_late_alert(alert, &reason, Some(change)))
+    Some(AlertMistake::for_late_alert(alert, &reason, Some(change)))
 }
 
 /// Returns the fix for an alert that divides counters without `rate`. Any other wrong `expr` has
@@ -231,10 +231,14 @@ fn is_ratio_of_counters(rule: &Rule) -> bool {
 }
 
 /// Reports that no alert reads a metric that shows the change. `None` if no series shows it.
-fn missing_alert(rules: &[Rule], course: &Course, situation: &str) -> Option<Blame> {
-    let first_changed = course.with_new_value().next()?;
+fn missing_alert(
+    rules: &[Rule],
+    course: &AlertSimulation,
+    situation: &str,
+) -> Option<AlertMistake> {
+    let first_changed = course.series_with_new_value().next()?;
     let signal = course
-        .with_new_value()
+        .series_with_new_value()
         .find(|series| course.falls_to_zero(series))
         .unwrap_or(first_changed);
 
@@ -255,10 +259,10 @@ fn missing_alert(rules: &[Rule], course: &Course, situation: &str) -> Option<Bla
     {
         let reason = "without a scrape `redis_up` has no value, and only `up` shows that";
         let change = format!("Add `or {query}` to the `expr` of {}.", alert.name);
-        return Some(Blame::for_late_alert(alert, reason, Some(change)));
+        return Some(AlertMistake::for_late_alert(alert, reason, Some(change)));
     }
 
-    Some(Blame {
+    Some(AlertMistake {
         title: format!("no alert reads `{metric}`"),
         text: format!("no alert reads `{metric}`, which shows {situation}"),
         change: Some(format!("Add an alert on `{query}`.")),
@@ -279,7 +283,7 @@ mod tests {
     use super::*;
     use crate::{
         manifest::ManifestSet,
-        scenario::monitoring::{Labels, Trouble},
+        scenario::monitoring::{Labels, SimulatedFailure},
     };
     use rstest::rstest;
     use serde_json::json;
@@ -294,20 +298,22 @@ mod tests {
     }
 
     #[rstest]
-    #[case::job("redis_up{job='x'} == 0", "1m", Trouble::Silent, &["In A, let the matcher for `job` accept \"m\"."])]
-    #[case::recorded("alive == 0", "1m", Trouble::Silent, &["In alive, let the matcher for `job` accept \"m\"."])]
-    #[case::two("redis_up{team=~'a|b'} == 0", "1m30s", Trouble::Silent, &["In A, remove the matcher for `team`.", "Lower the `for` of A to 1m."])]
-    #[case::threshold("redis_up < 0", "60s", Trouble::Silent, &[])]
-    #[case::gone("redis_up == 0", "1m", Trouble::Gone, &["Add `or up{job=\"m\"} == 0` to the `expr` of A."])]
-    #[case::none("redis_connected_clients > 9", "1m", Trouble::Silent, &["Add an alert on `redis_up == 0`."])]
+    #[case::job("redis_up{job='x'} == 0", "1m", SimulatedFailure::Silent, &["In A, let the matcher for `job` accept \"m\"."])]
+    #[case::recorded("alive == 0", "1m", SimulatedFailure::Silent, &["In alive, let the matcher for `job` accept \"m\"."])]
+    #[case::two("redis_up{team=~'a|b'} == 0", "1m30s", SimulatedFailure::Silent, &["In A, remove the matcher for `team`.", "Lower the `for` of A to 1m."])]
+    #[case::threshold("redis_up < 0", "60s", SimulatedFailure::Silent, &[])]
+    #[case::gone("redis_up == 0", "1m", SimulatedFailure::Gone, &["Add `or up{job=\"m\"} == 0` to the `expr` of A."])]
+    #[case::none("redis_connected_clients > 9", "1m", SimulatedFailure::Silent, &["Add an alert on `redis_up == 0`."])]
     fn the_change_is_for_the_term_that_fails(
         #[case] query: &str,
         #[case] pending: &str,
-        #[case] trouble: Trouble,
+        #[case] trouble: SimulatedFailure,
         #[case] expected: &[&str],
     ) {
-        let course =
-            Course::into_trouble(&[Labels::from([("job".to_owned(), "m".to_owned())])], trouble);
+        let course = AlertSimulation::into_trouble(
+            &[Labels::from([("job".to_owned(), "m".to_owned())])],
+            trouble,
+        );
         let blames = why_silent(&rules(query, pending), &course, "it", MINUTE);
         assert_eq!(
             blames.iter().filter_map(|blame| blame.change.as_deref()).collect::<Vec<_>>(),

@@ -2,11 +2,11 @@
 //!
 //! This shows which of the stated series an alert reads, and which other series it needs.
 
-use super::{Course, Rule, Sample, Selector, silence::with_recordings};
+use super::{AlertSimulation, Rule, Sample, Selector, silence::with_recordings};
 
 /// The selectors of an alert, including those of the recording rules that it uses.
 #[derive(Debug)]
-pub(crate) struct Inputs<'r> {
+pub(crate) struct AlertInputs<'r> {
     pub(crate) alert: &'r Rule,
     /// The selectors that match a stated series.
     pub(crate) found: Vec<&'r Selector>,
@@ -16,14 +16,14 @@ pub(crate) struct Inputs<'r> {
     fires_on_absence: bool,
 }
 
-impl<'r> Inputs<'r> {
+impl<'r> AlertInputs<'r> {
     /// Returns the inputs of each alert among the rules.
-    pub(crate) fn all(rules: &'r [Rule], course: &Course) -> Vec<Self> {
+    pub(crate) fn all(rules: &'r [Rule], course: &AlertSimulation) -> Vec<Self> {
         let alerts = rules.iter().filter(|rule| rule.is_alert);
         alerts.map(|alert| Self::for_alert(alert, rules, course)).collect()
     }
 
-    fn for_alert(alert: &'r Rule, rules: &'r [Rule], course: &Course) -> Self {
+    fn for_alert(alert: &'r Rule, rules: &'r [Rule], course: &AlertSimulation) -> Self {
         let used_rules = with_recordings(alert, rules);
 
         let mut found = Vec::new();
@@ -57,7 +57,7 @@ impl<'r> Inputs<'r> {
     }
 
     /// Whether only the stated series can make the alert fire.
-    pub(crate) fn fires_only_by_them(&self) -> bool {
+    pub(crate) fn fires_only_by_stated_series(&self) -> bool {
         let may_fire_on_missing_series = self.fires_on_absence && !self.missed.is_empty();
         !self.found.is_empty() && !may_fire_on_missing_series
     }
@@ -65,7 +65,7 @@ impl<'r> Inputs<'r> {
     /// Returns a selector for which the steps should have stated a value, but did not. They should
     /// have if they state another input of the alert, or if they only left out the selector's
     /// labels.
-    pub(crate) fn unstated(&self, course: &Course) -> Option<&'r Selector> {
+    pub(crate) fn unstated_selector(&self, course: &AlertSimulation) -> Option<&'r Selector> {
         let has_stated_input = !self.found.is_empty();
         self.missed
             .iter()
@@ -75,7 +75,7 @@ impl<'r> Inputs<'r> {
 }
 
 /// Whether the selector misses a stated series only because that series lacks some labels.
-fn only_lacks_labels(selector: &Selector, course: &Course) -> bool {
+fn only_lacks_labels(selector: &Selector, course: &AlertSimulation) -> bool {
     let labels = selector.missed_labels(course.series());
     !labels.is_empty() && labels.iter().all(|(_, value)| value.is_empty())
 }
@@ -100,21 +100,21 @@ mod tests {
         #[case] is_tried: bool,
         #[case] unstated: Option<&str>,
     ) {
-        let (mut set, mut course) = (ManifestSet::default(), Course::stated());
+        let (mut set, mut course) = (ManifestSet::default(), AlertSimulation::empty());
         let rules =
             json!([{ "record": "all_jobs", "expr": "sum(jobs)" }, { "alert": "A", "expr": query }]);
         set.add(json!({ "kind": "PrometheusRule", "spec": { "groups": [{ "rules": rules }] } }));
-        course.state(
-            Sample::named(series).expect("a series"),
-            crate::scenario::monitoring::Value::Is(6.0),
+        course.set_series(
+            Sample::parse_series(series).expect("a series"),
+            crate::scenario::monitoring::SeriesValue::Is(6.0),
             false,
         );
         let rules = Rule::all(&set).expect("rules");
-        let inputs = Inputs::all(&rules, &course).remove(0);
+        let inputs = AlertInputs::all(&rules, &course).remove(0);
         assert_eq!(
             (
-                inputs.fires_only_by_them(),
-                inputs.unstated(&course).map(ToString::to_string).as_deref()
+                inputs.fires_only_by_stated_series(),
+                inputs.unstated_selector(&course).map(ToString::to_string).as_deref()
             ),
             (is_tried, unstated)
         );

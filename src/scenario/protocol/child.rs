@@ -3,8 +3,8 @@
 //! The child is this same executable. Its standard output carries the messages of the protocol, and
 //! its standard error is its log.
 
-use super::{DecodeError, Message, Request, Results, TestOutcome, decode};
-use crate::{base::trust::Trust, report::inert, verdicts::Exit};
+use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
+use crate::{base::trust::Trust, report::escape_ci_commands, verdicts::Exit};
 use anyhow::Context as _;
 use futures::future::try_join;
 use nix::{
@@ -30,8 +30,8 @@ pub(crate) const PROGRAM: &str = "redis-conformance";
 const SHOWN_LOG_LINES: usize = 20;
 
 /// Describes one run of `verify` in a child process.
-pub(crate) struct Call<'a> {
-    pub(crate) request: Request,
+pub(crate) struct VerifyCommand<'a> {
+    pub(crate) request: RunRequest,
     /// Ordinary command-line arguments, which a user could pass too.
     pub(crate) arguments: &'a [String],
     /// The working directory of the child.
@@ -44,11 +44,11 @@ pub(crate) struct Call<'a> {
 
 /// The exit code and output of a child that has ended.
 #[derive(Debug, Default)]
-pub(crate) struct Ended {
+pub(crate) struct VerifyOutput {
     /// `None` if the child was killed, or if its exit code is not one of ours.
     pub(crate) exit: Option<Exit>,
     /// The results, and the reason for the exit code.
-    pub(crate) results: Option<(Results, String)>,
+    pub(crate) results: Option<(RunResults, String)>,
     pub(crate) report: Option<String>,
     /// The first error that the child sent.
     pub(crate) error: Option<String>,
@@ -56,28 +56,28 @@ pub(crate) struct Ended {
     log: Vec<String>,
 }
 
-impl Call<'_> {
+impl VerifyCommand<'_> {
     /// Runs the child to its end, and calls `on_test` as each test ends. Dropping the future kills
     /// the child.
     pub(crate) async fn run(
         self,
         mut on_test: impl FnMut(String, TestOutcome),
-    ) -> anyhow::Result<Ended> {
+    ) -> anyhow::Result<VerifyOutput> {
         let on_result = |message| {
-            if let Message::Test { name, outcome } = message {
+            if let RunMessage::Test { name, outcome } = message {
                 on_test(name, outcome);
             }
         };
         self.run_until(&CancellationToken::new(), on_result).await
     }
 
-    /// Runs the child, and calls `on_result` for each [`Message::Test`] and [`Message::Scenario`].
+    /// Runs the child, and calls `on_result` for each [`RunMessage::Test`] and [`RunMessage::Scenario`].
     /// If `stop` is cancelled, the child is interrupted and cleans up before this returns.
     pub(crate) async fn run_until(
         self,
         stop: &CancellationToken,
-        on_result: impl FnMut(Message),
-    ) -> anyhow::Result<Ended> {
+        on_result: impl FnMut(RunMessage),
+    ) -> anyhow::Result<VerifyOutput> {
         let executable = env::current_exe().context("this program cannot be started again")?;
         let request = self.request.argument().context("the request cannot be written")?;
 
@@ -97,14 +97,14 @@ async fn run_child(
     mut command: Command,
     shows_log: bool,
     stop: &CancellationToken,
-    mut on_result: impl FnMut(Message),
-) -> anyhow::Result<Ended> {
+    mut on_result: impl FnMut(RunMessage),
+) -> anyhow::Result<VerifyOutput> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().context("this program cannot be started again")?;
     let (stdout, stderr) =
         child.stdout.take().zip(child.stderr.take()).context("verify has no output")?;
 
-    let mut output = Ended::default();
+    let mut output = VerifyOutput::default();
     let mut stderr_lines = Vec::new();
     let read_stdout = for_each_line(stdout, |line| output.receive(line, shows_log, &mut on_result));
     let read_stderr = for_each_line(stderr, |line| {
@@ -154,29 +154,29 @@ async fn for_each_line(
 
 /// Writes a line of the child to our standard error.
 fn show(line: &str) {
-    if let Err(error) = writeln!(io::stderr(), "{}", inert(line)) {
+    if let Err(error) = writeln!(io::stderr(), "{}", escape_ci_commands(line)) {
         tracing::debug!(%error, "progress cannot be shown");
     }
 }
 
-impl Ended {
+impl VerifyOutput {
     /// Handles one line of the child's standard output.
     fn receive(
         &mut self,
         line: String,
         shows_log: bool,
-        on_result: &mut impl FnMut(Message),
+        on_result: &mut impl FnMut(RunMessage),
     ) -> anyhow::Result<()> {
         match decode(&line) {
-            Ok(Message::Waiting(text)) => show(&text),
-            Ok(message @ (Message::Test { .. } | Message::Scenario(_))) => on_result(message),
-            Ok(Message::Report(text)) => self.report = Some(text),
-            Ok(Message::Finished { results, reason }) => self.results = Some((results, reason)),
+            Ok(RunMessage::Waiting(text)) => show(&text),
+            Ok(message @ (RunMessage::Test { .. } | RunMessage::Scenario(_))) => on_result(message),
+            Ok(RunMessage::Report(text)) => self.report = Some(text),
+            Ok(RunMessage::Finished { results, reason }) => self.results = Some((results, reason)),
             // Later errors follow from the first.
-            Ok(Message::Failed(error)) => {
+            Ok(RunMessage::Failed(error)) => {
                 self.error.get_or_insert(error);
             }
-            Ok(Message::Accepted | Message::Remarks(_) | Message::Reply(_)) => {
+            Ok(RunMessage::Accepted | RunMessage::Remarks(_) | RunMessage::Reply(_)) => {
                 anyhow::bail!("verify takes its caller for a fixture")
             }
             // Steps written in Rust and `--report json=/dev/stdout` write here too.
@@ -215,7 +215,10 @@ mod tests {
     use super::*;
 
     /// A child that prints these lines and exits with 3.
-    async fn printing(stdout: &[String], stderr: &str) -> (anyhow::Result<Ended>, Vec<Message>) {
+    async fn printing(
+        stdout: &[String],
+        stderr: &str,
+    ) -> (anyhow::Result<VerifyOutput>, Vec<RunMessage>) {
         let (mut command, mut tests) = (Command::new("sh"), Vec::new());
         command.args(["-c", r#"printf '%s\n' "$@"; echo "$0" >&2; exit 3"#, stderr]).args(stdout);
         (
@@ -227,12 +230,14 @@ mod tests {
 
     #[tokio::test]
     async fn only_messages_decide_and_the_first_error_is_kept() {
-        let test =
-            Message::Test { name: "a".into(), outcome: TestOutcome::Passed { notes: Vec::new() } };
+        let test = RunMessage::Test {
+            name: "a".into(),
+            outcome: TestOutcome::Passed { notes: Vec::new() },
+        };
         let messages = [
             test,
-            Message::Failed("no disk\n  because: full".into()),
-            Message::Failed("later".into()),
+            RunMessage::Failed("no disk\n  because: full".into()),
+            RunMessage::Failed("later".into()),
         ];
         let lines: Vec<String> =
             messages.iter().map(|message| message.line().unwrap()).chain(["{}".into()]).collect();
@@ -242,7 +247,7 @@ mod tests {
             (ended.exit, ended.failure().as_str()),
             (Some(Exit::Unusable), "no disk\n  because: full")
         );
-        assert!(matches!(&tests[..], [Message::Test { name, .. }] if name == "a"), "{tests:?}");
+        assert!(matches!(&tests[..], [RunMessage::Test { name, .. }] if name == "a"), "{tests:?}");
     }
 
     #[tokio::test]
@@ -263,7 +268,7 @@ mod tests {
     async fn another_program_is_recognised(#[case] version: &str, #[case] words: &str) {
         let line =
             serde_json::json!({ "redis-conformance": version, "body": { "New": 1 } }).to_string();
-        assert!(line.parse::<Request>().unwrap_err().to_string().contains(words));
+        assert!(line.parse::<RunRequest>().unwrap_err().to_string().contains(words));
         assert!(printing(&[line], "").await.0.unwrap_err().to_string().contains(words));
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 /// A request to a running scenario. It does not implement `Debug`, because a step may contain a
 /// password.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum ScenarioRequest {
     /// Run these lines of Gherkin.
     Steps(String),
     /// Run `step`, which may prepare for the `later` steps. `None` stands for a step that the team
@@ -37,32 +37,32 @@ pub(crate) struct ParsedStep {
     pub(crate) table: Option<Vec<Vec<String>>>,
 }
 
-/// The reply to an [`Ask`] that succeeded.
+/// The reply to an [`ScenarioRequest`] that succeeded.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Reply {
+pub(crate) enum ScenarioReply {
     /// The steps passed. Holds their warnings, and the qualifiers that limit the pass.
     Done(Vec<String>),
-    Answers(Vec<Answered>),
+    Answers(Vec<RecordedAnswer>),
     Address(SocketAddr),
     Url(Hidden<String>),
 }
 
-/// The reason why an [`Ask`] failed. It contains no secrets.
+/// The reason why an [`ScenarioRequest`] failed. It contains no secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Refusal {
+pub(crate) struct ScenarioRequestError {
     pub(crate) text: String,
     /// Whether the manifests are at fault. If not, the failure gives no verdict.
     pub(crate) is_violation: bool,
 }
 
-pub(crate) type Replied = Result<Reply, Refusal>;
+pub(crate) type ReplyResult = Result<ScenarioReply, ScenarioRequestError>;
 
-/// An [`Ask`], and the channel for its reply.
-pub(crate) type Question = (Ask, oneshot::Sender<Replied>);
+/// An [`ScenarioRequest`], and the channel for its reply.
+pub(crate) type PendingRequest = (ScenarioRequest, oneshot::Sender<ReplyResult>);
 
 /// One answer to a request that a step has sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Answered {
+pub(crate) struct RecordedAnswer {
     pub(crate) text: Hidden<String>,
     pub(crate) json: Hidden<Option<Value>>,
     /// The HTTP status or the exit code.
@@ -82,7 +82,7 @@ impl<T> fmt::Debug for Hidden<T> {
     }
 }
 
-impl Refusal {
+impl ScenarioRequestError {
     /// Creates an error that says nothing about the manifests.
     pub(crate) fn no_verdict(text: impl Into<String>) -> Self {
         Self { text: text.into(), is_violation: false }
@@ -106,14 +106,14 @@ impl Refusal {
     }
 }
 
-impl Ask {
+impl ScenarioRequest {
     /// Encodes the request as one line, without the newline.
     pub(super) fn line(&self) -> serde_json::Result<String> {
         encode(self)
     }
 }
 
-impl FromStr for Ask {
+impl FromStr for ScenarioRequest {
     type Err = DecodeError;
 
     fn from_str(line: &str) -> Result<Self, DecodeError> {
@@ -122,7 +122,7 @@ impl FromStr for Ask {
 }
 
 /// Sends a reply. It is not an error if the receiver has stopped waiting.
-pub(crate) fn answer(reply_to: oneshot::Sender<Replied>, reply: Replied) {
+pub(crate) fn send_scenario_reply(reply_to: oneshot::Sender<ReplyResult>, reply: ReplyResult) {
     if reply_to.send(reply).is_err() {
         tracing::debug!("the reply is no longer awaited");
     }

@@ -2,8 +2,8 @@
 //! `fix`, test programs and fixtures.
 //!
 //! The request is one argument, so it follows the command into the node and into a container. The
-//! reply is one line of JSON on standard output for each [`Message`]. Both carry the version of the
-//! program that wrote them. A fixture then writes one line to standard input for each [`Ask`].
+//! reply is one line of JSON on standard output for each [`RunMessage`]. Both carry the version of the
+//! program that wrote them. A fixture then writes one line to standard input for each [`ScenarioRequest`].
 
 mod child;
 mod conversation;
@@ -12,15 +12,16 @@ mod request;
 mod served;
 
 use crate::base::build::VERSION;
-pub(crate) use child::{Call, Ended, PROGRAM};
+pub(crate) use child::{PROGRAM, VerifyCommand, VerifyOutput};
 pub(crate) use conversation::{
-    Answered, Ask, Hidden, ParsedStep, Question, Refusal, Replied, Reply, answer,
+    Hidden, ParsedStep, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply,
+    ScenarioRequest, ScenarioRequestError, send_scenario_reply,
 };
-pub(crate) use reply::{Message, Remark, RemarkKind, Results, TestOutcome};
-pub(crate) use request::{Comparison, Request, TestFilter};
+pub(crate) use reply::{Remark, RemarkKind, RunMessage, RunResults, TestOutcome};
+pub(crate) use request::{CompareOptions, RunRequest, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-pub(crate) use served::{EXAMPLE, Served};
+pub(crate) use served::{EXAMPLE, FixtureServer};
 
 /// Wraps each request and message with the version of the program that wrote it.
 ///

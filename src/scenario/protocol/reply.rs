@@ -2,7 +2,7 @@
 //!
 //! Each message is one line of JSON on standard output.
 
-use super::{DecodeError, conversation::Replied, decode, encode};
+use super::{DecodeError, conversation::ReplyResult, decode, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -13,7 +13,7 @@ use std::{
 
 /// One line of the reply.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Message {
+pub(crate) enum RunMessage {
     /// A progress line that says what a long run is waiting for.
     Waiting(String),
     /// All scenarios of a test have ended.
@@ -24,19 +24,19 @@ pub(crate) enum Message {
     /// The report, in the format of `--format`.
     Report(String),
     /// The final results of a comparison, and the reason for the exit code.
-    Finished { results: Results, reason: String },
+    Finished { results: RunResults, reason: String },
     /// Confirms to a fixture that its request was understood.
     Accepted,
     /// All remarks of the run so far. Sent to a fixture before each reply.
     Remarks(BTreeSet<String>),
     /// The reply to one request of a fixture.
-    Reply(Replied),
+    Reply(ReplyResult),
     /// The command failed. Holds the error with all its causes. This message may follow the
     /// results, if cleaning up failed.
     Failed(String),
 }
 
-impl Message {
+impl RunMessage {
     /// Encodes the message as one line, without the newline.
     pub(crate) fn line(&self) -> serde_json::Result<String> {
         encode(self)
@@ -48,7 +48,7 @@ impl Message {
     }
 }
 
-impl FromStr for Message {
+impl FromStr for RunMessage {
     type Err = DecodeError;
 
     fn from_str(line: &str) -> Result<Self, DecodeError> {
@@ -74,13 +74,13 @@ pub(crate) enum TestOutcome {
 
 /// The results of a run. Unlike in a [`Verdict`], each remark has a kind.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Results {
+pub(crate) struct RunResults {
     pub(crate) scenarios: Vec<ScenarioResult>,
     pub(crate) remarks: Vec<Remark>,
     pub(crate) interrupted: bool,
 }
 
-impl Results {
+impl RunResults {
     pub(crate) fn into_verdict(self) -> Verdict {
         let remarks = self.remarks.into_iter().map(|remark| remark.text).collect();
         Verdict {

@@ -19,10 +19,10 @@ const FLAG: &str = "--request=";
 const MAX_NAME_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub(crate) enum RunRequest {
     /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with
     /// the results.
-    Compare(Comparison),
+    Compare(CompareOptions),
     /// Test everything that the config file names. The outcome of each test is sent when it ends.
     Tests(TestFilter),
     /// Serve requests from standard input until it is closed. The steps that start the deployment
@@ -59,7 +59,7 @@ impl TestFilter {
 
 /// The options of a run that tests one side of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Comparison {
+pub(crate) struct CompareOptions {
     /// Replaces `uses` of the config file.
     pub(crate) uses: Option<BTreeMap<String, Use>>,
     /// The unchanged Redis workloads. Their events are skipped if there are other Redis workloads.
@@ -74,7 +74,7 @@ pub(crate) struct Comparison {
     pub(crate) scenarios: Option<BTreeSet<String>>,
 }
 
-impl Request {
+impl RunRequest {
     /// Encodes the request as a command-line argument.
     pub(super) fn argument(&self) -> serde_json::Result<String> {
         Ok(format!("{FLAG}{}", encode(self)?))
@@ -91,7 +91,7 @@ impl Request {
     }
 }
 
-impl FromStr for Request {
+impl FromStr for RunRequest {
     type Err = DecodeError;
 
     fn from_str(text: &str) -> Result<Self, DecodeError> {
@@ -109,6 +109,6 @@ mod tests {
             (0..10_000).map(|number| format!("local::deploy-{number}::pod-deleted")).collect();
         let filter = TestFilter::new(names[..count].to_vec(), names[count..].to_vec());
         assert!(filter.selects(&names[0]) && !filter.selects(&names[9_999]));
-        assert!(Request::Tests(filter).argument().unwrap().len() < 200);
+        assert!(RunRequest::Tests(filter).argument().unwrap().len() < 200);
     }
 }

@@ -4,11 +4,13 @@
 //! exits when its standard input is closed, so it also exits if the test is killed.
 
 use super::{
-    DecodeError, Message, Request, VERSION,
-    conversation::{Ask, Question, Refusal, Replied, answer},
+    DecodeError, RunMessage, RunRequest, VERSION,
+    conversation::{
+        PendingRequest, ReplyResult, ScenarioRequest, ScenarioRequestError, send_scenario_reply,
+    },
     decode,
 };
-use crate::{base::build, report::inert};
+use crate::{base::build, report::escape_ci_commands};
 use std::{
     collections::BTreeSet,
     ffi::{OsStr, OsString},
@@ -33,7 +35,7 @@ type SharedStdin = Arc<Mutex<Option<ChildStdin>>>;
 /// A handle to a child process that serves one deployment.
 ///
 /// Dropping it waits for the child to exit, so the sender of the requests must be dropped first.
-pub(crate) struct Served {
+pub(crate) struct FixtureServer {
     stdin: SharedStdin,
     thread: Option<JoinHandle<()>>,
 }
@@ -53,14 +55,14 @@ struct FixtureProcess {
     error: Option<String>,
 }
 
-impl Served {
+impl FixtureServer {
     /// Starts the child. `first_question` holds the steps that start the deployment.
     pub(crate) fn start(
         program: &OsStr,
         arguments: &[OsString],
-        first_question: Question,
-        questions: UnboundedReceiver<Question>,
-    ) -> Result<Self, Refusal> {
+        first_question: PendingRequest,
+        questions: UnboundedReceiver<PendingRequest>,
+    ) -> Result<Self, ScenarioRequestError> {
         let process = FixtureProcess::spawn(program, arguments)
             .map_err(|error| start_failure(program, &error))?;
         let stdin = Arc::clone(&process.stdin);
@@ -72,7 +74,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for FixtureServer {
     fn drop(&mut self) {
         close(&self.stdin);
         if let Some(thread) = self.thread.take()
@@ -86,7 +88,7 @@ impl Drop for Served {
 impl FixtureProcess {
     fn spawn(program: &OsStr, arguments: &[OsString]) -> io::Result<Self> {
         let mut command = Command::new(program);
-        command.arg("verify").arg(Request::Serve.argument()?).args(arguments);
+        command.arg("verify").arg(RunRequest::Serve.argument()?).args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // The child must survive a signal to the test's process group, or it could not clean up.
         command.process_group(0);
@@ -111,40 +113,46 @@ impl FixtureProcess {
     }
 
     /// Forwards each request and its reply until the channel is closed.
-    fn serve(mut self, first_question: Question, mut questions: UnboundedReceiver<Question>) {
+    fn serve(
+        mut self,
+        first_question: PendingRequest,
+        mut questions: UnboundedReceiver<PendingRequest>,
+    ) {
         let (first_request, reply_to) = first_question;
-        answer(reply_to, self.ask(&first_request));
+        send_scenario_reply(reply_to, self.ask(&first_request));
 
         while let Some((request, reply_to)) = questions.blocking_recv() {
-            answer(reply_to, self.ask(&request));
+            send_scenario_reply(reply_to, self.ask(&request));
         }
         self.finish();
     }
 
     /// Sends a request. Returns the reply, or the reason why the child exited without one.
-    fn ask(&mut self, request: &Ask) -> Replied {
-        let line = request.line().map_err(|error| Refusal::no_verdict(error.to_string()))? + "\n";
+    fn ask(&mut self, request: &ScenarioRequest) -> ReplyResult {
+        let line =
+            request.line().map_err(|error| ScenarioRequestError::no_verdict(error.to_string()))?
+                + "\n";
         if let Err(error) = write_if_open(&self.stdin, &line) {
             tracing::debug!(%error, "the program has ended, and its output says why");
         }
 
-        self.next_reply().unwrap_or_else(|| Err(Refusal::no_verdict(self.failure())))
+        self.next_reply().unwrap_or_else(|| Err(ScenarioRequestError::no_verdict(self.failure())))
     }
 
     /// Reads messages up to the next reply. Returns `None` if the output ends first.
-    fn next_reply(&mut self) -> Option<Replied> {
+    fn next_reply(&mut self) -> Option<ReplyResult> {
         for line in (&mut self.stdout).split(b'\n').map_while(Result::ok) {
             match decode(&String::from_utf8_lossy(&line)) {
-                Ok(Message::Accepted) => self.has_accepted = true,
-                Ok(Message::Remarks(remarks)) => {
+                Ok(RunMessage::Accepted) => self.has_accepted = true,
+                Ok(RunMessage::Remarks(remarks)) => {
                     for remark in remarks.difference(&self.shown_remarks) {
-                        eprintln!("note: {}", inert(remark));
+                        eprintln!("note: {}", escape_ci_commands(remark));
                     }
                     self.shown_remarks.extend(remarks);
                 }
-                Ok(Message::Reply(reply)) if self.has_accepted => return Some(reply),
+                Ok(RunMessage::Reply(reply)) if self.has_accepted => return Some(reply),
                 // Later errors follow from the first.
-                Ok(Message::Failed(error)) => {
+                Ok(RunMessage::Failed(error)) => {
                     self.error.get_or_insert(error);
                 }
                 Ok(_) | Err(DecodeError::Foreign) => {}
@@ -214,9 +222,9 @@ fn read_log(mut stderr: ChildStderr) -> String {
     }
 }
 
-fn start_failure(program: &OsStr, error: &io::Error) -> Refusal {
+fn start_failure(program: &OsStr, error: &io::Error) -> ScenarioRequestError {
     let name = program.display();
-    Refusal::no_verdict(format!(
+    ScenarioRequestError::no_verdict(format!(
         "the program {name} cannot be started: {error}\n{}",
         installation_hint()
     ))

@@ -92,7 +92,7 @@ fn add_citations(case: &Case, result: &mut ScenarioResult) {
     let (failed_step, _) = step_and_message(&result.outcome);
     for finding in &mut result.findings {
         let step = if finding.severity == Severity::Error { failed_step } else { "" };
-        let citation = guarantee.and_then(|guarantee| guarantee.citation_of(step));
+        let citation = guarantee.and_then(|guarantee| guarantee.citation_for_step(step));
         finding.citation = citation.map(Box::new);
     }
 }

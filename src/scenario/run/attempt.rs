@@ -3,14 +3,14 @@
 //! A case is retried if our own load may have caused its failure, or if it can get further on
 //! repaired manifests. A retry can excuse a slow time, but it never hides lost writes.
 
-use super::{Round, end::End, load::Throttle};
+use super::{Round, end::ScenarioEnd, load::Throttle};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     scenario::{
         case::Case,
         steps::{
             Circumstance, World,
-            survival::whole_run::{self, Writes},
+            survival::whole_run::{self, WritesOutcome},
         },
     },
     survival::Severity,
@@ -22,7 +22,7 @@ const RETRY_JOBS_DIVISOR: usize = 4;
 
 /// One run of a case.
 #[derive(Clone)]
-pub(super) struct Attempt {
+pub(super) struct CaseAttempt {
     /// The index of the case.
     pub(super) index: usize,
     /// The number of this attempt, starting at 1.
@@ -48,7 +48,7 @@ struct EarlierAttempts {
 /// The reason why the result of an attempt does not count, and how the case runs again.
 pub(super) enum Retry {
     /// The machine stalled or was overloaded. A case gets this retry only once.
-    WithFewerJobs { message: String, writes: Writes },
+    WithFewerJobs { message: String, writes: WritesOutcome },
     /// A time limit was exceeded while other scenarios ran.
     Alone { message: String, has_loss: bool },
     /// The manifests have a fault that is repaired in the next round's copy.
@@ -57,7 +57,7 @@ pub(super) enum Retry {
     WithoutExporter,
 }
 
-impl Attempt {
+impl CaseAttempt {
     pub(super) fn first(index: usize) -> Self {
         Self {
             index,
@@ -80,12 +80,12 @@ impl Attempt {
                 // The reason names the loss, because the retry may fail in another way. Its result
                 // then replaces this one.
                 next.reason = Some(match &writes {
-                    Writes::Lost(loss) if !message.contains(loss.as_str()) => {
+                    WritesOutcome::Lost(loss) if !message.contains(loss.as_str()) => {
                         format!("{message}; {loss}")
                     }
                     _ => message,
                 });
-                if let Writes::Unknown(doubt) = writes {
+                if let WritesOutcome::Unknown(doubt) = writes {
                     next.earlier.doubt = Some(doubt);
                 }
             }
@@ -126,7 +126,7 @@ impl Attempt {
     ///
     /// A retry excuses a slow time, but never a loss. If only an earlier attempt lost writes, that
     /// attempt's result counts, with the new outage time.
-    pub(super) fn keep_what_was_seen_earlier(&self, result: &mut ScenarioResult) {
+    pub(super) fn merge_earlier_attempts(&self, result: &mut ScenarioResult) {
         let has_failed = matches!(result.outcome, Outcome::Failed { .. });
         let has_loss = result.survival.as_ref().is_some_and(|event| event.loses());
         let is_bad_too = has_failed || has_loss;
@@ -153,11 +153,11 @@ impl Attempt {
 
     /// Returns the reason why the case must run again after this attempt, if there is one. The
     /// deployment must still be up.
-    pub(super) async fn retry(
+    pub(super) async fn needed_retry(
         &self,
         case: &Case,
         world: &mut World,
-        end: &End,
+        end: &ScenarioEnd,
         overload: Option<&str>,
     ) -> Option<Retry> {
         if self.reason.is_none()
@@ -197,14 +197,14 @@ fn restore_earlier_result(result: &mut ScenarioResult, earlier: &ScenarioResult)
 /// Qualifies a pass, because it is unknown whether an earlier attempt lost writes.
 fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
     let assumption = Assumption::new(
-        Kind::Repeated,
-        Effect::Narrows,
+        AssumptionKind::Repeated,
+        VerdictEffect::Narrows,
         "Redis in the first attempt",
         doubt.to_string(),
     );
     match &mut result.survival {
         Some(event) => event.details.doubt = Some(doubt),
-        None => result.qualify(vec![Qualifier::of(&assumption)]),
+        None => result.qualify(vec![Qualifier::from_assumption(&assumption)]),
     }
     result.assumed.push(assumption);
 }
@@ -212,7 +212,7 @@ fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
 impl Retry {
     /// Returns a retry if the machine stalled, or if an overload explains the failure better than
     /// the manifests do. `overload` describes the overload, if there was one.
-    fn after_load(end: &End, overload: Option<&str>) -> Option<Self> {
+    fn after_load(end: &ScenarioEnd, overload: Option<&str>) -> Option<Self> {
         let failure = end.failure.as_ref()?;
         let has_loss = failure.has_loss();
         let is_explained = has_loss || failure.cause().is_some() || !failure.findings().is_empty();
@@ -230,7 +230,8 @@ impl Retry {
             _ => return None,
         };
 
-        let writes = if has_loss { Writes::Lost(message.clone()) } else { Writes::Kept };
+        let writes =
+            if has_loss { WritesOutcome::Lost(message.clone()) } else { WritesOutcome::Kept };
         Some(Self::WithFewerJobs { message, writes })
     }
 
@@ -241,13 +242,15 @@ impl Retry {
         round: &Round<'_>,
         case: &Case,
         world: &World,
-        end: &mut End,
+        end: &mut ScenarioEnd,
     ) -> Self {
-        let Self::WithFewerJobs { message, writes: Writes::Kept } = self else { return self };
+        let Self::WithFewerJobs { message, writes: WritesOutcome::Kept } = self else {
+            return self;
+        };
 
         let max_loss = |redis: &str| (round.limits)(&case.subject.system.name, redis).max_loss;
         let writes = whole_run::check_writes(world, max_loss).await;
-        if let Writes::Lost(loss) = &writes
+        if let WritesOutcome::Lost(loss) = &writes
             && !message.contains(loss.as_str())
         {
             append_to_message(&mut end.outcome, loss);
@@ -256,7 +259,7 @@ impl Retry {
     }
 
     /// Returns the retry for a scenario that failed only because a step exceeded its time limit.
-    pub(super) fn after_late_step(end: &End) -> Option<Self> {
+    pub(super) fn after_late_step(end: &ScenarioEnd) -> Option<Self> {
         let Outcome::Failed { message, .. } = &end.outcome else { return None };
         Some(Self::Alone { message: message.clone(), has_loss: false })
     }
@@ -276,7 +279,7 @@ impl Retry {
 
     fn has_loss(&self) -> bool {
         match self {
-            Self::WithFewerJobs { writes, .. } => matches!(writes, Writes::Lost(_)),
+            Self::WithFewerJobs { writes, .. } => matches!(writes, WritesOutcome::Lost(_)),
             Self::Alone { has_loss, .. } => *has_loss,
             Self::OnRepairedCopy | Self::WithoutExporter => false,
         }
@@ -331,11 +334,11 @@ mod tests {
         #[case] mut repeated: ScenarioResult,
         #[case] down_ms: Option<u64>,
     ) {
-        let attempt = Attempt::first(0).next(
+        let attempt = CaseAttempt::first(0).next(
             Retry::Alone { message: "too long".into(), has_loss: true },
             &result(Fate::Loses, 9000),
         );
-        attempt.keep_what_was_seen_earlier(&mut repeated);
+        attempt.merge_earlier_attempts(&mut repeated);
         assert_eq!(
             repeated.survival.map(|event| (event.fate, event.down_ms)),
             Some((Fate::Loses, down_ms))
@@ -346,7 +349,7 @@ mod tests {
     fn a_repetition_after_a_stall_passes_only_if_nothing_was_lost(
         #[values(false, true)] has_loss: bool,
     ) {
-        let mut end = End::new(Outcome::Passed);
+        let mut end = ScenarioEnd::new(Outcome::Passed);
         let failure = if has_loss {
             Failure::violated("lost").with_loss()
         } else {
@@ -355,7 +358,7 @@ mod tests {
         end.fail(failure.stalled_if(Some("a stall".into())));
         let retry = Retry::after_load(&end, None).expect("it runs again");
         let mut repeated = result(Fate::Keeps, 700);
-        Attempt::first(0).next(retry, &without_verdict()).keep_what_was_seen_earlier(&mut repeated);
+        CaseAttempt::first(0).next(retry, &without_verdict()).merge_earlier_attempts(&mut repeated);
         assert_eq!(repeated.outcome == Outcome::Passed, !has_loss);
     }
 
@@ -363,31 +366,31 @@ mod tests {
     fn the_reason_for_a_repetition_names_the_loss() {
         let retry = Retry::WithFewerJobs {
             message: "a stall".into(),
-            writes: Writes::Lost("3 writes are lost".into()),
+            writes: WritesOutcome::Lost("3 writes are lost".into()),
         };
         assert_eq!(
-            Attempt::first(0).next(retry, &without_verdict()).reason.as_deref(),
+            CaseAttempt::first(0).next(retry, &without_verdict()).reason.as_deref(),
             Some("a stall; 3 writes are lost")
         );
     }
 
     #[test]
     fn a_repetition_after_unread_writes_holds_in_part_and_meets_no_requirement() {
-        let attempt = Attempt::first(0).next(
+        let attempt = CaseAttempt::first(0).next(
             Retry::WithFewerJobs {
                 message: String::new(),
-                writes: Writes::Unknown(Doubt::UnreadAttempt),
+                writes: WritesOutcome::Unknown(Doubt::UnreadAttempt),
             },
             &without_verdict(),
         );
         let mut scenario = ScenarioResult { survival: None, ..result(Fate::Keeps, 700) };
-        attempt.keep_what_was_seen_earlier(&mut scenario);
+        attempt.merge_earlier_attempts(&mut scenario);
         assert_eq!(scenario.not_asked().count(), 1);
 
         let mut verdict =
             Verdict::of_events([Survival::sample(Event::PodDeleted, Fate::Keeps, None)]);
-        attempt.keep_what_was_seen_earlier(&mut verdict.scenarios[0]);
-        assert_eq!(verdict.exit_with(false, &[Event::PodDeleted]).exit, Exit::Undecided);
+        attempt.merge_earlier_attempts(&mut verdict.scenarios[0]);
+        assert_eq!(verdict.exit_with_required(false, &[Event::PodDeleted]).exit, Exit::Undecided);
     }
 
     #[test]
@@ -395,10 +398,10 @@ mod tests {
         let findings =
             vec![Finding::warning("replica-cannot-log-in", String::new(), String::new(), None)];
         let late = ScenarioResult { findings, survival: None, ..result(Fate::Keeps, 9000) };
-        let attempt =
-            Attempt::first(0).next(Retry::Alone { message: String::new(), has_loss: false }, &late);
+        let attempt = CaseAttempt::first(0)
+            .next(Retry::Alone { message: String::new(), has_loss: false }, &late);
         for mut repeated in [result(Fate::Keeps, 700), late] {
-            attempt.keep_what_was_seen_earlier(&mut repeated);
+            attempt.merge_earlier_attempts(&mut repeated);
             assert_eq!(repeated.findings().len(), 1);
         }
     }
@@ -412,7 +415,7 @@ mod tests {
         #[case] failure: Failure,
         #[case] runs_again: bool,
     ) {
-        let mut end = End::new(Outcome::Passed);
+        let mut end = ScenarioEnd::new(Outcome::Passed);
         end.fail(failure);
         assert_eq!(Retry::after_load(&end, Some("overloaded")).is_some(), runs_again);
         assert!(Retry::after_load(&end, None).is_none());
@@ -421,14 +424,14 @@ mod tests {
     #[test]
     fn an_attempt_that_runs_alone_has_a_later_round() {
         let mut open = vec![
-            Attempt::first(0).next(
+            CaseAttempt::first(0).next(
                 Retry::Alone { message: String::new(), has_loss: false },
                 &result(Fate::Keeps, 0),
             ),
-            Attempt::first(1).next(Retry::OnRepairedCopy, &result(Fate::Keeps, 0)),
+            CaseAttempt::first(1).next(Retry::OnRepairedCopy, &result(Fate::Keeps, 0)),
         ];
         for expected in [(1, 40), (0, 1)] {
-            let round: Vec<_> = Attempt::take_round(&mut open)
+            let round: Vec<_> = CaseAttempt::take_round(&mut open)
                 .iter()
                 .map(|attempt| (attempt.index, attempt.jobs(40)))
                 .collect();

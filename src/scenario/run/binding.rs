@@ -4,17 +4,17 @@
 //! hide a built-in step.
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     plan::{
         built_in::BuiltIns,
         spec::{
-            Line, SpecError, System,
+            SpecError, StepLine, System,
             definitions::{self, Definition},
         },
     },
     scenario::{
         case::Case,
-        steps::{BoundStep, inspect, nearest, own::mistakes},
+        steps::{BoundStep, inspect, nearest_step, own::registration_errors},
     },
     verdicts::Outcome,
 };
@@ -29,22 +29,23 @@ pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
     }
 
     let first_unbound = bound.len();
-    let message = match definitions::of(&case.subject.system.documents, Root::CURRENT) {
-        Ok(definitions) => {
-            let problems = step_problems(case, &definitions).join("\n");
-            format!("{problems}\n`redis-conformance steps` lists the steps")
-        }
-        Err(error) => format!(
-            "{}: this step cannot run, and the features have changed: {error}",
-            scenario.lines(first_unbound)[0]
-        ),
-    };
-    Err(Outcome::Broken { step: scenario.written(first_unbound), message })
+    let message =
+        match definitions::read_definitions(&case.subject.system.documents, BaseFolder::CURRENT) {
+            Ok(definitions) => {
+                let problems = step_problems(case, &definitions).join("\n");
+                format!("{problems}\n`redis-conformance steps` lists the steps")
+            }
+            Err(error) => format!(
+                "{}: this step cannot run, and the features have changed: {error}",
+                scenario.lines(first_unbound)[0]
+            ),
+        };
+    Err(Outcome::Broken { step: scenario.step_as_written(first_unbound), message })
 }
 
 /// Returns `None` if the step is undefined, ambiguous or invalid.
 fn bind_step(step: &Step) -> Option<BoundStep> {
-    match BoundStep::of(step) {
+    match BoundStep::for_step(step) {
         Ok(Some(bound)) if inspect(step).is_ok() => Some(bound),
         _ => None,
     }
@@ -55,14 +56,14 @@ fn step_problems(case: &Case, definitions: &[Definition]) -> Vec<String> {
     let mut messages = Vec::new();
     for (index, step) in case.scenario.steps.iter().enumerate() {
         if let Err(problem) = needed_objects(step, case.subject.config.built_ins, definitions) {
-            messages.push(described(&case.scenario.lines(index), &problem));
+            messages.push(format_problem(&case.scenario.lines(index), &problem));
         }
     }
     messages
 }
 
 /// The kind and name of each object that a step needs, or the reason why the step cannot run.
-pub(super) type Needs = Result<Vec<(&'static str, String)>, String>;
+pub(super) type NeededObjects = Result<Vec<(&'static str, String)>, String>;
 
 /// Returns the objects that a step needs. For an undefined step, the error suggests the most
 /// similar built-in step or one of the team's `definitions`.
@@ -70,12 +71,12 @@ pub(super) fn needed_objects(
     step: &Step,
     built_ins: BuiltIns,
     definitions: &[Definition],
-) -> Needs {
-    match BoundStep::of(step) {
+) -> NeededObjects {
+    match BoundStep::for_step(step) {
         Ok(Some(_)) => inspect(step),
         Ok(None) => Err(format!(
             "this step is undefined; did you mean `{}`?",
-            nearest(step, built_ins, definitions)
+            nearest_step(step, built_ins, definitions)
         )),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
@@ -83,7 +84,7 @@ pub(super) fn needed_objects(
 
 /// Formats a problem like a backtrace: the innermost line with the problem, then the lines that use
 /// it. `lines` starts with the outermost line.
-pub(super) fn described(lines: &[Line], problem: &str) -> String {
+pub(super) fn format_problem(lines: &[StepLine], problem: &str) -> String {
     let Some((innermost, outer_lines)) = lines.split_last() else { return String::new() };
 
     let mut message = vec![format!("{innermost}: {problem}")];
@@ -103,25 +104,25 @@ pub(super) fn described(lines: &[Line], problem: &str) -> String {
 /// Fails if the features cannot be read again.
 pub(crate) fn hiding_definitions(
     system: &System,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Result<Vec<SpecError>, SpecError> {
-    let definitions = definitions::of(&system.documents, root)?;
+    let definitions = definitions::read_definitions(&system.documents, root)?;
     if definitions.is_empty() {
-        return Ok(mistakes(system));
+        return Ok(registration_errors(system));
     }
 
     let uses = uses_of_definitions(system, &definitions);
     let mut errors: Vec<SpecError> =
         definitions.iter().filter_map(|definition| hiding_error(definition, &uses)).collect();
-    errors.extend(mistakes(system));
+    errors.extend(registration_errors(system));
     Ok(errors)
 }
 
 /// Returns a sample use of each definition, followed by every line of a scenario that uses one.
-fn uses_of_definitions(system: &System, definitions: &[Definition]) -> Vec<Line> {
+fn uses_of_definitions(system: &System, definitions: &[Definition]) -> Vec<StepLine> {
     let mut uses = Vec::new();
     for definition in definitions {
-        uses.push(Line::of(&definition.sample(), &definition.place.file));
+        uses.push(StepLine::new(&definition.sample(), &definition.place.file));
     }
 
     let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
@@ -135,8 +136,8 @@ fn uses_of_definitions(system: &System, definitions: &[Definition]) -> Vec<Line>
 }
 
 /// Returns an error if one of the `uses` matches both this definition and a built-in step.
-fn hiding_error(definition: &Definition, uses: &[Line]) -> Option<SpecError> {
-    let Line { text, place, .. } = uses
+fn hiding_error(definition: &Definition, uses: &[StepLine]) -> Option<SpecError> {
+    let StepLine { text, place, .. } = uses
         .iter()
         .find(|line| definition.pattern.is_match(&line.text) && is_built_in(&line.text))?;
 
@@ -153,7 +154,7 @@ fn is_built_in(text: &str) -> bool {
     for step_type in [StepType::Given, StepType::When, StepType::Then] {
         let step =
             Step::builder().keyword(String::new()).ty(step_type).value(text.to_owned()).build();
-        let is_undefined = matches!(BoundStep::of(&step), Ok(None));
+        let is_undefined = matches!(BoundStep::for_step(&step), Ok(None));
         if !is_undefined {
             return true;
         }

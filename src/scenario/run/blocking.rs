@@ -3,11 +3,11 @@
 //! A scenario is blocked if another fault stopped it before it could test its own guarantee. For
 //! example, manifests that do not deploy block every scenario that needs a running Redis.
 
-use super::side_checks::Depth;
+use super::side_checks::ScenarioDepth;
 use crate::{
     plan::spec::Property,
     scenario::case::{Case, DEPLOYS, METRICS},
-    verdicts::{Outcome, ScenarioResult, step_and_message, without_names},
+    verdicts::{Outcome, ScenarioResult, mask_numbered_words, step_and_message},
 };
 use cucumber::gherkin::{Step, StepType};
 
@@ -62,7 +62,7 @@ fn is_blocked(case: &Case, result: &ScenarioResult, failures: &[FailedCase<'_>])
         return true;
     }
 
-    for other in failures.iter().filter(|other| other.result.ends_like(result)) {
+    for other in failures.iter().filter(|other| other.result.has_same_cause_as(result)) {
         let fails_other_guarantee = is_precondition && other.case.guarantee != case.guarantee;
         if ended_on_unchanged_manifests(other.case, other.result) || fails_other_guarantee {
             return true;
@@ -122,13 +122,15 @@ fn follows_from(deployment: &ScenarioResult, case: &Case, result: &ScenarioResul
 
     match &result.outcome {
         // A derived variant that does not start is skipped, because our change may be the cause.
-        Outcome::Skipped { reason } => without_names(reason).contains(&without_names(fault)),
+        Outcome::Skipped { reason } => {
+            mask_numbered_words(reason).contains(&mask_numbered_words(fault))
+        }
         // If the deployment does not start, a warning does not show an ignored recommendation.
         Outcome::Passed => {
             let has_own_finding = result.findings.iter().any(|finding| !finding.repaired_in_copy);
             has_own_finding
                 && result.guarantee == deployment.guarantee
-                && Depth::of(case) > Depth::Reads
+                && ScenarioDepth::from_case(case) > ScenarioDepth::Reads
         }
         // Only a step that waits for Redis itself asks the rules for the line at fault.
         Outcome::Failed { .. } => {
@@ -144,7 +146,7 @@ fn has_failed(result: &ScenarioResult) -> bool {
 }
 
 fn starts_a_variant(step: &Step) -> bool {
-    Property::StartsRedis.is_of(step) && !Property::TakesManifestsAsWritten.is_of(step)
+    Property::StartsRedis.applies_to(step) && !Property::TakesManifestsAsWritten.applies_to(step)
 }
 
 /// Returns the step at which the scenario ended, or `None` if no step has run.
@@ -154,7 +156,7 @@ fn last_step<'c>(case: &'c Case, result: &ScenarioResult) -> Option<&'c Step> {
 
 /// Whether the scenario ended in a step that only reads or deploys the manifests as they are.
 pub(super) fn ended_on_unchanged_manifests(case: &Case, result: &ScenarioResult) -> bool {
-    last_step(case, result).is_some_and(|step| Property::TakesManifestsAsWritten.is_of(step))
+    last_step(case, result).is_some_and(|step| Property::TakesManifestsAsWritten.applies_to(step))
 }
 
 /// Whether the scenario ended in a `Given` step.

@@ -5,16 +5,16 @@
 
 use super::{
     NOTHING_TO_CHANGE, Round, Runner, answer,
-    attempt::{Attempt, Retry},
+    attempt::{CaseAttempt, Retry},
     blocking,
-    end::End,
-    files, give_back_unused,
-    load::Meter,
-    tick,
+    end::ScenarioEnd,
+    files,
+    load::LoadMeter,
+    release_unused_environment, tick,
 };
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::{pause, watched},
     },
     plan::spec::Guarantee,
@@ -23,7 +23,7 @@ use crate::{
         evidence::{self, Evidence, EvidenceError},
     },
     scenario::{
-        case::{Case, Places},
+        case::{Case, Environments},
         steps::{Circumstance, Failure, World, recommendations, stage::assumed, survival::judge},
     },
     verdicts::{DEPARTS, Outcome, ScenarioResult},
@@ -50,12 +50,12 @@ enum Teardown<'r> {
 
 impl Runner {
     /// Runs one attempt. Returns its result, or `Err` with the attempt to make in a later round.
-    pub(super) async fn case(
+    pub(super) async fn run_case(
         &self,
-        attempt: &Attempt,
+        attempt: &CaseAttempt,
         case: &Case,
         round: &Round<'_>,
-    ) -> Result<ScenarioResult, Attempt> {
+    ) -> Result<ScenarioResult, CaseAttempt> {
         let places = &round.places;
         let index = attempt.index;
         if awaits_repair(case) {
@@ -63,7 +63,7 @@ impl Runner {
         }
 
         let began = Instant::now();
-        let load = Meter::start();
+        let load = LoadMeter::start();
         self.emit(Event::ScenarioStarted { index });
         let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
             Ok(evidence) => World::of(case.clone(), Arc::clone(places), evidence),
@@ -73,8 +73,8 @@ impl Runner {
         };
 
         // Find the outcome.
-        let mut end = self.steps(index, case, &mut world).await;
-        files::judge(case, &mut world, &mut end).await;
+        let mut end = self.run_steps(index, case, &mut world).await;
+        files::check_after_failed_start(case, &mut world, &mut end).await;
         self.confirm_pass(index, case, &mut world, &mut end).await;
         if let Some(limit) = judge::discard_if_limited(&mut world, &end.outcome).await {
             end.discard(limit);
@@ -93,11 +93,11 @@ impl Runner {
         require_mutation(case, &world, &mut end);
         let mut result = ScenarioResult {
             retried: attempt.reason.clone(),
-            ..self.result(case, end.outcome.clone(), began)
+            ..self.new_result(case, end.outcome.clone(), began)
         };
         complete_result(case, &mut world, end, &mut result);
         self.close_evidence(world.evidence(), &mut result).await;
-        attempt.keep_what_was_seen_earlier(&mut result);
+        attempt.merge_earlier_attempts(&mut result);
 
         if retry.is_none() && !self.cancel.is_cancelled() {
             retry = Retry::after_long_outage(round, &result);
@@ -110,20 +110,26 @@ impl Runner {
 
     /// If all steps have passed, runs the checks on the whole run. They may still fail the
     /// scenario.
-    async fn confirm_pass(&self, index: usize, case: &Case, world: &mut World, end: &mut End) {
+    async fn confirm_pass(
+        &self,
+        index: usize,
+        case: &Case,
+        world: &mut World,
+        end: &mut ScenarioEnd,
+    ) {
         if end.outcome != Outcome::Passed {
             return;
         }
 
         let earned = tokio::select! {
             biased;
-            earned = watched(self.waits_of(index), tick::earn(case, world)) => earned,
+            earned = watched(self.wait_reporter(index), tick::check_whole_run(case, world)) => earned,
             () = self.cancel.cancelled() => {
                 Err(Failure::skipped("interrupted after the last step"))
             }
         };
         match earned {
-            Ok(pass) => end.tick = pass,
+            Ok(pass) => end.pass = pass,
             Err(failure) => end.fail(failure),
         }
     }
@@ -132,17 +138,17 @@ impl Runner {
     /// must still be up.
     async fn find_retry(
         &self,
-        attempt: &Attempt,
+        attempt: &CaseAttempt,
         case: &Case,
         round: &Round<'_>,
-        load: &Meter,
+        load: &LoadMeter,
         world: &mut World,
-        end: &mut End,
+        end: &mut ScenarioEnd,
     ) -> Option<Retry> {
         // A mutant is meant to fail, and its baseline has passed under the same load.
         let may_be_our_load = round.is_crowded && case.mutant.is_none();
         let overload = if may_be_our_load { load.overload() } else { None };
-        if let Some(retry) = attempt.retry(case, world, end, overload.as_deref()).await {
+        if let Some(retry) = attempt.needed_retry(case, world, end, overload.as_deref()).await {
             return tokio::select! {
                 retry = retry.with_lost_writes(round, case, world, end) => Some(retry),
                 () = self.cancel.cancelled() => None,
@@ -155,7 +161,7 @@ impl Runner {
 
         // Check whether the scenario would have passed had it been in time. This leaves the
         // warnings about the whole run in the world, and the next attempt keeps them.
-        let mut end_if_in_time = End::new(Outcome::Passed);
+        let mut end_if_in_time = ScenarioEnd::new(Outcome::Passed);
         self.confirm_pass(attempt.index, case, world, &mut end_if_in_time).await;
         if end_if_in_time.outcome != Outcome::Passed {
             return None;
@@ -173,13 +179,13 @@ impl Runner {
     async fn tear_down(
         &self,
         case: &Case,
-        places: &Places,
+        places: &Environments,
         world: &mut World,
-        end: &mut End,
+        end: &mut ScenarioEnd,
         is_last_attempt: bool,
     ) -> Teardown<'_> {
         if is_last_attempt
-            && self.keeping.takes(case, &end.outcome, world.stands(), places.are_waited_for())
+            && self.keeping.try_reserve(case, &end.outcome, world.stands(), places.are_waited_for())
         {
             return Teardown::Kept;
         }
@@ -206,8 +212,13 @@ impl Runner {
     }
 
     /// Moves an attempt that has not started to the next round.
-    async fn postpone(&self, attempt: &Attempt, case: &Case, places: &Places) -> Attempt {
-        give_back_unused(places, case).await;
+    async fn postpone(
+        &self,
+        attempt: &CaseAttempt,
+        case: &Case,
+        places: &Environments,
+    ) -> CaseAttempt {
+        release_unused_environment(places, case).await;
         self.emit(Event::StepStarted {
             index: attempt.index,
             text: Retry::OnRepairedCopy.status().to_owned(),
@@ -216,7 +227,12 @@ impl Runner {
     }
 
     /// Reports that the case will be retried, and returns its next attempt.
-    fn run_again(&self, attempt: &Attempt, retry: Retry, result: &ScenarioResult) -> Attempt {
+    fn run_again(
+        &self,
+        attempt: &CaseAttempt,
+        retry: Retry,
+        result: &ScenarioResult,
+    ) -> CaseAttempt {
         self.emit(Event::StepStarted { index: attempt.index, text: retry.status().to_owned() });
         attempt.next(retry, result)
     }
@@ -243,13 +259,13 @@ impl Runner {
         &self,
         index: usize,
         case: &Case,
-        places: &Places,
+        places: &Environments,
         error: EvidenceError,
     ) -> ScenarioResult {
         let outcome = without_evidence("", error);
-        give_back_unused(places, case).await;
+        release_unused_environment(places, case).await;
 
-        let result = self.result(case, outcome, Instant::now());
+        let result = self.new_result(case, outcome, Instant::now());
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
         result
     }
@@ -267,7 +283,7 @@ fn without_evidence(step: &str, error: EvidenceError) -> Outcome {
 
 /// Discards the verdict if the case has a mutant that changed nothing, because it then says nothing
 /// about that mutant.
-fn require_mutation(case: &Case, world: &World, end: &mut End) {
+fn require_mutation(case: &Case, world: &World, end: &mut ScenarioEnd) {
     let has_verdict = matches!(end.outcome, Outcome::Passed | Outcome::Failed { .. });
     if has_verdict && case.mutant.is_some() && !world.mutated() {
         end.outcome = Outcome::Broken { step: String::new(), message: NOTHING_TO_CHANGE.into() };
@@ -283,7 +299,7 @@ fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assump
 
     if let Some(why) = &result.retried {
         world.stage.assumed.add(Assumption::harmless(
-            Kind::Repeated,
+            AssumptionKind::Repeated,
             "attempt",
             format!("the scenario ran again: {why}"),
         ));
@@ -293,7 +309,7 @@ fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assump
 
 /// Fills in the result: how the scenario ended, the data that its steps left in the world, and the
 /// advice for its failure.
-fn complete_result(case: &Case, world: &mut World, end: End, result: &mut ScenarioResult) {
+fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mut ScenarioResult) {
     let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
     let old_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
     if end.is_due_to(Circumstance::Assumption) {

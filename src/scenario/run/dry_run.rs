@@ -4,16 +4,17 @@
 //! not exist.
 
 use super::{
-    binding::{Needs, described, hiding_definitions, needed_objects},
+    binding::{NeededObjects, format_problem, hiding_definitions, needed_objects},
     refusals::refusals,
 };
 use crate::{
-    base::{redact::Redactor, root::Root},
+    base::{redact::Redactor, root::BaseFolder},
     config_file::not_under_start,
     manifest::{ManifestSet, Place, Workload},
     plan::spec::{
-        Coverage, Line, Property, SpecError, as_meant,
+        Coverage, Property, SpecError, StepLine,
         definitions::{self, Definition},
+        normalize_steps,
     },
     scenario::{
         case::{Case, Subject, Variant},
@@ -41,7 +42,8 @@ pub(crate) async fn dry_run(
     cases: &[Case],
     coverage: &Coverage,
 ) -> Result<Vec<String>, SpecError> {
-    let definitions = definitions::of(&subject.system.documents, Root::CURRENT)?;
+    let definitions =
+        definitions::read_definitions(&subject.system.documents, BaseFolder::CURRENT)?;
     let mut run = DryRun {
         subject,
         definitions: &definitions,
@@ -83,7 +85,7 @@ struct DryRun<'a> {
     definitions: &'a [Definition],
     /// A cache, by the type and text of the step. The search for the most similar step is slow, and
     /// a mistake is often copied.
-    needs_by_step: HashMap<(StepType, String), Needs>,
+    needs_by_step: HashMap<(StepType, String), NeededObjects>,
     redactor: Redactor,
     /// The message of each mistake.
     mistakes: BTreeMap<MistakeKey, String>,
@@ -116,12 +118,12 @@ impl DryRun<'_> {
     }
 
     /// Records a mistake in a step. `lines` lead to the step, starting with the outermost.
-    fn add_step_mistake(&mut self, lines: &[Line], problem: &str) {
+    fn add_step_mistake(&mut self, lines: &[StepLine], problem: &str) {
         for line in lines {
             self.redactor.learn_from_step(&line.text);
         }
         let place = lines.last().map(|line| line.place.clone()).unwrap_or_default();
-        self.add_mistake(place, described(lines, problem));
+        self.add_mistake(place, format_problem(lines, problem));
     }
 
     /// Loads the manifests and registers the subject's secrets with the redactor. If loading fails,
@@ -150,7 +152,7 @@ impl DryRun<'_> {
             has_event: case.tagged_event().is_some(),
         };
         if let Entry::Vacant(entry) = self.started_workloads.entry(choice) {
-            entry.insert(case.started(set).await);
+            entry.insert(case.started_workloads(set).await);
         }
     }
 
@@ -201,7 +203,7 @@ impl DryRun<'_> {
 
         for (index, step) in case.scenario.steps.iter().enumerate() {
             let lines = case.scenario.lines(index);
-            if Property::TakesManifestsAsWritten.is_of(step) {
+            if Property::TakesManifestsAsWritten.applies_to(step) {
                 current_set = manifests.cloned();
             }
 
@@ -220,7 +222,7 @@ impl DryRun<'_> {
                     }
                 }
             }
-            may_have_more |= Property::MayAddObjects.is_of(step);
+            may_have_more |= Property::MayAddObjects.applies_to(step);
         }
 
         self.check_refusals(case);
@@ -228,7 +230,7 @@ impl DryRun<'_> {
 
     /// Checks that a step can run, and returns the kind and name of each object that it needs. A
     /// step that cannot run needs none.
-    fn check_step(&mut self, step: &Step, lines: &[Line]) -> Vec<(&'static str, String)> {
+    fn check_step(&mut self, step: &Step, lines: &[StepLine]) -> Vec<(&'static str, String)> {
         let needs = self
             .needs_by_step
             .entry((step.ty, step.value.clone()))
@@ -246,7 +248,7 @@ impl DryRun<'_> {
         }
     }
 
-    fn check_file(&mut self, name: &str, lines: &[Line]) {
+    fn check_file(&mut self, name: &str, lines: &[StepLine]) {
         let root = self.subject.config.root();
         if !root.join(name).exists() {
             let problem =
@@ -261,7 +263,7 @@ impl DryRun<'_> {
         case: &Case,
         name: &str,
         manifests: Option<&Arc<ManifestSet>>,
-        lines: &[Line],
+        lines: &[StepLine],
     ) -> Option<Arc<ManifestSet>> {
         match self.load_variant(name, manifests).await {
             Ok(Some(set)) => {
@@ -327,11 +329,11 @@ impl DryRun<'_> {
     fn check_steps_of_definitions(&mut self) {
         let definitions = self.definitions;
         for definition in definitions {
-            for step in as_meant(definition.steps.clone(), definitions) {
+            for step in normalize_steps(definition.steps.clone(), definitions) {
                 if Definition::is_constant(&step)
                     && !definitions.iter().any(|other| other.matches(&step))
                 {
-                    self.check_step(&step, &[Line::of(&step, &definition.place.file)]);
+                    self.check_step(&step, &[StepLine::new(&step, &definition.place.file)]);
                 }
             }
         }
@@ -361,7 +363,7 @@ impl DryRun<'_> {
                     continue;
                 }
 
-                let place = Place { column: 0, ..document.place_of(id, Root::CURRENT)? };
+                let place = Place { column: 0, ..document.place_of(id, BaseFolder::CURRENT)? };
                 for mismatch in mismatches {
                     let message = format!("{place}: {} {}", mismatch.text, mismatch.fix);
                     self.add_mistake(place.clone(), message);
@@ -375,7 +377,7 @@ impl DryRun<'_> {
 /// Returns the workload that a step needs for this object, if the key `start` leaves it out.
 fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
     let name = name.split(':').next()?;
-    let left_out = case.not_started(set);
+    let left_out = case.excluded_workloads(set);
 
     let workload = set
         .workloads()

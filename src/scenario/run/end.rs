@@ -3,9 +3,9 @@
 //! Running the steps creates the record, and each later stage may change it. At the end it is
 //! copied into the scenario's result.
 
-use super::tick::Tick;
+use super::tick::QualifiedPass;
 use crate::{
-    plan::spec::{Line, Scenario},
+    plan::spec::{Scenario, StepLine},
     scenario::steps::{Circumstance, Failure},
     verdicts::{Outcome, PassedCheck, ScenarioResult, StepResult, finding::Finding},
 };
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The outcome of a scenario so far, with the steps that led to it.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct ScenarioEnd {
     pub(super) outcome: Outcome,
     /// The details of a bad outcome: its lines, cause and fix.
     pub(super) failure: Option<Failure>,
@@ -23,12 +23,12 @@ pub(super) struct End {
     /// The index of the last step that ran, counted after step definitions are expanded.
     pub(super) last_step: Option<usize>,
     /// The lines that lead to the step that failed.
-    failed_lines: Vec<Line>,
+    failed_lines: Vec<StepLine>,
     /// The qualifiers of the pass. Used only if the scenario passes.
-    pub(super) tick: Tick,
+    pub(super) pass: QualifiedPass,
 }
 
-impl End {
+impl ScenarioEnd {
     /// Creates the record of a scenario in which no step has run.
     pub(super) fn new(outcome: Outcome) -> Self {
         Self {
@@ -38,7 +38,7 @@ impl End {
             checks: Vec::new(),
             last_step: None,
             failed_lines: Vec::new(),
-            tick: Tick::default(),
+            pass: QualifiedPass::default(),
         }
     }
 
@@ -47,8 +47,8 @@ impl End {
     pub(super) fn record_step(&mut self, scenario: &Scenario, index: usize, took: Duration) {
         self.last_step = Some(index);
         match self.steps.last_mut() {
-            Some(previous) if scenario.continues(index) => previous.took += took,
-            _ => self.steps.push(StepResult { text: scenario.written(index), took }),
+            Some(previous) if scenario.continues_previous_step(index) => previous.took += took,
+            _ => self.steps.push(StepResult { text: scenario.step_as_written(index), took }),
         }
     }
 
@@ -60,7 +60,7 @@ impl End {
 
     /// Records that the step with this index has failed.
     pub(super) fn fail_at(&mut self, scenario: &Scenario, index: usize, failure: Failure) {
-        self.outcome = failure.clone().at(scenario.written(index));
+        self.outcome = failure.clone().at(scenario.step_as_written(index));
         self.failed_lines = scenario.lines(index);
         self.failure = Some(failure);
     }
@@ -92,7 +92,7 @@ impl End {
             result.step_lines = self.failed_lines;
             add_failure(result, failure, &self.outcome);
         } else if self.outcome == Outcome::Passed {
-            self.tick.add_to(result);
+            self.pass.add_to(result);
         }
     }
 }

@@ -21,18 +21,18 @@ pub(crate) trait Experiment {
     fn needs_baseline(&self) -> bool;
 
     /// Returns the cases whose results may make the other cases unnecessary.
-    fn first_round(&self, results: &Seen) -> Vec<Case>;
+    fn first_round(&self, results: &ExperimentResults) -> Vec<Case>;
 
     /// Returns the cases that are still needed after the first round.
-    fn second_round(&self, results: &Seen) -> Vec<Case>;
+    fn second_round(&self, results: &ExperimentResults) -> Vec<Case>;
 
     /// Adds the fate of each change to `run`. After an interruption, results may be missing.
-    fn conclude(&self, results: &Seen, run: &mut MutationRun);
+    fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun);
 }
 
 /// The results of one experiment so far. Each list is in the order of its cases.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct ExperimentResults {
     /// Whether the baseline of the whole run is green, not only that of this experiment.
     pub(super) has_green_baseline: bool,
     pub(super) baseline: Vec<ScenarioResult>,
@@ -57,7 +57,7 @@ pub(crate) struct Experiments<'a> {
 /// An experiment with its results so far.
 struct TrackedExperiment<'a> {
     experiment: &'a dyn Experiment,
-    results: Seen,
+    results: ExperimentResults,
 }
 
 #[derive(Clone, Copy)]
@@ -89,7 +89,10 @@ impl<'a> Experiments<'a> {
     ) -> Self {
         let experiments = experiments
             .into_iter()
-            .map(|experiment| TrackedExperiment { experiment, results: Seen::default() })
+            .map(|experiment| TrackedExperiment {
+                experiment,
+                results: ExperimentResults::default(),
+            })
             .collect();
         Self { experiments, executor }
     }
@@ -171,11 +174,11 @@ impl<'a> Experiments<'a> {
 
 /// Returns the index of the case that has the same scenario as `case`.
 fn position(cases: &[Case], case: &Case) -> Option<usize> {
-    cases.iter().position(|other| is_same(other, case))
+    cases.iter().position(|other| is_same_scenario(other, case))
 }
 
 /// Whether both cases have the same scenario of the same system.
-pub(super) fn is_same(case: &Case, other: &Case) -> bool {
+pub(super) fn is_same_scenario(case: &Case, other: &Case) -> bool {
     case.subject.system.name == other.subject.system.name
         && case.scenario.place == other.scenario.place
         && case.scenario.name == other.scenario.name

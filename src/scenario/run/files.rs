@@ -2,7 +2,7 @@
 //!
 //! If the files alone violate the guarantee, the scenario reports that instead of the failed start.
 
-use super::{end::End, steps::explain};
+use super::{end::ScenarioEnd, steps::explain};
 use crate::{
     plan::spec::Scenario,
     rules,
@@ -17,18 +17,22 @@ use std::time::Duration;
 
 /// After a failed start, runs the checks that follow it, without the target. If the files violate
 /// one of them, the scenario ends at that check instead.
-pub(super) async fn judge(case: &Case, world: &mut World, end: &mut End) {
+pub(super) async fn check_after_failed_start(
+    case: &Case,
+    world: &mut World,
+    end: &mut ScenarioEnd,
+) {
     let Some(start_failure) = &end.failure else { return };
     if !start_failure.is_violation() || !world.has_only_files() || case.mutant.is_some() {
         return;
     }
 
-    let start_index = world.written_step();
+    let start_index = world.step_index_in_feature();
     world.read_only_files(true);
     let violation = first_violation(&case.scenario, start_index + 1, world).await;
     world.read_only_files(false);
     let Some((check_index, check_failure)) = violation else {
-        world.go_to(start_index);
+        world.advance_to_step(start_index);
         return;
     };
 
@@ -67,8 +71,8 @@ async fn first_violation(
             break;
         }
 
-        let step = BoundStep::of(&scenario.steps[index]).ok().flatten()?;
-        world.go_to(index);
+        let step = BoundStep::for_step(&scenario.steps[index]).ok().flatten()?;
+        world.advance_to_step(index);
         let Err(failure) = step.call(world).await else { continue };
 
         let failure = explain(world, &step, failure).await;

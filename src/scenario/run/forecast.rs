@@ -4,14 +4,14 @@
 
 use crate::{
     base::{
-        assumption::{Effect, Topic},
+        assumption::{VerdictEffect, VerdictTopic},
         redact::Redactor,
     },
     manifest::{ManifestSet, Roles, Surroundings, Workload, complete, json::text, roles::Server},
     rules::{self, Category},
     scenario::{
         case::Subject,
-        steps::stage::{assumed::of_later_settings, invented::invented_config},
+        steps::stage::{assumed::too_new_setting_records, invented::invented_config},
     },
     targets::image::Programs,
     verdicts::finding::{Finding, Severity},
@@ -100,8 +100,8 @@ fn workload_obstacles(workload: &Workload<'_>) -> Vec<String> {
     }
 
     for ignored in workload.object.ignored_fields() {
-        let concerns_start = matches!(ignored.topic, Topic::Any | Topic::Start);
-        if ignored.effect == Effect::Decides && concerns_start {
+        let concerns_start = matches!(ignored.topic, VerdictTopic::Any | VerdictTopic::Start);
+        if ignored.effect == VerdictEffect::Decides && concerns_start {
             lines.push(ignored.text);
         }
     }
@@ -117,7 +117,7 @@ fn too_new_settings(subject: &Subject, workload: &Workload<'_>, server: &Server)
         return Vec::new();
     }
 
-    of_later_settings(image, server).into_iter().map(|assumption| assumption.text).collect()
+    too_new_setting_records(image, server).into_iter().map(|assumption| assumption.text).collect()
 }
 
 /// Returns a line for each image that the server needs and that no program can stand in for.
@@ -151,6 +151,6 @@ async fn without_secrets(subject: &Subject, set: &ManifestSet, lines: Vec<String
     let redactor = Redactor::default();
     subject.teach_secrets(&redactor);
     set.teach_secrets(&redactor);
-    subject.applications().await.teach_secrets(&redactor);
+    subject.applications().await.register_secrets(&redactor);
     lines.iter().map(|line| redactor.text(line)).collect()
 }

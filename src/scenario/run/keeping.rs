@@ -6,7 +6,7 @@
 use crate::{
     scenario::{
         case::Case,
-        steps::{Step, World},
+        steps::{StepResult, World},
     },
     targets::{ContainerRef, Target},
     verdicts::{Outcome, ScenarioResult},
@@ -20,17 +20,20 @@ use std::{
 /// Keeps the deployments of a limited number of failed or broken scenarios, and at most one
 /// repetition of each.
 #[derive(Default)]
-pub struct Keeping {
+pub struct ScenarioKeeper {
     /// The maximum number of scenarios to keep.
     capacity: usize,
     /// The scenarios that were chosen to stay up. A second repetition would show nothing new.
     chosen: RefCell<BTreeSet<ScenarioKey>>,
-    kept: RefCell<Vec<Kept>>,
+    kept: RefCell<Vec<KeptScenario>>,
     /// The number of failed or broken scenarios that could not be kept.
     rejected: Cell<usize>,
     /// The interrupted scenarios that are still up; `None` if they are torn down before the report.
     interrupted: Option<RefCell<Vec<World>>>,
 }
+
+/// The released name.
+pub use self::ScenarioKeeper as Keeping;
 
 /// Identifies a scenario across its repetitions.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +44,16 @@ struct ScenarioKey {
 }
 
 /// A scenario whose deployment stays up.
-pub struct Kept {
+pub struct KeptScenario {
     /// The result of the scenario.
     pub result: ScenarioResult,
     world: World,
 }
 
-impl Keeping {
+/// The released name.
+pub use self::KeptScenario as Kept;
+
+impl ScenarioKeeper {
     /// Keeps at most `capacity` scenarios. The default is 0, which keeps none.
     #[must_use]
     pub fn at_most(capacity: usize) -> Self {
@@ -69,7 +75,7 @@ impl Keeping {
         let mut worlds = self.interrupted().map(RefCell::take).unwrap_or_default();
         let teardowns = futures::future::join_all(worlds.iter_mut().map(World::down)).await;
 
-        teardowns.into_iter().collect::<Step>().map_err(|failure| {
+        teardowns.into_iter().collect::<StepResult>().map_err(|failure| {
             anyhow::anyhow!("an interrupted scenario was not cleaned up: {failure}")
         })
     }
@@ -78,7 +84,7 @@ impl Keeping {
     ///
     /// It stays up if it has failed or is broken, has deployed something, keeps no other scenario
     /// waiting, and there is a free slot.
-    pub(super) fn takes(
+    pub(super) fn try_reserve(
         &self,
         case: &Case,
         outcome: &Outcome,
@@ -108,13 +114,13 @@ impl Keeping {
 
     /// Stores a chosen scenario, once its evidence is written.
     pub(super) fn keep(&self, result: ScenarioResult, world: World) {
-        self.kept.borrow_mut().push(Kept { result, world });
+        self.kept.borrow_mut().push(KeptScenario { result, world });
     }
 
     /// Removes and returns the scenarios that stay up, in the order in which they ended. The caller
     /// must tear them down.
     #[must_use]
-    pub fn take(&self) -> Vec<Kept> {
+    pub fn take(&self) -> Vec<KeptScenario> {
         self.kept.take()
     }
 
@@ -126,7 +132,7 @@ impl Keeping {
     }
 }
 
-impl Kept {
+impl KeptScenario {
     /// Returns the target, and the current Redis container if there is one. `None` if nothing runs.
     pub async fn look(&mut self) -> Option<(Arc<dyn Target>, Option<ContainerRef>)> {
         self.world.look().await
@@ -136,7 +142,7 @@ impl Kept {
     ///
     /// # Errors
     /// Fails if a part of it cannot be removed.
-    pub async fn down(mut self) -> Step {
+    pub async fn down(mut self) -> StepResult {
         self.world.down().await
     }
 }
@@ -180,22 +186,22 @@ mod tests {
 
     #[test]
     fn what_did_not_hold_stays_and_nothing_else() {
-        let keeping = Keeping::at_most(9);
+        let keeping = ScenarioKeeper::at_most(9);
         let broken = Outcome::Broken { step: "Then x".into(), message: "no eyes".into() };
         assert!(
-            keeping.takes(&case("A-1", 1), &failed(), true, false)
-                && keeping.takes(&case("A-2", 1), &broken, true, false)
+            keeping.try_reserve(&case("A-1", 1), &failed(), true, false)
+                && keeping.try_reserve(&case("A-2", 1), &broken, true, false)
         );
         for outcome in [Outcome::Passed, Outcome::Skipped { reason: "interrupted".into() }] {
-            assert!(!keeping.takes(&case("A-3", 1), &outcome, true, false), "{outcome:?}");
+            assert!(!keeping.try_reserve(&case("A-3", 1), &outcome, true, false), "{outcome:?}");
         }
         assert!(
-            !keeping.takes(&case("A-4", 1), &failed(), false, false),
+            !keeping.try_reserve(&case("A-4", 1), &failed(), false, false),
             "manifests alone leave nothing to look at"
         );
         assert_eq!(keeping.let_go(), 0);
         assert!(
-            !keeping.takes(&case("A-5", 1), &failed(), true, true),
+            !keeping.try_reserve(&case("A-5", 1), &failed(), true, true),
             "all others would wait for it"
         );
         assert_eq!(keeping.let_go(), 1);
@@ -203,11 +209,11 @@ mod tests {
 
     #[test]
     fn there_is_room_for_a_number_of_scenarios_with_one_repetition_each() {
-        let keeping = Keeping::at_most(2);
+        let keeping = ScenarioKeeper::at_most(2);
         let kept: Vec<bool> = [("A-1", 1), ("A-1", 2), ("A-2", 1), ("A-3", 1)]
             .into_iter()
             .map(|(guarantee, repetition)| {
-                keeping.takes(&case(guarantee, repetition), &failed(), true, false)
+                keeping.try_reserve(&case(guarantee, repetition), &failed(), true, false)
             })
             .collect();
         assert_eq!((kept, keeping.let_go()), (vec![true, false, true, false], 2));
@@ -215,8 +221,8 @@ mod tests {
 
     #[test]
     fn a_usual_run_keeps_nothing() {
-        let keeping = Keeping::default();
-        assert!(!keeping.takes(&case("A-1", 1), &failed(), true, false));
+        let keeping = ScenarioKeeper::default();
+        assert!(!keeping.try_reserve(&case("A-1", 1), &failed(), true, false));
         assert_eq!(keeping.let_go(), 0);
     }
 }

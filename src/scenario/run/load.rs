@@ -26,13 +26,13 @@ const SHORTEST_OVERLOAD: Duration = Duration::from_secs(15);
 
 /// Measures how long the current thread waits for a processor. It must stay on the thread that
 /// started it.
-pub(super) struct Meter {
+pub(super) struct LoadMeter {
     began: Instant,
     /// The thread's total waiting time when the measurement began.
     waited_before: Duration,
 }
 
-impl Meter {
+impl LoadMeter {
     pub(super) fn start() -> Self {
         Self { began: Instant::now(), waited_before: time_in_run_queue() }
     }
@@ -74,7 +74,7 @@ pub(super) struct Throttle {
     pub(super) jobs: usize,
     min_jobs: usize,
     max_jobs: usize,
-    meter: Meter,
+    meter: LoadMeter,
 }
 
 impl Throttle {
@@ -87,7 +87,7 @@ impl Throttle {
             jobs: max_jobs.min(usize::from(JOBS_PER_CORE) * cores),
             min_jobs: max_jobs.min(MIN_JOBS_PER_CORE * cores),
             max_jobs,
-            meter: Meter::start(),
+            meter: LoadMeter::start(),
         }
     }
 
@@ -95,7 +95,7 @@ impl Throttle {
     pub(super) fn update(&mut self) {
         if self.meter.began.elapsed() >= PERIOD {
             self.adjust(self.meter.waiting_share());
-            self.meter = Meter::start();
+            self.meter = LoadMeter::start();
         }
     }
 

@@ -8,21 +8,24 @@
 use super::{
     NOTHING_TO_CHANGE,
     blocking::{ended_in_precondition, ended_on_unchanged_manifests},
-    experiment::{Experiment, Seen, is_same},
-    side_checks::Depth,
-    targeted::{self, Targeted},
+    experiment::{Experiment, ExperimentResults, is_same_scenario},
+    side_checks::ScenarioDepth,
+    targeted::{self, TargetedMutant},
 };
 use crate::{
     manifest::{ManifestSet, Roles},
     plan::{
-        mutants::{Mutant, change::Settings, mistakes::Mistake},
+        mutants::{Mutant, change::RedisSettings, mistakes::GeneralMistake},
         spec::Scenario,
     },
     scenario::case::{Case, Subject},
     survival::run::peers,
     verdicts::{
         Outcome, ScenarioResult,
-        mistakes::{Attempt, Challenged, MistakeFate, MistakeResult, MutationRun, Reaction, Scope},
+        mistakes::{
+            Challenged, MistakeAttempt, MistakeFate, MistakeResult, MutationRun, MutationScope,
+            Reaction,
+        },
         step_and_message,
     },
 };
@@ -34,13 +37,13 @@ const MAY_EXPOSE: &str =
     "a changed setting may expose Redis on an existing cluster; use another target";
 
 /// The scenarios of one system, and the mistakes that they should notice.
-pub(crate) struct Challenge {
+pub(crate) struct MistakeExperiment {
     set: Arc<ManifestSet>,
     roles: Roles,
     /// The selected cases; at least one.
     cases: Vec<Case>,
     mistakes: Vec<PreparedMistake>,
-    targeted: Vec<Targeted>,
+    targeted: Vec<TargetedMutant>,
     /// Whether the target is a cluster that others use.
     is_target_in_use: bool,
     /// The cases of the first round, which start each Redis with and without each mistake. The run
@@ -50,7 +53,7 @@ pub(crate) struct Challenge {
 
 /// A general mistake, applied to the system's manifests.
 struct PreparedMistake {
-    mistake: &'static Mistake,
+    mistake: &'static GeneralMistake,
     /// The manifests with the mistake, or its fate if it is not made.
     changed: Result<ManifestSet, MistakeFate>,
     comparisons: Vec<StartComparison>,
@@ -82,7 +85,7 @@ struct StartComparison {
     has_settings: bool,
 }
 
-impl Experiment for Challenge {
+impl Experiment for MistakeExperiment {
     fn baseline(&self) -> &[Case] {
         &self.cases
     }
@@ -93,18 +96,18 @@ impl Experiment for Challenge {
         true
     }
 
-    fn first_round(&self, results: &Seen) -> Vec<Case> {
+    fn first_round(&self, results: &ExperimentResults) -> Vec<Case> {
         if results.has_green_baseline { self.starts.clone() } else { Vec::new() }
     }
 
-    fn second_round(&self, results: &Seen) -> Vec<Case> {
+    fn second_round(&self, results: &ExperimentResults) -> Vec<Case> {
         if !results.has_green_baseline {
             return Vec::new();
         }
         self.mutated_cases(results).into_iter().map(|mutated| mutated.changed).collect()
     }
 
-    fn conclude(&self, results: &Seen, run: &mut MutationRun) {
+    fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun) {
         run.mistakes.systems.push(self.subject().system.name.clone());
 
         // After an interruption, a scenario that did not run might have noticed a mistake.
@@ -118,7 +121,7 @@ impl Experiment for Challenge {
             let fate = self.fate_of_general(prepared, results, &guarantees);
             for guarantee in &mut guarantees {
                 let is_missed = self.should_have_noticed(guarantee, prepared.mistake, &fate);
-                guarantee.is_touched |= is_missed || run.mistakes.scope == Scope::Selected;
+                guarantee.is_touched |= is_missed || run.mistakes.scope == MutationScope::Selected;
                 guarantee.misses_lost_data |= is_missed && self.has_unproven_data_check(guarantee);
             }
             run.mistakes.results.push(self.mistake_result(&prepared.mistake.mutant, fate));
@@ -132,14 +135,14 @@ impl Experiment for Challenge {
     }
 }
 
-impl Challenge {
+impl MistakeExperiment {
     /// Applies each mistake to the manifests, and plans the first round. If others use the target,
     /// mistakes that would open Redis to them are not made.
     pub(crate) fn new(
         set: Arc<ManifestSet>,
         cases: Vec<Case>,
-        mistakes: &[&'static Mistake],
-        targeted: Vec<Targeted>,
+        mistakes: &[&'static GeneralMistake],
+        targeted: Vec<TargetedMutant>,
         is_target_in_use: bool,
     ) -> Self {
         let mut experiment = Self {
@@ -180,9 +183,9 @@ impl Challenge {
     /// of each such start, by its Redis and the settings that it checks.
     fn add_starts(
         &mut self,
-        mistake: &'static Mistake,
+        mistake: &'static GeneralMistake,
         changed: &ManifestSet,
-        unchanged_starts: &mut BTreeMap<(usize, Settings), usize>,
+        unchanged_starts: &mut BTreeMap<(usize, RedisSettings), usize>,
     ) -> Vec<StartComparison> {
         let name = mistake.mutant.name;
         let mut comparisons = Vec::new();
@@ -216,7 +219,7 @@ impl Challenge {
     }
 
     /// Returns a case that starts this Redis and checks that it has these settings.
-    fn start_case(&self, title: &str, redis: usize, settings: Settings) -> Case {
+    fn start_case(&self, title: &str, redis: usize, settings: RedisSettings) -> Case {
         let mut steps = vec![build_step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
             let text = format!("the setting \"{name}\" of each master is \"{value}\"");
@@ -241,7 +244,11 @@ impl Challenge {
 
     /// Returns the fate of a mistake if it is known after the first round. A guarantee that is
     /// violated in the second round overrides it.
-    fn early_fate(&self, prepared: &PreparedMistake, results: &Seen) -> Option<MistakeFate> {
+    fn early_fate(
+        &self,
+        prepared: &PreparedMistake,
+        results: &ExperimentResults,
+    ) -> Option<MistakeFate> {
         if let Err(fate) = &prepared.changed {
             return Some(fate.clone());
         }
@@ -256,7 +263,7 @@ impl Challenge {
     }
 
     /// Returns the cases that pass on the unchanged manifests.
-    fn passing_cases(&self, results: &Seen) -> impl Iterator<Item = &Case> {
+    fn passing_cases(&self, results: &ExperimentResults) -> impl Iterator<Item = &Case> {
         self.cases
             .iter()
             .zip(&results.baseline)
@@ -265,7 +272,7 @@ impl Challenge {
     }
 
     /// Returns the cases of the second round.
-    fn mutated_cases(&self, results: &Seen) -> Vec<MutatedCase<'_>> {
+    fn mutated_cases(&self, results: &ExperimentResults) -> Vec<MutatedCase<'_>> {
         let mut mutated = Vec::new();
         for prepared in &self.mistakes {
             let mutant_name = prepared.mistake.mutant.name;
@@ -280,7 +287,7 @@ impl Challenge {
         }
 
         for targeted in self.targeted.iter().filter(|targeted| !self.may_expose_redis(targeted)) {
-            if self.passing_cases(results).any(|case| is_same(case, &targeted.original)) {
+            if self.passing_cases(results).any(|case| is_same_scenario(case, &targeted.original)) {
                 mutated.push(MutatedCase {
                     mutant_name: targeted.mutant.name,
                     original: &targeted.original,
@@ -309,7 +316,7 @@ impl Challenge {
     }
 
     /// Whether the mutant must not run, because it would be deployed on a cluster that others use.
-    fn may_expose_redis(&self, targeted: &Targeted) -> bool {
+    fn may_expose_redis(&self, targeted: &TargetedMutant) -> bool {
         self.is_target_in_use && targeted.is_deployed
     }
 
@@ -318,7 +325,7 @@ impl Challenge {
     }
 
     /// Returns each guarantee once, with its reactions to the mistakes.
-    fn guarantees_with_reactions(&self, results: &Seen) -> Vec<Challenged> {
+    fn guarantees_with_reactions(&self, results: &ExperimentResults) -> Vec<Challenged> {
         let mutated = self.mutated_cases(results);
         let mut guarantees: Vec<Challenged> = Vec::new();
         for case in &self.cases {
@@ -346,8 +353,8 @@ impl Challenge {
         feature: &str,
         id: &str,
         mutated: &[MutatedCase<'_>],
-        results: &Seen,
-    ) -> Vec<Attempt> {
+        results: &ExperimentResults,
+    ) -> Vec<MistakeAttempt> {
         let passing_count =
             self.passing_cases(results).filter(|case| belongs_to(case, feature, id)).count();
         let can_run_all = passing_count == self.cases_of_guarantee(feature, id).len();
@@ -369,7 +376,7 @@ impl Challenge {
                 },
                 Some(reaction) => reaction,
             };
-            attempts.push(Attempt { mutant, reaction });
+            attempts.push(MistakeAttempt { mutant, reaction });
         }
         attempts
     }
@@ -377,12 +384,12 @@ impl Challenge {
     fn fate_of_general(
         &self,
         prepared: &PreparedMistake,
-        results: &Seen,
+        results: &ExperimentResults,
         guarantees: &[Challenged],
     ) -> MistakeFate {
         // A mistake is harmless only if it is so for every Redis.
         let harmless_reasons: Option<Vec<&str>> =
-            self.roles.redis.iter().map(prepared.mistake.harmless).collect();
+            self.roles.redis.iter().map(prepared.mistake.harmless_reason).collect();
         let why_harmless = harmless_reasons.and_then(|reasons| reasons.first().copied());
 
         let early_fate = self.early_fate(prepared, results);
@@ -395,7 +402,11 @@ impl Challenge {
         }
     }
 
-    fn fate_of_targeted(&self, targeted: &Targeted, guarantees: &[Challenged]) -> MistakeFate {
+    fn fate_of_targeted(
+        &self,
+        targeted: &TargetedMutant,
+        guarantees: &[Challenged],
+    ) -> MistakeFate {
         let early_fate = if self.may_expose_redis(targeted) {
             Some(MistakeFate::Undecided { reason: MAY_EXPOSE.into() })
         } else {
@@ -416,7 +427,7 @@ impl Challenge {
     fn should_have_noticed(
         &self,
         guarantee: &Challenged,
-        mistake: &Mistake,
+        mistake: &GeneralMistake,
         fate: &MistakeFate,
     ) -> bool {
         let has_held = guarantee.mistakes.iter().any(|attempt| {
@@ -443,7 +454,7 @@ impl Challenge {
             .mistakes
             .iter()
             .filter(|attempt| matches!(attempt.reaction, Reaction::Violated { .. }))
-            .any(|attempt| !Targeted::may_be_called(attempt.mutant));
+            .any(|attempt| !TargetedMutant::may_be_called(attempt.mutant));
         if is_violated_by_general_mistake {
             return false;
         }
@@ -464,13 +475,13 @@ fn build_step(keyword: &str, step_type: StepType, text: String) -> Step {
 
 /// Returns the manifests with the mistake, or its fate if it cannot or must not be made.
 fn apply_mistake(
-    mistake: &Mistake,
+    mistake: &GeneralMistake,
     set: &ManifestSet,
     is_target_in_use: bool,
 ) -> Result<ManifestSet, MistakeFate> {
     let changed = mistake
-        .made_in(set)
-        .ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent.into() })?;
+        .applied_to(set)
+        .ok_or_else(|| MistakeFate::NotApplicable { reason: mistake.absent_reason.into() })?;
     if mistake.exposes_redis && is_target_in_use {
         return Err(MistakeFate::Undecided { reason: EXPOSES.into() });
     }
@@ -482,7 +493,9 @@ fn can_notice(case: &Case, early_fate: Option<&MistakeFate>) -> bool {
     match early_fate {
         None => true,
         // A check of the files needs no running Redis.
-        Some(MistakeFate::Stillborn { .. }) => Depth::of(case) == Depth::Reads,
+        Some(MistakeFate::Stillborn { .. }) => {
+            ScenarioDepth::from_case(case) == ScenarioDepth::Reads
+        }
         Some(_) => false,
     }
 }
@@ -706,7 +719,7 @@ mod tests {
     ) -> (Vec<Proof>, MistakeFate, Vec<String>) {
         let set = ManifestSet::parse(REDIS, "a.yaml").expect("manifests");
         let cases = [case("RUN-1", "Redis runs"), case("READ-1", "the manifests")];
-        let mistakes: Vec<&Mistake> =
+        let mistakes: Vec<&GeneralMistake> =
             MISTAKES.iter().filter(|mistake| mistake.mutant.name == name).collect();
         let ran = RefCell::new(Vec::new());
         let result = |case: &Case| {
@@ -726,12 +739,17 @@ mod tests {
             result.last_step = Some(step - 1);
             result
         };
-        let challenge =
-            Challenge::new(Arc::new(set), cases.to_vec(), &mistakes, Vec::new(), is_target_in_use);
+        let challenge = MistakeExperiment::new(
+            Arc::new(set),
+            cases.to_vec(),
+            &mistakes,
+            Vec::new(),
+            is_target_in_use,
+        );
         let executor = Scripted(result);
         let mut experiments = Experiments::new([&challenge as &dyn Experiment], &executor);
         let mut run = MutationRun::default();
-        run.mistakes.scope = Scope::Selected;
+        run.mistakes.scope = MutationScope::Selected;
         run.mutation.baseline.scenarios = experiments.run_baseline(true);
         experiments.run_changes(&mut run);
         (

@@ -30,7 +30,7 @@ mod tick;
 mod trial;
 
 pub use crate::scenario::case::{
-    Case, DISRUPTIVE, Places, Provider, Rendered, SHARED, Subject, Variant,
+    Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant,
 };
 use crate::{
     base::{
@@ -40,17 +40,17 @@ use crate::{
     report::{Event, evidence::Store},
     scenario::case::order_on,
     survival::traffic::Progress,
-    verdicts::{Limits, Outcome, ScenarioResult},
+    verdicts::{Outcome, ScenarioResult, SurvivalLimits},
 };
-use attempt::Attempt;
+use attempt::CaseAttempt;
 pub(crate) use binding::hiding_definitions;
 pub(crate) use dry_run::dry_run;
 pub(crate) use experiment::{Executor, Experiment, Experiments};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-pub use keeping::{Keeping, Kept};
+pub use keeping::{Keeping, Kept, KeptScenario, ScenarioKeeper};
 pub(crate) use load::JOBS_PER_CORE;
 use load::Throttle;
-pub(crate) use mistakes::Challenge;
+pub(crate) use mistakes::MistakeExperiment;
 pub(crate) use other_findings::add_other_findings;
 pub(crate) use side_checks::mark_untried;
 use std::{
@@ -59,7 +59,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-pub(crate) use targeted::Targeted;
+pub(crate) use targeted::TargetedMutant;
 use tokio::sync::{mpsc::UnboundedSender, watch};
 use tokio_util::sync::CancellationToken;
 pub use trial::{NOTHING_TO_CHANGE, Trial};
@@ -71,12 +71,12 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) type OnResult<'a> = &'a mut dyn FnMut(usize, &ScenarioResult);
 
 /// A function that returns the user's limits, given the names of a system and of a Redis.
-pub(crate) type LimitsOf<'a> = &'a dyn Fn(&str, &str) -> Limits;
+pub(crate) type LimitsLookup<'a> = &'a dyn Fn(&str, &str) -> SurvivalLimits;
 
 /// The settings and environments that the cases of one round share.
 struct Round<'a> {
-    places: Arc<Places>,
-    limits: LimitsOf<'a>,
+    places: Arc<Environments>,
+    limits: LimitsLookup<'a>,
     /// The limit for the total weight of the running cases.
     max_jobs: usize,
     /// The limit for the number of running cases, which comes from the limit on open files.
@@ -95,7 +95,7 @@ pub struct Runner {
     /// Stores the evidence, and holds the clock of the run.
     pub store: Store,
     /// Decides which deployments stay up after their scenario.
-    pub keeping: Keeping,
+    pub keeping: ScenarioKeeper,
     /// Receives the progress events.
     pub events: UnboundedSender<Event>,
     /// Ends the run early.
@@ -112,13 +112,13 @@ impl Runner {
     pub(crate) async fn run_reporting(
         &self,
         cases: &[Case],
-        limits: LimitsOf<'_>,
+        limits: LimitsLookup<'_>,
         on_result: OnResult<'_>,
     ) -> Vec<ScenarioResult> {
         let mut finished = Vec::with_capacity(cases.len());
-        let mut pending: Vec<Attempt> = (0..cases.len()).map(Attempt::first).collect();
+        let mut pending: Vec<CaseAttempt> = (0..cases.len()).map(CaseAttempt::first).collect();
         while !pending.is_empty() {
-            let attempts = Attempt::take_round(&mut pending);
+            let attempts = CaseAttempt::take_round(&mut pending);
             for case in cases {
                 case.subject.starts.adopt_repairs();
             }
@@ -148,10 +148,10 @@ impl Runner {
     async fn run_round(
         &self,
         all_cases: &[Case],
-        attempts: &[Attempt],
-        limits: LimitsOf<'_>,
+        attempts: &[CaseAttempt],
+        limits: LimitsLookup<'_>,
         on_result: OnResult<'_>,
-    ) -> Vec<Result<ScenarioResult, Attempt>> {
+    ) -> Vec<Result<ScenarioResult, CaseAttempt>> {
         let cases: Vec<Case> =
             attempts.iter().map(|attempt| all_cases[attempt.index].clone()).collect();
 
@@ -160,7 +160,7 @@ impl Runner {
         let allowed_jobs = attempts.iter().map(|attempt| attempt.jobs(self.jobs)).max();
         let max_jobs = allowed_jobs.unwrap_or(1).min(max_running);
         let round = Round {
-            places: Arc::new(Places::of(Arc::clone(&self.provider), &cases)),
+            places: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
             limits,
             max_jobs,
             max_running,
@@ -185,10 +185,10 @@ impl Runner {
     async fn run_concurrently(
         &self,
         cases: &[Case],
-        attempts: &[Attempt],
+        attempts: &[CaseAttempt],
         round: &Round<'_>,
         on_result: OnResult<'_>,
-    ) -> Vec<Option<Result<ScenarioResult, Attempt>>> {
+    ) -> Vec<Option<Result<ScenarioResult, CaseAttempt>>> {
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut running_weight = 0;
@@ -208,7 +208,7 @@ impl Runner {
                 let weight = if round.max_jobs == 1 { 1 } else { weight };
                 running_weight += weight;
                 running.push(async move {
-                    let result = self.case(&attempts[index], &cases[index], round).await;
+                    let result = self.run_case(&attempts[index], &cases[index], round).await;
                     (index, weight, result)
                 });
             }
@@ -229,14 +229,14 @@ impl Runner {
         results
     }
 
-    async fn skip_after_interruption(&self, case: &Case, places: &Places) -> ScenarioResult {
-        give_back_unused(places, case).await;
+    async fn skip_after_interruption(&self, case: &Case, places: &Environments) -> ScenarioResult {
+        release_unused_environment(places, case).await;
         let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
-        self.result(case, outcome, Instant::now())
+        self.new_result(case, outcome, Instant::now())
     }
 
     /// Creates the result of a case, with only its outcome and its times filled in.
-    fn result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
+    fn new_result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
         ScenarioResult {
             system: case.subject.system.name.clone(),
             feature: case.feature.clone(),
@@ -269,7 +269,7 @@ impl Runner {
     }
 
     /// Returns a callback that reports what a step is waiting for, with secrets redacted.
-    fn waits_of(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
+    fn wait_reporter(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
         let events = self.events.clone();
         let redactor = self.store.redactor().clone();
         move |waiting| {
@@ -281,7 +281,11 @@ impl Runner {
 
     /// Reports the progress of the clients that were already writing before the step, if any. Never
     /// returns, so that it can run beside the step in a `select!`.
-    async fn follow(&self, index: usize, clients: Option<watch::Receiver<Progress>>) -> Infallible {
+    async fn follow_clients(
+        &self,
+        index: usize,
+        clients: Option<watch::Receiver<Progress>>,
+    ) -> Infallible {
         if let Some(clients) = clients {
             self.report_writes(index, clients).await;
         }
@@ -313,7 +317,7 @@ impl Runner {
 }
 
 /// Releases the environment of a case that never started. Other cases may still be using it.
-async fn give_back_unused(places: &Places, case: &Case) {
+async fn release_unused_environment(places: &Environments, case: &Case) {
     if let Err(error) = places.give_back(case, None).await {
         tracing::warn!(%error, scenario = case.slug(), "a place stays up");
     }
@@ -357,7 +361,7 @@ mod tests {
             provider: Arc::new(Nowhere),
             jobs: 1,
             store,
-            keeping: Keeping::default(),
+            keeping: ScenarioKeeper::default(),
             events,
             cancel,
             calm: Duration::ZERO,
@@ -368,7 +372,7 @@ mod tests {
             "the answer to AUTH hunter22",
             std::future::pending::<()>(),
         );
-        watched(runner.waits_of(3), step).await;
+        watched(runner.wait_reporter(3), step).await;
         let sent: Vec<(usize, Option<Waiting>)> =
             std::iter::from_fn(|| match received.try_recv() {
                 Ok(Event::StepWaits { index, waiting }) => Some((index, waiting)),

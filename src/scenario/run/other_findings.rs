@@ -4,7 +4,7 @@
 
 use crate::{
     base::redact::Redactor,
-    manifest::{Index, ManifestSet, Object, Roles, compose::Names},
+    manifest::{ManifestSet, Object, ObjectIndex, Roles, compose::ComposeNames},
     report::evidence::{Excerpts, redact_finding},
     rules,
     scenario::case::Subject,
@@ -49,7 +49,7 @@ pub(crate) async fn add_other_findings(
         let excerpt = finding.excerpt.clone();
         verdict.other_findings.push(Reported {
             of_compose,
-            names: Names::of(&set),
+            names: ComposeNames::for_set(&set),
             ..Reported::new(finding, system, excerpt)
         });
     }
@@ -94,24 +94,24 @@ async fn unreported_predictions(
     known: &[Finding],
     redactor: &Redactor,
 ) -> Vec<Finding> {
-    let index = Index::of(set);
+    let index = ObjectIndex::new(set);
     let roles = Roles::of(set);
     let applications = subject.applications().await;
     set.teach_secrets(redactor);
-    applications.teach_secrets(redactor);
+    applications.register_secrets(redactor);
 
     let is_of_guarantee =
         |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
     let mut findings = not_yet_reported(subject.predictions().await, known, is_of_guarantee);
 
     for finding in &mut findings {
-        let redis = rules::concerned(&roles, finding).next();
+        let redis = rules::concerned_redis(&roles, finding).next();
         if let Some(redis) = redis
             && let Some(releases) = subject.releases()
             && !releases.is_empty()
         {
             let usage = subject.config.usage(&applications, redis);
-            let facts = rules::Facts::new(&index, &roles, redis, &usage);
+            let facts = rules::ManifestFacts::new(&index, &roles, redis, &usage);
             let values_place =
                 Box::pin(rules::advise_values(&facts, releases, finding, redactor)).await;
             finding.move_to(values_place);

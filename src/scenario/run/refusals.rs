@@ -6,7 +6,7 @@ use crate::{
     plan::spec::Property,
     scenario::{
         case::Case,
-        runbook::{Calls, Document},
+        runbook::{Document, ScriptCalls},
         steps::{requests::form, runbook::runbook_root, stage::file_near, words::unescaped},
     },
 };
@@ -24,8 +24,9 @@ pub(super) fn refusals(case: &Case, index: usize) -> Vec<String> {
         reasons.push(failure.to_string());
     }
 
-    let needs_redis = Property::SendsRedisCommand.is_of(step) || Property::InjectsFault.is_of(step);
-    if needs_redis && steps[..index].iter().all(|earlier| Property::OnlyReads.is_of(earlier)) {
+    let needs_redis =
+        Property::SendsRedisCommand.applies_to(step) || Property::InjectsFault.applies_to(step);
+    if needs_redis && steps[..index].iter().all(|earlier| Property::OnlyReads.applies_to(earlier)) {
         reasons.push("nothing was applied by an earlier step; begin with: Given Redis runs".into());
     }
 
@@ -41,13 +42,13 @@ pub(super) fn refusals(case: &Case, index: usize) -> Vec<String> {
 
 /// Returns the programs that a step calls on this machine. Returns `None` if it runs no script, or
 /// if its runbook cannot be read, which the real run reports.
-fn local_calls(case: &Case, step: &Step) -> Option<Calls> {
+fn local_calls(case: &Case, step: &Step) -> Option<ScriptCalls> {
     let root = case.subject.config.root();
-    if Property::RunsDocString.is_of(step) {
-        return Some(Calls::of(step.docstring.as_ref()?, &root, None));
+    if Property::RunsDocString.applies_to(step) {
+        return Some(ScriptCalls::in_script(step.docstring.as_ref()?, &root, None));
     }
     if let Some(command) = Property::RunsLocalCommand.first_argument(step) {
-        return Some(Calls::on_this_machine(&unescaped(command), &root));
+        return Some(ScriptCalls::on_this_machine(&unescaped(command), &root));
     }
 
     let block_id = Property::RunsRunbook.first_argument(step)?;
@@ -55,5 +56,5 @@ fn local_calls(case: &Case, step: &Step) -> Option<Calls> {
     let markdown = fs::read_to_string(&path).ok()?;
     let document = Document::parse(&markdown, &path);
     let block = document.block(block_id).ok()?;
-    Some(Calls::of(&block.text, &root, Some(&runbook_root(&path))))
+    Some(ScriptCalls::in_script(&block.text, &root, Some(&runbook_root(&path))))
 }

@@ -8,7 +8,7 @@ use crate::{
     plan::spec::Property,
     scenario::case::{Case, METRICS, VARIANT},
     targets::Capability,
-    verdicts::{Outcome, ScenarioResult, finding::Gap},
+    verdicts::{Outcome, ScenarioResult, finding::GuaranteeGap},
 };
 use cucumber::gherkin::StepType;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ const SIDE_CHECK: &str = "side-check";
 
 /// How far a scenario goes. A scenario cannot replace one that goes further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Depth {
+pub(super) enum ScenarioDepth {
     /// It only reads the manifests.
     Reads,
     /// It inspects a running deployment.
@@ -27,12 +27,12 @@ pub(super) enum Depth {
     Acts,
 }
 
-impl Depth {
+impl ScenarioDepth {
     /// Returns the depth of the step that goes furthest.
-    pub(super) fn of(case: &Case) -> Self {
+    pub(super) fn from_case(case: &Case) -> Self {
         let depths = case.scenario.steps.with_roles().map(|(step, role)| match role {
             StepType::When => Self::Acts,
-            StepType::Given if Property::StartsRedis.is_of(step) => Self::Runs,
+            StepType::Given if Property::StartsRedis.applies_to(step) => Self::Runs,
             StepType::Given | StepType::Then => Self::Reads,
         });
         depths.max().unwrap_or(Self::Reads)
@@ -49,12 +49,13 @@ pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
         let Some(passed_depth) = passed_depths.get(&GuaranteeKey::new(case)) else { continue };
 
         let is_optional = case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK);
-        let needed_depth = if is_optional { Depth::Reads } else { Depth::of(case) };
+        let needed_depth =
+            if is_optional { ScenarioDepth::Reads } else { ScenarioDepth::from_case(case) };
         let is_replaced = passed_depth.is_some_and(|depth| depth >= needed_depth);
         let lacks_exporter =
             case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
         if !is_replaced || lacks_exporter {
-            result.gap = Some(Gap::OnlySideChecks);
+            result.gap = Some(GuaranteeGap::OnlySideChecks);
         }
     }
 }
@@ -64,8 +65,8 @@ pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
 fn deepest_passes(
     cases: &[Case],
     results: &[ScenarioResult],
-) -> BTreeMap<GuaranteeKey, Option<Depth>> {
-    let mut depths: BTreeMap<GuaranteeKey, Option<Depth>> = BTreeMap::new();
+) -> BTreeMap<GuaranteeKey, Option<ScenarioDepth>> {
+    let mut depths: BTreeMap<GuaranteeKey, Option<ScenarioDepth>> = BTreeMap::new();
     for (case, result) in cases.iter().zip(results) {
         if result.outcome != Outcome::Passed {
             continue;
@@ -73,7 +74,7 @@ fn deepest_passes(
 
         let deepest = depths.entry(GuaranteeKey::new(case)).or_default();
         if !case.is_tagged(SIDE_CHECK) {
-            *deepest = (*deepest).max(Some(Depth::of(case)));
+            *deepest = (*deepest).max(Some(ScenarioDepth::from_case(case)));
         }
     }
     depths
@@ -102,11 +103,11 @@ mod tests {
     use cucumber::gherkin::Step;
     use std::sync::Arc;
 
-    fn scenario((depth, tag): (Depth, &str)) -> Case {
+    fn scenario((depth, tag): (ScenarioDepth, &str)) -> Case {
         let (ty, text) = match depth {
-            Depth::Reads => (StepType::Given, "the manifests"),
-            Depth::Runs => (StepType::Given, "Redis runs"),
-            Depth::Acts => (StepType::When, "Redis is killed"),
+            ScenarioDepth::Reads => (StepType::Given, "the manifests"),
+            ScenarioDepth::Runs => (StepType::Given, "Redis runs"),
+            ScenarioDepth::Acts => (StepType::When, "Redis is killed"),
         };
         let (sample, step) = (
             Case::sample("a", &[tag]),
@@ -122,16 +123,16 @@ mod tests {
     }
 
     #[rstest::rstest]
-    #[case::nothing_ran((Depth::Reads, ""), (Depth::Runs, ""), Standing::NotProven)]
-    #[case::nothing_restarted((Depth::Runs, ""), (Depth::Acts, ""), Standing::NotProven)]
-    #[case::tagged((Depth::Acts, SIDE_CHECK), (Depth::Reads, ""), Standing::NotProven)]
-    #[case::no_exporter((Depth::Runs, METRICS), (Depth::Runs, METRICS), Standing::NotProven)]
-    #[case::one_of_two_faults((Depth::Acts, ""), (Depth::Acts, ""), Standing::HoldsInPart)]
-    #[case::a_further_way((Depth::Runs, ""), (Depth::Acts, VARIANT), Standing::HoldsInPart)]
-    #[case::only_the_side_check_is_missing((Depth::Reads, ""), (Depth::Runs, SIDE_CHECK), Standing::HoldsInPart)]
+    #[case::nothing_ran((ScenarioDepth::Reads, ""), (ScenarioDepth::Runs, ""), Standing::NotProven)]
+    #[case::nothing_restarted((ScenarioDepth::Runs, ""), (ScenarioDepth::Acts, ""), Standing::NotProven)]
+    #[case::tagged((ScenarioDepth::Acts, SIDE_CHECK), (ScenarioDepth::Reads, ""), Standing::NotProven)]
+    #[case::no_exporter((ScenarioDepth::Runs, METRICS), (ScenarioDepth::Runs, METRICS), Standing::NotProven)]
+    #[case::one_of_two_faults((ScenarioDepth::Acts, ""), (ScenarioDepth::Acts, ""), Standing::HoldsInPart)]
+    #[case::a_further_way((ScenarioDepth::Runs, ""), (ScenarioDepth::Acts, VARIANT), Standing::HoldsInPart)]
+    #[case::only_the_side_check_is_missing((ScenarioDepth::Reads, ""), (ScenarioDepth::Runs, SIDE_CHECK), Standing::HoldsInPart)]
     fn a_side_check_makes_no_guarantee_hold(
-        #[case] passed: (Depth, &str),
-        #[case] untried: (Depth, &str),
+        #[case] passed: (ScenarioDepth, &str),
+        #[case] untried: (ScenarioDepth, &str),
         #[case] standing: Standing,
     ) {
         let lacking = Outcome::Unsupported {

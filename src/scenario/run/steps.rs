@@ -2,7 +2,7 @@
 //!
 //! Each step is announced in the progress display and in the timeline of the evidence.
 
-use super::{Runner, binding, end::End};
+use super::{Runner, binding, end::ScenarioEnd};
 use crate::{
     base::wait::{pause, watched},
     plan::spec::{Property, Scenario},
@@ -10,7 +10,8 @@ use crate::{
     scenario::{
         case::Case,
         steps::{
-            BoundStep, Circumstance, Failure, Step, World, recommendations, requests::saw, with_fix,
+            BoundStep, Circumstance, Failure, StepResult, World, recommendations, requests::saw,
+            with_fix,
         },
     },
     verdicts::{Cause, Outcome},
@@ -21,7 +22,12 @@ use std::{ops::ControlFlow, time::Instant};
 
 impl Runner {
     /// Runs the steps of the case, and returns how the scenario ended.
-    pub(super) async fn steps(&self, case_index: usize, case: &Case, world: &mut World) -> End {
+    pub(super) async fn run_steps(
+        &self,
+        case_index: usize,
+        case: &Case,
+        world: &mut World,
+    ) -> ScenarioEnd {
         let scenario = case.scenario.as_ref();
         if scenario.steps.is_empty() {
             return end_of_draft(scenario);
@@ -30,23 +36,23 @@ impl Runner {
         self.learn_secrets(scenario);
         let steps = match binding::bind(case) {
             Ok(steps) => steps,
-            Err(outcome) => return End::new(outcome),
+            Err(outcome) => return ScenarioEnd::new(outcome),
         };
 
-        let mut end = End::new(Outcome::Passed);
+        let mut end = ScenarioEnd::new(Outcome::Passed);
         for (step_index, step) in steps.iter().enumerate() {
             self.announce(case_index, scenario, step_index, world).await;
-            world.go_to(step_index);
+            world.advance_to_step(step_index);
 
             let began = Instant::now();
             let Some(result) = self.call_step(case_index, step, world).await else {
                 end.outcome = Outcome::Skipped {
-                    reason: format!("interrupted while: {}", scenario.written(step_index)),
+                    reason: format!("interrupted while: {}", scenario.step_as_written(step_index)),
                 };
                 break;
             };
             end.record_step(scenario, step_index, began.elapsed());
-            end.record_checks(saw::take(world));
+            end.record_checks(saw::take_summaries(world));
 
             if let Err(failure) = result {
                 let failure = explain(world, step, failure).await;
@@ -66,7 +72,7 @@ impl Runner {
         case_index: usize,
         case: &Case,
         world: &mut World,
-        end: &End,
+        end: &ScenarioEnd,
     ) -> bool {
         if !end.is_due_to(Circumstance::Late) {
             return false;
@@ -76,12 +82,12 @@ impl Runner {
 
         for (step_index, step) in steps.iter().enumerate().skip(late_index + 1) {
             self.announce(case_index, &case.scenario, step_index, world).await;
-            world.go_to(step_index);
+            world.advance_to_step(step_index);
             match self.call_step(case_index, step, world).await {
                 Some(Ok(())) => {}
                 Some(Err(failure)) if failure.is_due_to(Circumstance::Late) => {}
                 Some(Err(_)) | None => {
-                    world.go_to(late_index);
+                    world.advance_to_step(late_index);
                     return false;
                 }
             }
@@ -93,7 +99,7 @@ impl Runner {
     fn learn_secrets(&self, scenario: &Scenario) {
         for step_index in 0..scenario.steps.len() {
             for line in scenario.lines(step_index) {
-                self.store.redactor().learn_from_output(line.step().as_bytes());
+                self.store.redactor().learn_from_output(line.with_keyword().as_bytes());
             }
         }
     }
@@ -108,21 +114,21 @@ impl Runner {
         world: &World,
     ) {
         // A line that uses a definition expands to several steps, but is announced only once.
-        let starts_line = !scenario.continues(step_index);
+        let starts_line = !scenario.continues_previous_step(step_index);
 
         // This comes before the pause, so that the pause does not count for the previous step.
         if starts_line && line_injects_fault(scenario, step_index) {
             self.emit(Event::FaultAnnounced { index: case_index });
         }
-        if !self.calm.is_zero() && Property::InjectsFault.is_of(&scenario.steps[step_index]) {
+        if !self.calm.is_zero() && Property::InjectsFault.applies_to(&scenario.steps[step_index]) {
             tokio::select! {
                 () = pause(self.calm) => {}
-                never = self.follow(case_index, world.clients()) => match never {},
+                never = self.follow_clients(case_index, world.clients()) => match never {},
             }
         }
 
         if starts_line {
-            let text = scenario.written(step_index);
+            let text = scenario.step_as_written(step_index);
             self.emit(Event::StepStarted {
                 index: case_index,
                 text: self.store.redactor().text(&text),
@@ -132,7 +138,7 @@ impl Runner {
 
         // A step inside a definition has more than one line. The last is the step itself.
         if let [_, .., inner] = &scenario.lines(step_index)[..] {
-            world.evidence().timeline("inner-step", json!({ "text": inner.step() }));
+            world.evidence().timeline("inner-step", json!({ "text": inner.with_keyword() }));
         }
     }
 
@@ -143,12 +149,12 @@ impl Runner {
         case_index: usize,
         step: &BoundStep,
         world: &mut World,
-    ) -> Option<Step> {
+    ) -> Option<StepResult> {
         let clients = world.clients();
         tokio::select! {
-            result = watched(self.waits_of(case_index), step.call(world)) => Some(result),
+            result = watched(self.wait_reporter(case_index), step.call(world)) => Some(result),
             () = self.cancel.cancelled() => None,
-            never = self.follow(case_index, clients) => match never {},
+            never = self.follow_clients(case_index, clients) => match never {},
         }
     }
 }
@@ -157,19 +163,19 @@ impl Runner {
 /// expands to several steps.
 fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
     let mut steps_of_line = (first..scenario.steps.len())
-        .take_while(|index| *index == first || scenario.continues(*index));
-    steps_of_line.any(|index| Property::InjectsFault.is_of(&scenario.steps[index]))
+        .take_while(|index| *index == first || scenario.continues_previous_step(*index));
+    steps_of_line.any(|index| Property::InjectsFault.applies_to(&scenario.steps[index]))
 }
 
 /// Skips a scenario without steps. It stands for a Rule that has no scenario yet.
-fn end_of_draft(scenario: &Scenario) -> End {
+fn end_of_draft(scenario: &Scenario) -> ScenarioEnd {
     let text = format!(
         "the Rule at {}:{} is a draft; add a scenario that proves it",
         scenario.place.file.display(),
         scenario.place.line
     );
 
-    let mut end = End::new(Outcome::Passed);
+    let mut end = ScenarioEnd::new(Outcome::Passed);
     // The text is also the cause, so that different drafts do not appear to share one cause.
     end.fail(Failure::skipped(&text).caused_by(Cause { text, ..Cause::default() }));
     end
@@ -177,7 +183,7 @@ fn end_of_draft(scenario: &Scenario) -> End {
 
 /// Reassesses the failure in view of the stand-ins that ran, and adds the fix that its step names.
 pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    with_fix(world, step, world.explained(failure)).await
+    with_fix(world, step, world.reassess_failure(failure)).await
 }
 
 /// Ends the scenario with the failure, or only warns if the step is a recommendation. Returns
@@ -187,9 +193,9 @@ fn fail_or_warn(
     step_index: usize,
     failure: Failure,
     world: &mut World,
-    end: &mut End,
+    end: &mut ScenarioEnd,
 ) -> ControlFlow<()> {
-    let is_required = Property::TakesManifestsAsWritten.is_of(&scenario.steps[step_index]);
+    let is_required = Property::TakesManifestsAsWritten.applies_to(&scenario.steps[step_index]);
     let warned = if is_required {
         Err(failure)
     } else {

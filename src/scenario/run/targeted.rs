@@ -26,7 +26,7 @@ const FIELD_PREFIX: &str = "field-";
 const MAX_SLUG_LENGTH: usize = 40;
 
 /// A mutant that is aimed at one check of one scenario.
-pub(crate) struct Targeted {
+pub(crate) struct TargetedMutant {
     pub(crate) mutant: &'static Mutant,
     /// The scenario on the unchanged manifests.
     pub(crate) original: Case,
@@ -36,15 +36,17 @@ pub(crate) struct Targeted {
     pub(super) is_deployed: bool,
 }
 
-impl Targeted {
+impl TargetedMutant {
     /// Returns the targeted mutants for all checks of these cases. Each has a unique name.
-    pub(crate) fn of(cases: &[Case], set: &ManifestSet) -> Vec<Self> {
+    pub(crate) fn for_cases(cases: &[Case], set: &ManifestSet) -> Vec<Self> {
         let mut mutants: Vec<Self> = Vec::new();
         for case in cases {
             for check in checks(case) {
                 let last_request = steps_before(case, check.index)
-                    .rfind(|step| Property::SendsRequest.is_of(step));
-                let Some(change) = Counterexample::of(check.step, last_request) else { continue };
+                    .rfind(|step| Property::SendsRequest.applies_to(step));
+                let Some(change) = Counterexample::for_step(check.step, last_request) else {
+                    continue;
+                };
 
                 // A variant is only rendered when its scenario runs, so the change cannot be tried
                 // on it here.
@@ -96,7 +98,7 @@ fn leak_mutant(name: String, change: Counterexample) -> &'static Mutant {
 }
 
 /// Returns a name for the change that none of the `existing` mutants has.
-fn unique_name(change: &Counterexample, existing: &[Targeted]) -> String {
+fn unique_name(change: &Counterexample, existing: &[TargetedMutant]) -> String {
     let prefix = if change.is_of_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
     let stem = format!("{prefix}{}", slug(change.short_name(), MAX_SLUG_LENGTH));
 
@@ -161,7 +163,7 @@ fn decisive_steps(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
         .with_roles()
         .enumerate()
         .map(|(index, (step, role))| IndexedStep { index, step, role })
-        .take_while(|indexed| !Property::BeginsRecommendations.is_of(indexed.step))
+        .take_while(|indexed| !Property::BeginsRecommendations.applies_to(indexed.step))
         .filter(|indexed| indexed.role != StepType::Given)
 }
 
@@ -176,7 +178,7 @@ pub(super) fn checks_nothing(case: &Case) -> bool {
 }
 
 fn is_always_true(step: &Step) -> bool {
-    Counterexample::of(step, None).is_some_and(|change| change.is_impossible())
+    Counterexample::for_step(step, None).is_some_and(|change| change.is_impossible())
 }
 
 /// Whether the scenario requires that writes are kept.
@@ -186,9 +188,10 @@ pub(super) fn checks_data(case: &Case) -> bool {
 
 fn requires_kept_writes(step: &Step) -> bool {
     // With the argument `all`, the same step requires that the writes are lost.
-    Property::ChecksWrites.is_of(step) && Property::ChecksWrites.first_argument(step) != Some("all")
+    Property::ChecksWrites.applies_to(step)
+        && Property::ChecksWrites.first_argument(step) != Some("all")
 }
 
 pub(super) fn checks_recovery(case: &Case) -> bool {
-    checks(case).any(|check| Property::ChecksRecovery.is_of(check.step))
+    checks(case).any(|check| Property::ChecksRecovery.applies_to(check.step))
 }

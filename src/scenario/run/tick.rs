@@ -6,9 +6,9 @@
 use crate::{
     base::assumption::Assumption,
     scenario::{
-        case::{Case, Crash, DEPLOYS},
+        case::{Case, DEPLOYS, ExporterCrash},
         steps::{
-            Failure, Step, World, faults::milder, recommendations, stage::assumed,
+            Failure, StepResult, World, faults::milder, recommendations, stage::assumed,
             survival::whole_run,
         },
     },
@@ -17,15 +17,15 @@ use crate::{
 
 /// The reservations with which a scenario passes.
 #[derive(Debug, Default)]
-pub(super) struct Tick {
+pub(super) struct QualifiedPass {
     /// The limits of what the pass proves.
     qualifiers: Vec<Qualifier>,
     /// The crash of an exporter that was left out of the deployment. It still fails the run.
-    crash: Option<Crash>,
+    crash: Option<ExporterCrash>,
 }
 
 /// Runs the checks on the whole run. An error means that the scenario does not pass.
-pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
+pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResult<QualifiedPass> {
     world.check_own_tasks()?;
 
     // If an exporter had to be left out, the user's own manifests do not deploy.
@@ -48,18 +48,18 @@ pub(super) async fn earn(case: &Case, world: &mut World) -> Step<Tick> {
     }
 
     // A scenario proves nothing if its premise never occurred.
-    world.premise_of_own_code();
+    world.require_own_code_connected();
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
 
     // Qualify the pass if a member was not asked, or if the run relied on other assumptions.
     Box::pin(milder::qualify_pass(world)).await?;
-    let qualifiers = assumed::hold_pass(&world.stage)?;
-    Ok(Tick { qualifiers, crash })
+    let qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
+    Ok(QualifiedPass { qualifiers, crash })
 }
 
-impl Tick {
+impl QualifiedPass {
     pub(super) fn add_to(self, result: &mut ScenarioResult) {
         result.qualify(self.qualifiers);
         if let Some(crash) = self.crash {

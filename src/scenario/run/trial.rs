@@ -4,7 +4,7 @@
 //! A mutant is a deliberate mistake in the manifests. It is killed if a scenario fails at the step
 //! that the mutant names, with the expected message. Its fate follows from the results alone.
 
-use super::experiment::{Experiment, Seen};
+use super::experiment::{Experiment, ExperimentResults};
 use crate::{
     plan::{built_in::BuiltIns, mutants::Mutant, spec::Scenario},
     scenario::case::{Case, Subject},
@@ -135,18 +135,18 @@ impl Experiment for Trial {
         false
     }
 
-    fn first_round(&self, _: &Seen) -> Vec<Case> {
+    fn first_round(&self, _: &ExperimentResults) -> Vec<Case> {
         self.mutated[..1].to_vec()
     }
 
-    fn second_round(&self, results: &Seen) -> Vec<Case> {
+    fn second_round(&self, results: &ExperimentResults) -> Vec<Case> {
         match self.fate(&results.baseline, &results.first_round) {
             Fate::Killed { .. } => Vec::new(),
             _ => self.mutated[1..].to_vec(),
         }
     }
 
-    fn conclude(&self, results: &Seen, run: &mut MutationRun) {
+    fn conclude(&self, results: &ExperimentResults, run: &mut MutationRun) {
         let mutated = [&results.first_round[..], &results.second_round].concat();
         let result = self.judge(&results.baseline, &mutated);
 
@@ -159,7 +159,7 @@ impl Experiment for Trial {
 }
 
 fn has_step_containing(scenario: &Scenario, text: &str) -> bool {
-    (0..scenario.steps.len()).any(|index| scenario.written(index).contains(text))
+    (0..scenario.steps.len()).any(|index| scenario.step_as_written(index).contains(text))
 }
 
 /// Returns the fate of a mutant whose scenario does not pass even on the unchanged manifests, or

@@ -1,7 +1,7 @@
 //! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without
 //! running them. This lets a run report unsupported calls before it starts a scenario.
 
-use super::verbs::{has_variable_verb, refusal_by_docker, unsupported};
+use super::verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl};
 use std::{
     collections::BTreeSet,
     fs,
@@ -22,7 +22,7 @@ const MAX_DEPTH: usize = 16;
 
 /// The problems that the text of a script shows in its calls.
 #[derive(Default)]
-pub(crate) struct Calls {
+pub(crate) struct ScriptCalls {
     /// One message for each call that a built-in tool would refuse.
     pub(crate) unsupported: Vec<String>,
     /// The questions that only running the script can answer. Each completes the sentence "cannot
@@ -30,10 +30,10 @@ pub(crate) struct Calls {
     pub(crate) unknown: Vec<String>,
 }
 
-impl Calls {
+impl ScriptCalls {
     /// Scans a script. `folder` is its working directory, if that exists before the run. Only files
     /// below that folder or below the repository's `root` are read.
-    pub(crate) fn of(script: &str, root: &Path, folder: Option<&Path>) -> Self {
+    pub(crate) fn in_script(script: &str, root: &Path, folder: Option<&Path>) -> Self {
         let mut scanner = CallScanner {
             root,
             working_dir: folder.map(Into::into),
@@ -80,10 +80,10 @@ struct CallScanner<'p> {
 }
 
 impl CallScanner<'_> {
-    fn scan_script(&mut self, script: &str) -> Calls {
+    fn scan_script(&mut self, script: &str) -> ScriptCalls {
         let script = without_here_documents(script);
 
-        let mut calls = Calls::default();
+        let mut calls = ScriptCalls::default();
         for command in split_commands(&mut script.chars(), None, 0) {
             let Some(words) = shlex::split(&command) else { continue };
             let prefix_count = words.iter().take_while(|word| is_prefix(word)).count();
@@ -96,27 +96,27 @@ impl CallScanner<'_> {
         calls
     }
 
-    fn scan_command(&mut self, program: &str, arguments: &[String]) -> Calls {
+    fn scan_command(&mut self, program: &str, arguments: &[String]) -> ScriptCalls {
         match program {
             "kubectl" if has_variable_verb(arguments) => {
-                Calls::from_unknown("which verb of kubectl a variable holds".into())
+                ScriptCalls::from_unknown("which verb of kubectl a variable holds".into())
             }
-            "kubectl" => Calls::from_refusal(unsupported(arguments)),
+            "kubectl" => ScriptCalls::from_refusal(refusal_by_kubectl(arguments)),
             "docker" | "docker-compose" if !self.has_real_docker => {
                 let is_compose = program != "docker";
-                Calls::from_refusal(refusal_by_docker(is_compose, arguments))
+                ScriptCalls::from_refusal(refusal_by_docker(is_compose, arguments))
             }
             "cd" | "pushd" => {
                 self.working_dir =
                     first_operand(arguments).and_then(|index| self.resolve(&arguments[index]));
-                Calls::default()
+                ScriptCalls::default()
             }
             _ => self.scan_other_program(program, arguments),
         }
     }
 
     /// Scans the script that a program runs, if it runs one.
-    fn scan_other_program(&mut self, program: &str, arguments: &[String]) -> Calls {
+    fn scan_other_program(&mut self, program: &str, arguments: &[String]) -> ScriptCalls {
         let file_name = program.rsplit('/').next().unwrap_or(program);
         let is_shell = SHELLS.contains(&file_name);
 
@@ -130,18 +130,20 @@ impl CallScanner<'_> {
         if program.contains('/') {
             self.scan_file(program)
         } else if is_shell || program.starts_with('$') || RUNNERS.contains(&program) {
-            Calls::for_opaque_program(program)
+            ScriptCalls::for_opaque_program(program)
         } else {
-            Calls::default()
+            ScriptCalls::default()
         }
     }
 
-    fn scan_file(&mut self, name: &str) -> Calls {
-        let Some(path) = self.resolve(name) else { return Calls::for_opaque_program(name) };
-        let Some(text) = read_shell_script(&path) else { return Calls::for_opaque_program(name) };
+    fn scan_file(&mut self, name: &str) -> ScriptCalls {
+        let Some(path) = self.resolve(name) else { return ScriptCalls::for_opaque_program(name) };
+        let Some(text) = read_shell_script(&path) else {
+            return ScriptCalls::for_opaque_program(name);
+        };
         let is_first_visit = self.scanned_files.insert(path);
         if !is_first_visit {
-            return Calls::default();
+            return ScriptCalls::default();
         }
 
         let callers_dir = self.working_dir.clone();
@@ -335,7 +337,7 @@ mod tests {
         #[test]
         fn each_unsupported_call_is_found_and_no_other(lines in vec(select(&LINES[..]), 0..5)) {
             let (texts, counts): (Vec<&str>, Vec<usize>) = lines.into_iter().unzip();
-            assert_eq!(Calls::of(&texts.join("\n"), Path::new("."), None).unsupported.len(), counts.iter().sum::<usize>());
+            assert_eq!(ScriptCalls::in_script(&texts.join("\n"), Path::new("."), None).unsupported.len(), counts.iter().sum::<usize>());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Offers the built-in `kubectl` outside a runbook, at a path that the user can call from any
 //! terminal of this machine. `verify --keep` prints that path.
 
-use super::{RunbookError, scope::Scope, server::Server};
+use super::{RunbookError, scope::ToolScope, server::ToolServer};
 use crate::{manifest::LoadOptions, targets::Target};
 use std::{
     path::{Path, PathBuf},
@@ -10,7 +10,7 @@ use std::{
 
 /// A `kubectl` that acts on one target. Dropping it stops its server and removes its directory.
 pub struct Front {
-    server: Server,
+    server: ToolServer,
 }
 
 impl Front {
@@ -24,7 +24,7 @@ impl Front {
         parent_dir: &Path,
         name: &str,
     ) -> Result<Self, RunbookError> {
-        Self::open_with(target, parent_dir, name, LoadOptions::of_library()).await
+        Self::open_with(target, parent_dir, name, LoadOptions::for_library()).await
     }
 
     /// Like [`Self::open`], with the options that `kubectl apply -k` uses to load manifests.
@@ -37,9 +37,10 @@ impl Front {
         let setup_error = |cause| RunbookError::NoRoom { room: parent_dir.to_owned(), cause };
 
         let program = std::env::current_exe().map_err(setup_error)?;
-        let scope = Scope { is_on_this_machine: true, ..Scope::without_manifests(options) };
-        let server =
-            Server::start(target, parent_dir, name, &program, scope).await.map_err(setup_error)?;
+        let scope = ToolScope { is_on_this_machine: true, ..ToolScope::without_manifests(options) };
+        let server = ToolServer::start(target, parent_dir, name, &program, scope)
+            .await
+            .map_err(setup_error)?;
         Ok(Self { server })
     }
 

@@ -7,7 +7,7 @@
 //!
 //! This prevents accidents but is not a sandbox: a runbook still has the user's files and network.
 
-use super::{server::Server, tools::Tool};
+use super::{server::ToolServer, tools::BuiltInTool};
 use serde_json::json;
 use std::{
     collections::BTreeSet,
@@ -44,21 +44,21 @@ const CONNECTION_VARIABLE_PREFIXES: [&str; 6] = [
 struct InstalledTool {
     /// The absolute path of the program.
     path: PathBuf,
-    tool: Tool,
+    tool: BuiltInTool,
 }
 
 /// The isolation of one running block.
-pub(super) struct Isolation {
+pub(super) struct BlockIsolation {
     installed: Vec<InstalledTool>,
     has_refused: Arc<AtomicBool>,
     /// The task that refuses connections. Dropping the set stops it.
     _listener_task: JoinSet<()>,
 }
 
-impl Isolation {
+impl BlockIsolation {
     /// Sets the command's environment so that every Docker or Kubernetes client that it starts
     /// connects to a port that refuses the client.
-    pub(super) async fn of(command: &mut Command, server: &Server) -> io::Result<Self> {
+    pub(super) async fn set_up(command: &mut Command, server: &ToolServer) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let installed = installed_tools();
@@ -121,7 +121,7 @@ impl Isolation {
         self.installed
             .iter()
             .filter_map(|installed| installed.path.canonicalize().ok())
-            .filter(|file| Tool::named(&file.to_string_lossy()).is_some())
+            .filter(|file| BuiltInTool::named(&file.to_string_lossy()).is_some())
             .collect()
     }
 }
@@ -147,7 +147,7 @@ fn installed_tools() -> Vec<InstalledTool> {
     folders.extend(USUAL_FOLDERS.map(PathBuf::from));
 
     let mut installed = Vec::new();
-    for (name, tool) in Tool::all() {
+    for (name, tool) in BuiltInTool::all() {
         for folder in &folders {
             let path = folder.join(&name);
             if path.is_absolute() && path.is_file() {
@@ -165,7 +165,7 @@ fn installed_tools() -> Vec<InstalledTool> {
 /// PATH.
 fn redis_client_functions(installed: &[InstalledTool]) -> String {
     let mut functions = BTreeSet::new();
-    for client in installed.iter().filter(|installed| installed.tool == Tool::RedisClient) {
+    for client in installed.iter().filter(|installed| installed.tool == BuiltInTool::RedisClient) {
         let path = client.path.to_string_lossy();
         let name = path.rsplit('/').next().unwrap_or_default();
         for called_as in [name, &path] {

@@ -6,8 +6,8 @@
 //! done in the harness.
 
 use super::{
-    tools::Tool,
-    wire::{self, HEAD_LENGTH, Header, SOCKET, SOCKET_FILE, Tag},
+    tools::BuiltInTool,
+    wire::{self, CallHeader, FrameTag, HEAD_LENGTH, SOCKET, SOCKET_FILE},
 };
 use nix::sys::stat::{Mode, umask};
 use std::{
@@ -33,7 +33,7 @@ const INVALID_FRAME: &str = "the harness sent what is no frame";
 /// Whether this program was started under the name of a runbook's tool, such as `kubectl`.
 #[must_use]
 pub fn is_called() -> bool {
-    Tool::named(&program_name()).is_some()
+    BuiltInTool::named(&program_name()).is_some()
 }
 
 /// Returns the file name by which this program was called.
@@ -75,7 +75,7 @@ fn forward_call() -> Result<u8, String> {
 }
 
 /// Collects this process's arguments, umask, working directory and environment.
-fn describe_call(program: String) -> Result<Header, String> {
+fn describe_call(program: String) -> Result<CallHeader, String> {
     let argv = env::args_os().skip(1).map(utf8_argument).collect::<Result<_, _>>()?;
 
     // The umask can be read only by setting it, so set it back at once.
@@ -84,7 +84,7 @@ fn describe_call(program: String) -> Result<Header, String> {
 
     let cwd =
         env::current_dir().map_err(|error| format!("the working directory is gone: {error}"))?;
-    Ok(Header { program, argv, cwd, umask: mask.bits() as u32, variables: utf8_variables() })
+    Ok(CallHeader { program, argv, cwd, umask: mask.bits() as u32, variables: utf8_variables() })
 }
 
 fn utf8_argument(argument: OsString) -> Result<String, String> {
@@ -107,16 +107,18 @@ fn handle_frames(stream: &mut UnixStream) -> Result<u8, String> {
     loop {
         let mut head = [0; HEAD_LENGTH];
         stream.read_exact(&mut head).map_err(connection_lost)?;
-        let (tag, length) = wire::read_head(head).ok_or(INVALID_FRAME)?;
+        let (tag, length) = wire::decode_head(head).ok_or(INVALID_FRAME)?;
         let mut content = vec![0; length];
         stream.read_exact(&mut content).map_err(connection_lost)?;
 
         let handled = match tag {
-            Tag::Out => io::stdout().write_all(&content).and_then(|()| io::stdout().flush()),
-            Tag::Err => io::stderr().write_all(&content),
-            Tag::WantInput => stream.try_clone().map(send_input_in_background),
-            Tag::Exit => return content.first().copied().ok_or_else(|| INVALID_FRAME.to_owned()),
-            Tag::Input => return Err(INVALID_FRAME.to_owned()),
+            FrameTag::Out => io::stdout().write_all(&content).and_then(|()| io::stdout().flush()),
+            FrameTag::Err => io::stderr().write_all(&content),
+            FrameTag::WantInput => stream.try_clone().map(send_input_in_background),
+            FrameTag::Exit => {
+                return content.first().copied().ok_or_else(|| INVALID_FRAME.to_owned());
+            }
+            FrameTag::Input => return Err(INVALID_FRAME.to_owned()),
         };
         match handled {
             Ok(()) => {}
@@ -179,7 +181,7 @@ fn send_input(stream: &mut UnixStream) -> io::Result<()> {
     let mut buffer = vec![0; INPUT_BUFFER_SIZE];
     loop {
         let length = io::stdin().read(&mut buffer)?;
-        stream.write_all(&wire::head(Tag::Input, length))?;
+        stream.write_all(&wire::encode_head(FrameTag::Input, length))?;
         stream.write_all(&buffer[..length])?;
         if length == 0 {
             return Ok(());

@@ -20,11 +20,11 @@ mod verbs;
 mod wire;
 
 pub use blocks::{Block, Document, MarkdownError, Row, Table};
-pub(crate) use calls::Calls;
+pub(crate) use calls::ScriptCalls;
 pub use front::Front;
-pub(crate) use output::LEFT_OUT;
+pub(crate) use output::TRUNCATION_MARKER;
 pub use run::{Ended, Runbook, RunbookError, RunbookOutput};
-pub(crate) use scope::Scope;
+pub(crate) use scope::ToolScope;
 pub use server::{KubectlCall, Trouble};
 #[cfg(test)]
 pub(crate) use verbs::manual::page_of_tools;

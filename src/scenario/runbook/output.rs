@@ -6,17 +6,17 @@ use std::collections::VecDeque;
 /// The number of bytes kept at each end.
 const BYTES_PER_END: usize = 256 * 1024;
 /// The end of the line that replaces the dropped bytes.
-pub(crate) const LEFT_OUT: &str = " bytes left out here]\n";
+pub(crate) const TRUNCATION_MARKER: &str = " bytes left out here]\n";
 
 /// Keeps the first and the last bytes that are written to it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bounded {
+pub(super) struct BoundedOutput {
     beginning: Vec<u8>,
     end: VecDeque<u8>,
     dropped_bytes: usize,
 }
 
-impl Bounded {
+impl BoundedOutput {
     pub(super) fn write(&mut self, bytes: &[u8]) {
         let free_at_beginning = BYTES_PER_END - self.beginning.len();
         let (first, rest) = bytes.split_at(bytes.len().min(free_at_beginning));
@@ -32,7 +32,9 @@ impl Bounded {
     pub(super) fn text(&self) -> String {
         let mut bytes = self.beginning.clone();
         if self.dropped_bytes > 0 {
-            bytes.extend_from_slice(format!("\n[{}{LEFT_OUT}", self.dropped_bytes).as_bytes());
+            bytes.extend_from_slice(
+                format!("\n[{}{TRUNCATION_MARKER}", self.dropped_bytes).as_bytes(),
+            );
         }
         bytes.extend(&self.end);
         String::from_utf8_lossy(&bytes).into_owned()
@@ -45,7 +47,7 @@ mod tests {
 
     #[test]
     fn short_output_is_kept_whole() {
-        let mut output = Bounded::default();
+        let mut output = BoundedOutput::default();
         output.write(b"one ");
         output.write(b"two");
         assert_eq!(output.text(), "one two");
@@ -53,7 +55,7 @@ mod tests {
 
     #[test]
     fn long_output_keeps_both_ends_and_says_what_is_missing() {
-        let mut output = Bounded::default();
+        let mut output = BoundedOutput::default();
         output.write(b"begin");
         for _ in 0..10 {
             output.write(&vec![b'.'; BYTES_PER_END / 2]);

@@ -3,10 +3,10 @@
 
 use super::{
     blocks::Block,
-    isolation::Isolation,
-    output::Bounded,
-    scope::Scope,
-    server::{KubectlCall, Server, Trouble},
+    isolation::BlockIsolation,
+    output::BoundedOutput,
+    scope::ToolScope,
+    server::{KubectlCall, ToolServer, Trouble},
     wire::{SOCKET, SOCKET_FILE},
 };
 use crate::{base::wait::at_most, manifest::LoadOptions, targets::Target};
@@ -163,7 +163,7 @@ pub struct Runbook {
     parent_dir: PathBuf,
     /// The executable that acts as `kubectl` and the other built-in tools.
     program: PathBuf,
-    scope: Scope,
+    scope: ToolScope,
 }
 
 impl Runbook {
@@ -173,11 +173,14 @@ impl Runbook {
     /// # Errors
     /// [`RunbookError::NoRoom`] if the path of the current executable cannot be found.
     pub fn new(parent_dir: impl Into<PathBuf>) -> Result<Self, RunbookError> {
-        Self::within(parent_dir.into(), Scope::without_manifests(LoadOptions::of_library()))
+        Self::with_scope(
+            parent_dir.into(),
+            ToolScope::without_manifests(LoadOptions::for_library()),
+        )
     }
 
     /// Like [`Self::new`], for the blocks of a scenario.
-    pub(crate) fn within(parent_dir: PathBuf, scope: Scope) -> Result<Self, RunbookError> {
+    pub(crate) fn with_scope(parent_dir: PathBuf, scope: ToolScope) -> Result<Self, RunbookError> {
         let program = std::env::current_exe()
             .map_err(|cause| RunbookError::NoRoom { room: parent_dir.clone(), cause })?;
         Ok(Self { parent_dir, program, scope })
@@ -214,8 +217,8 @@ impl Runbook {
         };
 
         let bash = which::which("bash").map_err(RunbookError::NoBash)?;
-        let scope = Scope { variables: env.clone(), ..self.scope.clone() };
-        let server = Server::start(target, &self.parent_dir, "runbook", &self.program, scope)
+        let scope = ToolScope { variables: env.clone(), ..self.scope.clone() };
+        let server = ToolServer::start(target, &self.parent_dir, "runbook", &self.program, scope)
             .await
             .map_err(setup_error)?;
         let failed_line_file = server.file("failed-line");
@@ -226,7 +229,7 @@ impl Runbook {
         let isolation = if self.scope.is_on_this_machine {
             None
         } else {
-            Some(Isolation::of(&mut command, &server).await.map_err(setup_error)?)
+            Some(BlockIsolation::set_up(&mut command, &server).await.map_err(setup_error)?)
         };
         let mut child = self.spawn(&mut command, isolation.as_ref()).map_err(shell_error)?;
         let group = BlockProcesses::led_by(&child);
@@ -239,7 +242,7 @@ impl Runbook {
         wait_for_remaining_output(&mut readers).await;
 
         let last_failed_line = read_line_number(&failed_line_file).await;
-        let was_refused = isolation.as_ref().is_some_and(Isolation::has_refused);
+        let was_refused = isolation.as_ref().is_some_and(BlockIsolation::has_refused);
         Ok(RunbookOutput {
             ended,
             stdout: captured_text(stdout),
@@ -252,7 +255,11 @@ impl Runbook {
         })
     }
 
-    fn spawn(&self, command: &mut Command, isolation: Option<&Isolation>) -> io::Result<Child> {
+    fn spawn(
+        &self,
+        command: &mut Command,
+        isolation: Option<&BlockIsolation>,
+    ) -> io::Result<Child> {
         match isolation {
             Some(isolation) => {
                 isolation.spawn(command, &self.program, &self.scope.set.bound_data_folders())
@@ -267,7 +274,7 @@ fn bash_command(
     bash: &Path,
     block: &Block,
     env: &BTreeMap<String, String>,
-    server: &Server,
+    server: &ToolServer,
 ) -> Command {
     let mut command = Command::new(bash);
     // The argument after the script becomes `$0`, which bash names in its error messages.
@@ -360,7 +367,7 @@ fn code_or_signal(status: ExitStatus) -> Ended {
     }
 }
 
-type SharedOutput = Arc<Mutex<Bounded>>;
+type SharedOutput = Arc<Mutex<BoundedOutput>>;
 
 /// Adds a task to `readers` that copies the stream into the returned buffer.
 fn capture(

@@ -8,7 +8,7 @@ use std::{
 
 /// The facts about a scenario that the built-in tools need, besides its target.
 #[derive(Clone, Debug)]
-pub(crate) struct Scope {
+pub(crate) struct ToolScope {
     /// The options that `kubectl apply -k` uses to load manifests.
     pub(crate) options: LoadOptions,
     /// The manifests, in which `docker` finds its services.
@@ -21,7 +21,7 @@ pub(crate) struct Scope {
     pub(crate) variables: BTreeMap<String, String>,
 }
 
-impl Scope {
+impl ToolScope {
     pub(super) fn without_manifests(options: LoadOptions) -> Self {
         Self {
             options,

@@ -3,11 +3,11 @@
 
 use super::{
     kubectl::short_path,
-    output::Bounded,
-    scope::Scope,
-    tools::Tool,
-    verbs::{self, Call, Halt, Lifecycle},
-    wire::{self, HEAD_LENGTH, Header, LONGEST, SOCKET_FILE, Tag},
+    output::BoundedOutput,
+    scope::ToolScope,
+    tools::BuiltInTool,
+    verbs::{self, CallError, ContainerEffects, ToolCall},
+    wire::{self, CallHeader, FrameTag, HEAD_LENGTH, MAX_FRAME_LENGTH, SOCKET_FILE},
 };
 use crate::targets::{Applied, Target, TargetError, Unsupported};
 use std::{
@@ -51,7 +51,7 @@ pub struct KubectlCall {
     pub trouble: Option<Trouble>,
     /// The target's report on the objects that the call applied, if it applied any.
     pub applied: Applied,
-    pub(crate) lifecycle: Lifecycle,
+    pub(crate) lifecycle: ContainerEffects,
 }
 
 /// A reason for a call to fail although the runbook may be correct. The step must then not report
@@ -95,13 +95,13 @@ type FinishedCalls = Arc<Mutex<Vec<KubectlCall>>>;
 
 /// Serves the calls of one block, or of a user's terminal. Dropping it stops the calls in progress
 /// and removes its directory.
-pub(super) struct Server {
+pub(super) struct ToolServer {
     directory: PathBuf,
     calls: FinishedCalls,
     listener_task: JoinHandle<()>,
 }
 
-impl Server {
+impl ToolServer {
     /// Starts to listen in a new directory under `parent_dir`, whose name starts with `name`. Its
     /// subdirectory `bin` has a link to `program` for each tool.
     pub(super) async fn start(
@@ -109,11 +109,11 @@ impl Server {
         parent_dir: &Path,
         name: &str,
         program: &Path,
-        scope: Scope,
+        scope: ToolScope,
     ) -> io::Result<Self> {
-        let mut tools = Tool::all();
+        let mut tools = BuiltInTool::all();
         if scope.is_on_this_machine {
-            tools.retain(|(_, tool)| *tool == Tool::Kubectl);
+            tools.retain(|(_, tool)| *tool == BuiltInTool::Kubectl);
         }
 
         let parent_dir = parent_dir.to_owned();
@@ -141,7 +141,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ToolServer {
     fn drop(&mut self) {
         self.listener_task.abort();
         if let Err(error) = fs::remove_dir_all(&self.directory) {
@@ -156,7 +156,7 @@ fn prepare(
     parent_dir: &Path,
     name: &str,
     program: &Path,
-    tools: &[(String, Tool)],
+    tools: &[(String, BuiltInTool)],
 ) -> io::Result<(PathBuf, net::UnixListener)> {
     // The program must exist. With a dangling link, the shell would run the next `kubectl` on the
     // PATH, against the wrong cluster.
@@ -188,7 +188,7 @@ fn create_private_directory(parent_dir: &Path, name: &str) -> io::Result<PathBuf
     }
 }
 
-fn link_tools(directory: &Path, program: &Path, tools: &[(String, Tool)]) -> io::Result<()> {
+fn link_tools(directory: &Path, program: &Path, tools: &[(String, BuiltInTool)]) -> io::Result<()> {
     let bin = directory.join("bin");
     fs::create_dir(&bin)?;
     for (name, _) in tools {
@@ -209,7 +209,7 @@ async fn listen(
     listener: UnixListener,
     target: Arc<dyn Target>,
     calls: FinishedCalls,
-    scope: Scope,
+    scope: ToolScope,
 ) {
     // The set is dropped with this task, which aborts every call in progress.
     let mut tasks = JoinSet::new();
@@ -230,7 +230,12 @@ async fn listen(
 }
 
 /// Serves one call: reads its header, runs its verb, records it, and sends its exit code.
-async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: FinishedCalls, scope: Scope) {
+async fn serve(
+    stream: UnixStream,
+    target: Arc<dyn Target>,
+    calls: FinishedCalls,
+    scope: ToolScope,
+) {
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let Some(header) = read_header(&mut reader).await else { return };
@@ -238,20 +243,20 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: FinishedCalls
     let started = Instant::now();
     let (output_sender, output_receiver) = mpsc::channel(OUTPUT_QUEUE_LENGTH);
     let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_LENGTH);
-    let call = Call {
+    let call = ToolCall {
         target,
         cwd: header.cwd,
         umask: header.umask,
         variables: header.variables,
-        said: output_sender,
+        output: output_sender,
         input: input_receiver,
         applied: Applied::default(),
-        lifecycle: Lifecycle::default(),
+        lifecycle: ContainerEffects::default(),
         scope,
     };
 
     // Run the verb and send its output. `finished` is `None` if the caller disconnects first.
-    let mut stderr = Bounded::default();
+    let mut stderr = BoundedOutput::default();
     let verb = run_verb(call, &header.program, &header.argv);
     let output = send_output(output_receiver, writer, &mut stderr);
     let finished = tokio::select! {
@@ -269,7 +274,7 @@ async fn serve(stream: UnixStream, target: Arc<dyn Target>, calls: FinishedCalls
         stderr: String::new(),
         trouble: None,
         applied: Applied::default(),
-        lifecycle: Lifecycle::default(),
+        lifecycle: ContainerEffects::default(),
     };
     let Some((outcome, mut writer)) = finished else {
         record.stderr = stderr.text();
@@ -298,7 +303,7 @@ fn add_call(calls: &FinishedCalls, call: KubectlCall) {
 }
 
 /// Reads the first line of a call. Logs a warning and returns `None` if it is missing or invalid.
-async fn read_header(reader: &mut BufReader<OwnedReadHalf>) -> Option<Header> {
+async fn read_header(reader: &mut BufReader<OwnedReadHalf>) -> Option<CallHeader> {
     let mut line = String::new();
     if let Err(error) = reader.read_line(&mut line).await {
         tracing::warn!(%error, "a call of kubectl said nothing");
@@ -316,36 +321,38 @@ async fn read_header(reader: &mut BufReader<OwnedReadHalf>) -> Option<Header> {
 
 /// The result of a verb, and its effects on the target.
 struct VerbOutcome {
-    result: Result<(), Halt>,
+    result: Result<(), CallError>,
     applied: Applied,
-    lifecycle: Lifecycle,
+    lifecycle: ContainerEffects,
 }
 
 /// Runs the call's verb. Dropping the call afterwards closes its output channel, which lets
 /// [`send_output`] finish.
-async fn run_verb(mut call: Call, program: &str, argv: &[String]) -> VerbOutcome {
-    let result = verbs::carry_out(&mut call, program, argv).await;
+async fn run_verb(mut call: ToolCall, program: &str, argv: &[String]) -> VerbOutcome {
+    let result = verbs::run_tool(&mut call, program, argv).await;
     VerbOutcome { result, applied: call.applied, lifecycle: call.lifecycle }
 }
 
 /// Returns the last message for standard error, which may be empty, and the exit code.
-fn message_and_exit_code(result: &Result<(), Halt>) -> (String, u8) {
+fn message_and_exit_code(result: &Result<(), CallError>) -> (String, u8) {
     match result {
         Ok(()) => (String::new(), 0),
-        Err(Halt::Silent(code)) => (String::new(), *code),
+        Err(CallError::Silent(code)) => (String::new(), *code),
         Err(error) => (format!("{error}\n"), error.code()),
     }
 }
 
 /// Returns `None` for an error that counts as the runbook's own failure.
-fn into_trouble(error: Halt) -> Option<Trouble> {
+fn into_trouble(error: CallError) -> Option<Trouble> {
     match error {
-        Halt::NotCarriedOut { what, .. } => Some(Trouble::NotCarriedOut(what)),
-        Halt::Here(message) | Halt::Refused(message) => Some(Trouble::Broken(message)),
-        Halt::Target(TargetError::Unsupported(unsupported)) => {
+        CallError::Unsupported { what, .. } => Some(Trouble::NotCarriedOut(what)),
+        CallError::HostProblem(message) | CallError::Refused(message) => {
+            Some(Trouble::Broken(message))
+        }
+        CallError::Target(TargetError::Unsupported(unsupported)) => {
             Some(Trouble::Unsupported(unsupported))
         }
-        Halt::Target(TargetError::Broken { doing, cause }) => {
+        CallError::Target(TargetError::Broken { doing, cause }) => {
             Some(Trouble::Broken(format!("{doing}: {cause:#}")))
         }
         _ => None,
@@ -355,12 +362,12 @@ fn into_trouble(error: Halt) -> Option<Trouble> {
 /// Sends the verb's output to the caller until the channel closes, and copies its standard error
 /// to `stderr`. Returns the writer for the final frames.
 async fn send_output(
-    mut output: mpsc::Receiver<(Tag, Vec<u8>)>,
+    mut output: mpsc::Receiver<(FrameTag, Vec<u8>)>,
     mut writer: OwnedWriteHalf,
-    stderr: &mut Bounded,
+    stderr: &mut BoundedOutput,
 ) -> io::Result<OwnedWriteHalf> {
     while let Some((tag, bytes)) = output.recv().await {
-        if tag == Tag::Err {
+        if tag == FrameTag::Err {
             stderr.write(&bytes);
         }
         send_frames(&mut writer, tag, &bytes).await?;
@@ -369,19 +376,19 @@ async fn send_output(
 }
 
 async fn send_exit(writer: &mut OwnedWriteHalf, message: &str, code: u8) -> io::Result<()> {
-    send_frames(writer, Tag::Err, message.as_bytes()).await?;
-    send_frames(writer, Tag::Exit, &[code]).await
+    send_frames(writer, FrameTag::Err, message.as_bytes()).await?;
+    send_frames(writer, FrameTag::Exit, &[code]).await
 }
 
 /// Sends the bytes in as many frames as they need.
-async fn send_frames(writer: &mut OwnedWriteHalf, tag: Tag, bytes: &[u8]) -> io::Result<()> {
+async fn send_frames(writer: &mut OwnedWriteHalf, tag: FrameTag, bytes: &[u8]) -> io::Result<()> {
     // Some frames, such as the request for input, are only a tag.
     if bytes.is_empty() {
-        return writer.write_all(&wire::head(tag, 0)).await;
+        return writer.write_all(&wire::encode_head(tag, 0)).await;
     }
 
-    for chunk in bytes.chunks(LONGEST) {
-        writer.write_all(&wire::head(tag, chunk.len())).await?;
+    for chunk in bytes.chunks(MAX_FRAME_LENGTH) {
+        writer.write_all(&wire::encode_head(tag, chunk.len())).await?;
         writer.write_all(chunk).await?;
     }
     Ok(())
@@ -395,7 +402,7 @@ async fn receive_input(mut reader: BufReader<OwnedReadHalf>, input: mpsc::Sender
         if reader.read_exact(&mut head).await.is_err() {
             return;
         }
-        let Some((Tag::Input, length)) = wire::read_head(head) else { return };
+        let Some((FrameTag::Input, length)) = wire::decode_head(head) else { return };
 
         let mut chunk = vec![0; length];
         if reader.read_exact(&mut chunk).await.is_err() {

@@ -5,7 +5,7 @@ use crate::base::products::FORKS;
 
 /// The role that this program takes when it is called by the name of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tool {
+pub(super) enum BuiltInTool {
     Kubectl,
     Docker,
     Compose,
@@ -19,22 +19,25 @@ pub(super) enum Tool {
 }
 
 /// The program names of each tool, separated by spaces.
-const NAMES: [(Tool, &str); 8] = [
-    (Tool::Kubectl, "kubectl"),
-    (Tool::Docker, "docker podman nerdctl"),
-    (Tool::Compose, "docker-compose podman-compose"),
-    (Tool::Helm, "helm"),
-    (Tool::Sudo, "sudo doas"),
+const NAMES: [(BuiltInTool, &str); 8] = [
+    (BuiltInTool::Kubectl, "kubectl"),
+    (BuiltInTool::Docker, "docker podman nerdctl"),
+    (BuiltInTool::Compose, "docker-compose podman-compose"),
+    (BuiltInTool::Helm, "helm"),
+    (BuiltInTool::Sudo, "sudo doas"),
     (
-        Tool::Outside,
+        BuiltInTool::Outside,
         "argocd crictl ctr flux helmfile k0s k3d k3s kind kubectx kubens microk8s minikube oc \
          velero",
     ),
-    (Tool::Outside, "ansible ansible-playbook killall pkill scp service sftp ssh su systemctl"),
-    (Tool::Outside, "aws az gcloud gsutil mc rclone restic s3cmd terraform tofu"),
+    (
+        BuiltInTool::Outside,
+        "ansible ansible-playbook killall pkill scp service sftp ssh su systemctl",
+    ),
+    (BuiltInTool::Outside, "aws az gcloud gsutil mc rclone restic s3cmd terraform tofu"),
 ];
 
-impl Tool {
+impl BuiltInTool {
     /// Returns the name of every replaced program, with the tool that replaces it.
     pub(super) fn all() -> Vec<(String, Self)> {
         let mut tools = Vec::new();

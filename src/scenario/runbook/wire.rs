@@ -11,13 +11,13 @@ pub(super) const SOCKET: &str = "REDIS_CONFORMANCE_KUBECTL";
 /// The file name of the socket.
 pub(super) const SOCKET_FILE: &str = "kubectl.sock";
 /// The maximum length of a frame's content, in bytes. A longer frame is invalid.
-pub(super) const LONGEST: usize = 1 << 20;
+pub(super) const MAX_FRAME_LENGTH: usize = 1 << 20;
 /// The number of bytes before a frame's content: the tag and the length.
 pub(super) const HEAD_LENGTH: usize = 5;
 
 /// The first line of a call, as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Header {
+pub(super) struct CallHeader {
     /// The name by which the client was called.
     pub(super) program: String,
     /// The arguments, without the program's name.
@@ -33,7 +33,7 @@ pub(super) struct Header {
 /// The type of a frame. Its value is the frame's first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Tag {
+pub(super) enum FrameTag {
     /// To the harness: a chunk of standard input. An empty chunk ends the input.
     Input = b'i',
     /// To the caller: a request for standard input. The client reads none before this request,
@@ -47,19 +47,20 @@ pub(super) enum Tag {
     Exit = b'x',
 }
 
-const TAGS: [Tag; 5] = [Tag::Input, Tag::WantInput, Tag::Out, Tag::Err, Tag::Exit];
+const TAGS: [FrameTag; 5] =
+    [FrameTag::Input, FrameTag::WantInput, FrameTag::Out, FrameTag::Err, FrameTag::Exit];
 
-/// Encodes the bytes before a frame's content. `length` must not exceed [`LONGEST`].
-pub(super) fn head(tag: Tag, length: usize) -> [u8; HEAD_LENGTH] {
+/// Encodes the bytes before a frame's content. `length` must not exceed [`MAX_FRAME_LENGTH`].
+pub(super) fn encode_head(tag: FrameTag, length: usize) -> [u8; HEAD_LENGTH] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [tag as u8, a, b, c, d]
 }
 
 /// Decodes a frame's tag and content length. Returns `None` if either is invalid.
-pub(super) fn read_head([byte, a, b, c, d]: [u8; HEAD_LENGTH]) -> Option<(Tag, usize)> {
+pub(super) fn decode_head([byte, a, b, c, d]: [u8; HEAD_LENGTH]) -> Option<(FrameTag, usize)> {
     let tag = TAGS.into_iter().find(|tag| *tag as u8 == byte)?;
     let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).ok()?;
-    (length <= LONGEST).then_some((tag, length))
+    (length <= MAX_FRAME_LENGTH).then_some((tag, length))
 }
 
 #[cfg(test)]
@@ -69,9 +70,9 @@ mod tests {
     #[test]
     fn a_head_is_read_as_it_was_written() {
         for tag in TAGS {
-            assert_eq!(read_head(head(tag, 4711)), Some((tag, 4711)));
+            assert_eq!(decode_head(encode_head(tag, 4711)), Some((tag, 4711)));
         }
-        assert_eq!(read_head(*b"q\0\0\0\0"), None);
-        assert_eq!(read_head(head(Tag::Out, LONGEST + 1)), None);
+        assert_eq!(decode_head(*b"q\0\0\0\0"), None);
+        assert_eq!(decode_head(encode_head(FrameTag::Out, MAX_FRAME_LENGTH + 1)), None);
     }
 }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 /// The Helm settings that the user gave, as flags or in the config file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Charts {
+pub(crate) struct ChartSettings {
     /// The values of `--set`.
     pub(crate) set: Vec<String>,
     pub(crate) chart_version: Option<String>,
@@ -22,7 +22,7 @@ pub(crate) struct Charts {
     pub(crate) secrets: GivenSecrets,
 }
 
-impl Charts {
+impl ChartSettings {
     /// Returns the options for rendering a chart with the files of `--values` and `--with`.
     pub(crate) fn options(
         &self,

@@ -5,14 +5,14 @@ use std::fmt;
 
 /// One value of `--event`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Choice {
+pub(crate) enum EventChoice {
     /// The events that run without `--event`.
     Default,
     All,
     One(Event),
 }
 
-impl Choice {
+impl EventChoice {
     /// Whether this value selects the event.
     pub(crate) fn includes(self, event: Event) -> bool {
         match self {
@@ -23,7 +23,7 @@ impl Choice {
     }
 }
 
-impl fmt::Display for Choice {
+impl fmt::Display for EventChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Default => "default",

@@ -4,8 +4,8 @@
 //! This file also suggests corrections for a misspelt system or guarantee.
 
 use crate::{
-    base::root::{Root, Under as _},
-    scenario::problem::Problem,
+    base::root::{BaseFolder, Under as _},
+    scenario::problem::CommandError,
 };
 use anyhow::Context as _;
 use std::{
@@ -17,7 +17,7 @@ use std::{
 static EMBEDDED: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 /// The files and folders that a checkout of this package has at its top.
-pub(crate) const CHECKOUT: [&str; 3] = ["Cargo.toml", "features", "k8s"];
+pub(crate) const CHECKOUT_ENTRIES: [&str; 3] = ["Cargo.toml", "features", "k8s"];
 
 const MAX_SUGGESTIONS: usize = 3;
 
@@ -26,7 +26,10 @@ const MAX_SUGGESTIONS: usize = 3;
 ///
 /// # Errors
 /// If the embedded files cannot be written.
-pub(crate) fn home(scratch_dir: &Path, root: &Root) -> Result<PathBuf, Problem> {
+pub(crate) fn locate_built_ins(
+    scratch_dir: &Path,
+    root: &BaseFolder,
+) -> Result<PathBuf, CommandError> {
     if is_checkout(root) {
         return Ok(PathBuf::new());
     }
@@ -46,8 +49,8 @@ pub(crate) fn home(scratch_dir: &Path, root: &Root) -> Result<PathBuf, Problem> 
 
 /// Whether the current folder has the sources of this package. The package name is checked because
 /// a user's repository may have `features/` and `k8s/` too.
-pub(crate) fn is_checkout(root: &Root) -> bool {
-    CHECKOUT.iter().all(|name| Path::new(name).under(root).exists())
+pub(crate) fn is_checkout(root: &BaseFolder) -> bool {
+    CHECKOUT_ENTRIES.iter().all(|name| Path::new(name).under(root).exists())
         && fs::read_to_string(Path::new("Cargo.toml").under(root))
             .is_ok_and(|text| is_own_package(&text))
 }
@@ -62,7 +65,10 @@ fn is_own_package(cargo_toml: &str) -> bool {
 }
 
 /// Returns the names in `known` that the user may have meant by `name`, the most similar first.
-pub(crate) fn near<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+pub(crate) fn similar_names<'a>(
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> Vec<&'a str> {
     let name = name.to_lowercase();
 
     let mut suggestions = Vec::new();
@@ -100,6 +106,6 @@ mod tests {
     #[case("mcpp", &["mcp"])]
     #[case("postgres", &[])]
     fn a_slip_is_distinguished_from_another_word(#[case] name: &str, #[case] expected: &[&str]) {
-        assert_eq!(near(name, ["mcp", "agentsmith"]), expected);
+        assert_eq!(similar_names(name, ["mcp", "agentsmith"]), expected);
     }
 }

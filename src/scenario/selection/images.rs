@@ -1,6 +1,6 @@
 //! Finds the container images that a run of a selection needs, without running it.
 
-use super::{Charts, Selection};
+use super::{ChartSettings, Selection};
 use crate::{
     base::trust::Trust,
     config_file::Config,
@@ -8,7 +8,7 @@ use crate::{
     plan::spec::Property,
     scenario::{
         case::{Case, Subject, Variant},
-        problem::Problem,
+        problem::CommandError,
     },
     targets::{image::pull_policy, image_store::Pull},
 };
@@ -33,7 +33,7 @@ pub(crate) struct NeededImages {
 
 impl Selection {
     /// Returns a selection of all guarantees of one system or path, on the local target.
-    pub(crate) fn of_name(name: &str, trust: Trust) -> Self {
+    pub(crate) fn for_name(name: &str, trust: Trust) -> Self {
         Self {
             names: vec![name.to_owned()],
             manifests: Vec::new(),
@@ -42,9 +42,9 @@ impl Selection {
             with: Vec::new(),
             guarantees: Vec::new(),
             values: Vec::new(),
-            charts: Charts::default(),
+            charts: ChartSettings::default(),
             trust,
-            place: Vec::new(),
+            target_arguments: Vec::new(),
             is_local: true,
             jobs: None,
             evidence: PathBuf::new(),
@@ -56,16 +56,17 @@ impl Selection {
 
     /// Returns the images of the manifests and their variants, and the images that steps start
     /// beside them.
-    pub(crate) async fn images(&self, config: &Config) -> Result<NeededImages, Problem> {
+    pub(crate) async fn images(&self, config: &Config) -> Result<NeededImages, CommandError> {
         let scratch_dir = tempfile::tempdir().context("no temporary folder can be created")?;
         let subjects = Box::pin(self.subjects(config, scratch_dir.path())).await?;
 
         let mut needed = NeededImages::default();
         for subject in &subjects.all {
-            let cases =
-                Case::of(std::slice::from_ref(subject), 1, |guarantee, _| self.takes(guarantee));
+            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
+                self.includes_guarantee(guarantee)
+            });
 
-            if cases.iter().any(|case| case.scenario.steps.have(Property::StartsBackend)) {
+            if cases.iter().any(|case| case.scenario.steps.any_has(Property::StartsBackend)) {
                 for image in config.built_ins.systems().flat_map(|system| system.backend_images) {
                     needed.images.insert((*image).to_owned(), Pull::IfNotPresent);
                 }
@@ -113,7 +114,7 @@ impl NeededImages {
             let rarely_starts_applications =
                 traits.is_generic && !traits.has_event && !traits.runs_applications;
             for set in sets {
-                let objects = case.deployed(set).await;
+                let objects = case.deployed_objects(set).await;
                 self.add_objects(&objects, &Roles::of(set), rarely_starts_applications);
             }
         }
@@ -141,7 +142,7 @@ impl NeededImages {
 /// that cannot be read is skipped, because a run reports that only if it needs the variant.
 async fn manifest_sets(subject: &Subject) -> Result<Vec<Arc<ManifestSet>>, Arc<ManifestError>> {
     let mut sets = vec![subject.manifests().await?];
-    if let Some(old) = subject.old().await {
+    if let Some(old) = subject.old_manifests().await {
         sets.push(old?);
     }
 
@@ -167,7 +168,7 @@ mod tests {
             .with_built_ins(crate::systems::BUILT_INS)
             .expect("no system lacks its features");
 
-        let all = Selection::of_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
+        let all = Selection::for_name(file.to_str().expect("a path in UTF-8"), Trust::inherited());
         let needed = Selection { guarantees: vec!["GEN-16".into()], ..all }
             .images(&config)
             .await

@@ -2,7 +2,7 @@
 
 use super::Selection;
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     config_file::Config,
     manifest::{self, LoadOptions, STANDARD_INPUT, inventory},
     scenario::monitoring::Dashboard,
@@ -15,7 +15,7 @@ use std::{
 impl Selection {
     /// Returns the files and folders that a run reads for the paths on the command line. A
     /// kustomization comes with the bases that it builds on.
-    pub(crate) fn reads(&self, config: &Config) -> Vec<PathBuf> {
+    pub(crate) fn input_paths(&self, config: &Config) -> Vec<PathBuf> {
         let root = self.trust.root();
         let options = self.load_options(config);
         let (repositories, paths): (Vec<PathBuf>, Vec<PathBuf>) = self
@@ -48,7 +48,7 @@ impl Selection {
 }
 
 /// Returns the file or folder that holds these manifests together with the files they build on.
-fn enclosing_tree(path: &Path, root: &Root) -> PathBuf {
+fn enclosing_tree(path: &Path, root: &BaseFolder) -> PathBuf {
     // A Compose file refers to other files beside it.
     if has_compose_services(path, root)
         && let Some(folder) = path.parent()
@@ -60,7 +60,7 @@ fn enclosing_tree(path: &Path, root: &Root) -> PathBuf {
 }
 
 /// Whether the path is a file with a top-level `services:` key.
-fn has_compose_services(path: &Path, root: &Root) -> bool {
+fn has_compose_services(path: &Path, root: &BaseFolder) -> bool {
     if !path.under(root).is_file() {
         return false;
     }
@@ -70,8 +70,8 @@ fn has_compose_services(path: &Path, root: &Root) -> bool {
 
 /// Returns the sources of these manifests that lie outside their own tree. Helm releases can refer
 /// to charts and values elsewhere in the repository.
-fn sources_outside_tree(path: &Path, root: &Root, options: &LoadOptions) -> Vec<PathBuf> {
-    let tree = manifest::normal(&manifest::home_under(path, root));
+fn sources_outside_tree(path: &Path, root: &BaseFolder, options: &LoadOptions) -> Vec<PathBuf> {
+    let tree = manifest::normalize_path(&manifest::home_under(path, root));
     let sources = manifest::sources(path, options);
     sources.into_iter().filter(|source| !source.starts_with(&tree)).collect()
 }
@@ -89,9 +89,9 @@ fn repository_inputs(repository: &Path, options: &LoadOptions) -> Vec<PathBuf> {
 
 /// Returns the Compose files and templates that may lie in the folders around a system's manifests.
 /// The paths need not exist.
-fn neighbouring_files(manifests: &Path, root: &Root) -> Vec<PathBuf> {
+fn neighbouring_files(manifests: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for folder in manifest::neighbourhood(manifests, root) {
+    for folder in manifest::folders_near(manifests, root) {
         if !folder.under(root).is_dir() {
             continue;
         }

@@ -14,7 +14,7 @@ mod systems;
 
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     config_file::{Config, not_one_project},
@@ -22,13 +22,13 @@ use crate::{
     manifest::{
         LoadOptions, STANDARD_INPUT, applications::RunApplications, inventory::OnBuildError,
     },
-    scenario::{case::OldManifests, problem::Problem},
+    scenario::{case::OldManifests, problem::CommandError},
 };
-pub(crate) use charts::Charts;
-pub(crate) use choice::Choice;
-pub(crate) use home::near;
+pub(crate) use charts::ChartSettings;
+pub(crate) use choice::EventChoice;
+pub(crate) use home::similar_names;
 use std::path::{Path, PathBuf};
-pub(crate) use subjects::{Subjects, problem_of};
+pub(crate) use subjects::{Subjects, manifest_problem};
 
 /// The systems or paths to test, with the options for reading and running them.
 #[derive(Clone, Debug)]
@@ -48,10 +48,10 @@ pub(crate) struct Selection {
     pub(crate) guarantees: Vec<String>,
     /// `--values`: the values files for Helm.
     pub(crate) values: Vec<PathBuf>,
-    pub(crate) charts: Charts,
+    pub(crate) charts: ChartSettings,
     pub(crate) trust: Trust,
     /// The command-line arguments that choose the target.
-    pub(crate) place: Vec<String>,
+    pub(crate) target_arguments: Vec<String>,
     /// Whether the target is the local one, which several runs can use at the same time.
     pub(crate) is_local: bool,
     pub(crate) jobs: Option<u16>,
@@ -112,7 +112,7 @@ impl Selection {
     ///
     /// A file of `--with` or `--values` that exists only in `other_copy` is left out. A file that
     /// exists in neither copy is read from `original`.
-    pub(crate) fn within(&self, copy: &Path, other_copy: &Path, original: &Path) -> Self {
+    pub(crate) fn for_copy(&self, copy: &Path, other_copy: &Path, original: &Path) -> Self {
         let locate = |path: &PathBuf| locate_for_copy(path, copy, other_copy, original);
         Self {
             with: self.with.iter().filter_map(locate).collect(),
@@ -124,7 +124,7 @@ impl Selection {
 
     /// Returns this selection without a system's manifests and guarantees, for running the events
     /// of a path.
-    pub(crate) fn of_a_path(&self) -> Self {
+    pub(crate) fn for_path_events(&self) -> Self {
         Self { manifests: Vec::new(), guarantees: Vec::new(), ..self.clone() }
     }
 
@@ -145,7 +145,7 @@ impl Selection {
     }
 
     /// Whether the guarantee with this id is selected.
-    pub(crate) fn takes(&self, guarantee: &str) -> bool {
+    pub(crate) fn includes_guarantee(&self, guarantee: &str) -> bool {
         let is_match =
             |wanted: &String| wanted.trim_start_matches('@').eq_ignore_ascii_case(guarantee);
         self.guarantees.is_empty() || self.guarantees.iter().any(is_match)
@@ -157,15 +157,19 @@ impl Selection {
     }
 
     /// Returns the arguments, other than the names, with which `verify` reaches the same verdict.
-    pub(crate) fn options(&self, config: Option<&Path>) -> Vec<String> {
-        self.options_with(config, false)
+    pub(crate) fn verify_arguments(&self, config: Option<&Path>) -> Vec<String> {
+        self.verify_arguments_with(config, false)
     }
 
-    /// Like [`Self::options`]. Set `redact_secrets` if the arguments will be shown.
-    pub(crate) fn options_with(&self, config: Option<&Path>, redact_secrets: bool) -> Vec<String> {
+    /// Like [`Self::verify_arguments`]. Set `redact_secrets` if the arguments will be shown.
+    pub(crate) fn verify_arguments_with(
+        &self,
+        config: Option<&Path>,
+        redact_secrets: bool,
+    ) -> Vec<String> {
         let mut arguments = self.path_and_target_arguments(config);
         arguments.extend(self.charts.arguments(redact_secrets));
-        arguments.extend(self.limited_by());
+        arguments.extend(self.guarantee_arguments());
         if let Some(jobs) = self.jobs {
             arguments.extend(["--jobs".to_owned(), jobs.to_string()]);
         }
@@ -173,13 +177,13 @@ impl Selection {
     }
 
     /// Returns the `--guarantee` arguments.
-    pub(crate) fn limited_by(&self) -> Vec<String> {
+    pub(crate) fn guarantee_arguments(&self) -> Vec<String> {
         self.guarantees.iter().flat_map(|id| ["--guarantee".to_owned(), id.clone()]).collect()
     }
 
     /// Returns the arguments, other than the systems, that a command to repeat the run needs.
     /// Secrets are redacted.
-    pub(crate) fn chosen_by(&self, config: Option<&Path>) -> Vec<String> {
+    pub(crate) fn rerun_arguments(&self, config: Option<&Path>) -> Vec<String> {
         let mut arguments = self.path_and_target_arguments(config);
         arguments.extend(self.charts.arguments(true));
         arguments
@@ -205,7 +209,7 @@ impl Selection {
             arguments.extend(path_flag("--values", path));
         }
 
-        arguments.extend_from_slice(&self.place);
+        arguments.extend_from_slice(&self.target_arguments);
         if let Some(names) = &self.applications {
             let separator = if names.is_empty() { "" } else { "=" };
             arguments.push(format!("--run-applications{separator}{}", names.join(",")));
@@ -215,7 +219,7 @@ impl Selection {
 
     /// Fails if applications that the user did not name would start on a target from which they can
     /// reach the network.
-    pub(crate) fn check_applications(&self) -> Result<(), Problem> {
+    pub(crate) fn check_applications(&self) -> Result<(), CommandError> {
         let runs_all_applications = self.applications.as_ref().is_some_and(Vec::is_empty);
         if self.is_local || !runs_all_applications {
             return Ok(());
@@ -223,7 +227,7 @@ impl Selection {
 
         let risk =
             "pods of this target can reach the network, and so the real services of an application";
-        Err(Problem::usage(format!(
+        Err(CommandError::usage(format!(
             "{risk}; name the workloads that may start: --run-applications=worker,database"
         )))
     }
@@ -233,7 +237,7 @@ impl Selection {
     ///
     /// # Errors
     /// A usage problem. For an unknown name, it lists the systems and suggests similar ones.
-    pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, Problem> {
+    pub(crate) fn names(&self, config: &Config) -> Result<Vec<String>, CommandError> {
         let root = self.trust.root();
         let systems: Vec<&str> =
             config.systems.own.keys().map(String::as_str).chain(config.built_ins.names()).collect();
@@ -244,7 +248,7 @@ impl Selection {
             self.names.clone()
         };
         if names.is_empty() {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "nothing to test: name a path to manifests or a system ({})",
                 systems.join(", ")
             )));
@@ -254,17 +258,23 @@ impl Selection {
             self.check_name(name, &systems)?;
         }
         if let Some(missing) = self.with.iter().find(|path| !path.under(root).exists()) {
-            return Err(Problem::usage(format!("--with: {} does not exist", missing.display())));
+            return Err(CommandError::usage(format!(
+                "--with: {} does not exist",
+                missing.display()
+            )));
         }
         self.check_manifests_flag(&names, &systems, config)?;
         if let Some(missing) = self.values.iter().find(|path| is_missing(path, root)) {
-            return Err(Problem::usage(format!("--values: {} does not exist", missing.display())));
+            return Err(CommandError::usage(format!(
+                "--values: {} does not exist",
+                missing.display()
+            )));
         }
         Ok(names)
     }
 
     /// Fails unless the name is an existing path, a remote chart or one of the `systems`.
-    fn check_name(&self, name: &str, systems: &[&str]) -> Result<(), Problem> {
+    fn check_name(&self, name: &str, systems: &[&str]) -> Result<(), CommandError> {
         let exists = !is_missing(Path::new(name), self.trust.root());
         if exists || self.is_chart(name) || systems.contains(&name) {
             return Ok(());
@@ -274,16 +284,16 @@ impl Selection {
         if looks_like_path {
             let remedy =
                 "name a manifest file, a folder of manifests or a folder with a kustomization.yaml";
-            return Err(Problem::usage(format!("{name} does not exist; {remedy}")));
+            return Err(CommandError::usage(format!("{name} does not exist; {remedy}")));
         }
 
-        let suggestions = near(name, systems.iter().copied());
+        let suggestions = similar_names(name, systems.iter().copied());
         let hint = if suggestions.is_empty() {
             String::new()
         } else {
             format!("; did you mean {}?", suggestions.join(" or "))
         };
-        Err(Problem::usage(format!(
+        Err(CommandError::usage(format!(
             "{name:?} is neither an existing path nor a system ({}){hint}",
             systems.join(", ")
         )))
@@ -296,19 +306,19 @@ impl Selection {
         names: &[String],
         systems: &[&str],
         config: &Config,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         if self.manifests.is_empty() {
             return Ok(());
         }
 
         let [name] = names else {
             let example = config.built_ins.names().next().unwrap_or("SYSTEM");
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "--manifests needs exactly one system, such as `verify {example} --manifests DIR`"
             )));
         };
         if !systems.contains(&name.as_str()) {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "--manifests needs a system, but {name} is a path; leave one of them out"
             )));
         }
@@ -317,11 +327,11 @@ impl Selection {
         for path in &self.manifests {
             if is_missing(path, root) && !self.is_chart(&path.to_string_lossy()) {
                 let message = format!("--manifests: {} does not exist", path.display());
-                return Err(Problem::usage(message));
+                return Err(CommandError::usage(message));
             }
         }
         if let Some(problem) = not_one_project(&self.manifests, "--with", root) {
-            return Err(Problem::usage(format!("--manifests: {problem}")));
+            return Err(CommandError::usage(format!("--manifests: {problem}")));
         }
         Ok(())
     }
@@ -329,7 +339,7 @@ impl Selection {
 
 /// Whether the path is known not to exist. A symbolic link loop does not count as missing, so that
 /// reading it reports the real error.
-fn is_missing(path: &Path, root: &Root) -> bool {
+fn is_missing(path: &Path, root: &BaseFolder) -> bool {
     matches!(path.under(root).try_exists(), Ok(false))
 }
 

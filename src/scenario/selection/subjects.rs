@@ -5,20 +5,20 @@
 
 use super::{
     Selection,
-    home::{home, is_checkout},
-    near,
+    home::{is_checkout, locate_built_ins},
+    similar_names,
 };
 use crate::{
     base::root::Under as _,
     config_file::{Config, Exemption, SystemPaths},
     manifest::{
         LoadOptions, ManifestError,
-        inventory::{Candidate, Deployment, Inventory, OnBuildError},
+        inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory, OnBuildError},
     },
     plan::spec::{Document, SpecError, System, SystemError},
     scenario::{
-        case::{Parts, Subject},
-        problem::Problem,
+        case::{Subject, SubjectParts},
+        problem::CommandError,
     },
 };
 use std::{
@@ -32,7 +32,7 @@ use std::{
 pub(crate) struct Subjects {
     pub(crate) all: Vec<Arc<Subject>>,
     /// For each subject's name, the overlays that are skipped because they give the same Redis.
-    pub(crate) same: BTreeMap<String, Vec<Candidate>>,
+    pub(crate) equivalent_overlays: BTreeMap<String, Vec<DeploymentCandidate>>,
     /// Remarks on the manifests that were skipped, with the reasons. See [`Inventory`].
     pub(crate) remarks: Vec<String>,
     /// For each path without a Redis, a description of the manifests that were searched.
@@ -47,16 +47,16 @@ struct SystemWithRemarks {
 }
 
 /// Converts an error from loading manifests. A missing path is a usage problem.
-pub(crate) fn problem_of(error: ManifestError) -> Problem {
+pub(crate) fn manifest_problem(error: ManifestError) -> CommandError {
     if matches!(error, ManifestError::Missing { .. }) {
-        Problem::usage(error)
+        CommandError::usage(error)
     } else {
         anyhow::Error::new(error).into()
     }
 }
 
 /// Refuses an exemption of a guarantee that the system does not have.
-fn check_exemptions(system: &System, config: &Config) -> Result<(), Problem> {
+fn check_exemptions(system: &System, config: &Config) -> Result<(), CommandError> {
     let ids: Vec<&str> = system
         .documents
         .iter()
@@ -67,7 +67,7 @@ fn check_exemptions(system: &System, config: &Config) -> Result<(), Problem> {
     for exemption in &config.systems.exemptions {
         if exemption.system == system.name && !ids.contains(&exemption.guarantee.as_str()) {
             let remedy = format!("remove the exemption, or name one of {}", ids.join(", "));
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{}: {} has no guarantee {}; {remedy}",
                 exemption.place, system.name, exemption.guarantee
             )));
@@ -90,7 +90,9 @@ impl Selection {
             .systems
             .exemptions
             .iter()
-            .filter(|exemption| is_tested(&exemption.system) && self.takes(&exemption.guarantee))
+            .filter(|exemption| {
+                is_tested(&exemption.system) && self.includes_guarantee(&exemption.guarantee)
+            })
             .cloned()
             .collect()
     }
@@ -104,7 +106,7 @@ impl Selection {
         &self,
         config: &Config,
         scratch_dir: &Path,
-    ) -> Result<Subjects, Problem> {
+    ) -> Result<Subjects, CommandError> {
         let mut subjects = Subjects::default();
         let mut path_systems = Vec::new();
         for resolved in self.resolve_names(config, scratch_dir)? {
@@ -128,10 +130,11 @@ impl Selection {
     /// Loads a system's manifests, from a repaired copy if they do not build.
     async fn load_with_repairs(&self, subject: &Subject) {
         let options = &subject.options;
-        let deployment = Candidate::of_paths(subject.paths(), options).load(options).await;
+        let deployment =
+            DeploymentCandidate::from_paths(subject.paths(), options).load(options).await;
         let loaded = deployment.repaired(self.on_build_error, options).await.loaded;
 
-        subject.take(&subject.system.manifests, loaded).await;
+        subject.cache_loaded(&subject.system.manifests, loaded).await;
         subject.starts.allow_repairs();
     }
 
@@ -141,7 +144,7 @@ impl Selection {
         path_systems: Vec<System>,
         config: &Config,
         subjects: &mut Subjects,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         // All paths have the same generic features.
         let documents =
             path_systems.first().map(|system| system.documents.clone()).unwrap_or_default();
@@ -154,7 +157,7 @@ impl Selection {
             };
 
             // The path belongs to a system of the config file, so use that system's settings.
-            let selection = Self { is_one_deployment: true, ..configured.of_a_path() };
+            let selection = Self { is_one_deployment: true, ..configured.for_path_events() };
             selection.add_deployments(&configured.manifests, &documents, config, subjects).await?;
         }
         self.add_deployments(&plain_paths, &documents, config, subjects).await
@@ -167,39 +170,40 @@ impl Selection {
         documents: &[Document],
         config: &Config,
         subjects: &mut Subjects,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         let options = &self.load_options(config);
         let inventory = if self.is_one_deployment {
-            Inventory::of_groups(&[paths.to_vec()], self.on_build_error, options).await
+            Inventory::from_groups(&[paths.to_vec()], self.on_build_error, options).await
         } else {
             Inventory::load(paths, self.on_build_error, options).await
         };
-        let inventory = inventory.map_err(problem_of)?;
+        let inventory = inventory.map_err(manifest_problem)?;
 
         if self.old.is_some()
             && let [first, second, ..] = inventory.deployments.as_slice()
         {
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "--from needs exactly one path to upgrade to, such as {} or {}",
                 first.name, second.name
             )));
         }
 
-        for Deployment { name, candidate, loaded, same, .. } in inventory.deployments {
+        for DiscoveredDeployment { name, candidate, loaded, same, .. } in inventory.deployments {
             let system = System {
                 name: name.clone(),
                 documents: documents.to_vec(),
                 tree: name.clone().into(),
                 manifests: candidate.path().to_owned(),
             };
-            let parts = Parts { is_joined: candidate.paths.len() > 1, ..Parts::default() };
+            let parts =
+                SubjectParts { is_joined: candidate.paths.len() > 1, ..SubjectParts::default() };
             let subject = self.subject_with_variants(system, config, parts);
 
             self.load_old_manifests(&subject, options).await;
-            subject.take(candidate.path(), loaded).await;
+            subject.cache_loaded(candidate.path(), loaded).await;
 
             subjects.all.push(subject);
-            subjects.same.insert(name, same);
+            subjects.equivalent_overlays.insert(name, same);
         }
 
         subjects.remarks.extend(inventory.remarks);
@@ -210,12 +214,13 @@ impl Selection {
     /// Gives the subject the manifests of `--from`, if that path holds exactly one deployment.
     async fn load_old_manifests(&self, subject: &Subject, options: &LoadOptions) {
         let Some(old) = &self.old else { return };
-        let Ok(inventory) = Inventory::of(std::slice::from_ref(&old.path), options).await else {
+        let Ok(inventory) = Inventory::discover(std::slice::from_ref(&old.path), options).await
+        else {
             return;
         };
 
-        if let Ok([deployment]) = <[Deployment; 1]>::try_from(inventory.deployments) {
-            subject.take(&old.path, deployment.loaded).await;
+        if let Ok([deployment]) = <[DiscoveredDeployment; 1]>::try_from(inventory.deployments) {
+            subject.cache_loaded(&old.path, deployment.loaded).await;
         }
     }
 
@@ -225,13 +230,13 @@ impl Selection {
         name: &str,
         config: &Config,
         scratch_dir: &Path,
-    ) -> Result<Option<Arc<Subject>>, Problem> {
+    ) -> Result<Option<Arc<Subject>>, CommandError> {
         let resolved = self.only(name).resolve_names(config, scratch_dir)?.pop();
         Ok(resolved.map(|resolved| self.system_subject(resolved, config)))
     }
 
     fn system_subject(&self, resolved: SystemWithRemarks, config: &Config) -> Arc<Subject> {
-        let subject = self.subject_with_variants(resolved.system, config, Parts::default());
+        let subject = self.subject_with_variants(resolved.system, config, SubjectParts::default());
         for remark in resolved.remarks {
             subject.remark(remark);
         }
@@ -240,14 +245,19 @@ impl Selection {
 
     /// Creates the subject of a system, with the settings and variants that the config file has for
     /// it.
-    fn subject_with_variants(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
+    fn subject_with_variants(
+        &self,
+        system: System,
+        config: &Config,
+        parts: SubjectParts,
+    ) -> Arc<Subject> {
         let variants = self
             .variants(&system.name, config)
             .map(|(name, variant)| (name.clone(), variant.variant_subject(&system, config)))
             .collect();
 
-        let selection = self.of_system(&system.name, config);
-        selection.new_subject(system, config, Parts { variants, ..parts })
+        let selection = self.for_system(&system.name, config);
+        selection.new_subject(system, config, SubjectParts { variants, ..parts })
     }
 
     /// Creates the subject for the variant of `system` that this selection describes.
@@ -262,10 +272,14 @@ impl Selection {
             tree: manifests.clone(),
             manifests,
         };
-        self.new_subject(variant, config, Parts { is_variant: true, ..Parts::default() })
+        self.new_subject(
+            variant,
+            config,
+            SubjectParts { is_variant: true, ..SubjectParts::default() },
+        )
     }
 
-    fn new_subject(&self, system: System, config: &Config, parts: Parts) -> Arc<Subject> {
+    fn new_subject(&self, system: System, config: &Config, parts: SubjectParts) -> Arc<Subject> {
         // A single path is not passed on, because a built-in system may apply only a part of it.
         let paths = if self.manifests.len() > 1 { self.manifests.clone() } else { Vec::new() };
 
@@ -276,7 +290,7 @@ impl Selection {
             config.clone(),
             self.run_applications(),
             self.load_options(config),
-            Parts { paths, ..parts },
+            SubjectParts { paths, ..parts },
         )
     }
 
@@ -288,9 +302,9 @@ impl Selection {
         &self,
         config: &Config,
         scratch_dir: &Path,
-    ) -> Result<Vec<SystemWithRemarks>, Problem> {
+    ) -> Result<Vec<SystemWithRemarks>, CommandError> {
         let names = self.names(config)?;
-        let built_ins_dir = home(scratch_dir, self.trust.root())?;
+        let built_ins_dir = locate_built_ins(scratch_dir, self.trust.root())?;
 
         let mut systems = Vec::new();
         for name in &names {
@@ -313,7 +327,7 @@ impl Selection {
         &self,
         names: &[String],
         systems: impl Iterator<Item = &'s System>,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), CommandError> {
         let mut seen = BTreeSet::new();
         let ids: Vec<&str> = systems
             .flat_map(|system| &system.documents)
@@ -328,13 +342,13 @@ impl Selection {
                 continue;
             }
 
-            let suggestions = near(wanted, ids.iter().copied());
+            let suggestions = similar_names(wanted, ids.iter().copied());
             let hint = if suggestions.is_empty() {
                 ids.join(", ")
             } else {
                 format!("did you mean {}?", suggestions.join(" or "))
             };
-            return Err(Problem::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{} has no guarantee {wanted}; {hint}",
                 names.join(" and ")
             )));
@@ -348,11 +362,11 @@ impl Selection {
         name: &str,
         paths: &SystemPaths,
         config: &Config,
-    ) -> Result<SystemWithRemarks, Problem> {
+    ) -> Result<SystemWithRemarks, CommandError> {
         let features = Document::read_all_with_remarks(&paths.features, self.trust.root());
         let (documents, mut remarks) = features.map_err(|error| match error {
-            lost @ SpecError::LostStep { .. } => Problem::usage(lost),
-            other => Problem::from(anyhow::Error::from(other)),
+            lost @ SpecError::LostStep { .. } => CommandError::usage(lost),
+            other => CommandError::from(anyhow::Error::from(other)),
         })?;
 
         if config.built_ins.find(name).is_some() {
@@ -372,15 +386,15 @@ impl Selection {
         name: &str,
         config: &Config,
         built_ins_dir: &Path,
-    ) -> Result<SystemWithRemarks, Problem> {
+    ) -> Result<SystemWithRemarks, CommandError> {
         let root = self.trust.root();
-        let configured = self.of_system(name, config);
+        let configured = self.for_system(name, config);
 
         let manifests = configured.manifests_given();
-        let lookup = System::among(config.built_ins, name, built_ins_dir, manifests, root);
+        let lookup = System::resolve(config.built_ins, name, built_ins_dir, manifests, root);
         let mut system = lookup.map_err(|error| match error {
-            unknown @ SystemError::Unknown { .. } => Problem::usage(unknown),
-            other => Problem::from(anyhow::Error::from(other)),
+            unknown @ SystemError::Unknown { .. } => CommandError::usage(unknown),
+            other => CommandError::from(anyhow::Error::from(other)),
         })?;
 
         // `gate` may run other features in place of the built-in ones.

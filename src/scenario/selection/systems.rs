@@ -3,14 +3,14 @@
 //! A system's keys, such as `values` and `set`, mean the same as the flags of those names. After
 //! the merge, the system's manifests are read like any path on the command line.
 
-use super::{Charts, Selection};
-use crate::config_file::{Config, Source};
+use super::{ChartSettings, Selection};
+use crate::config_file::{Config, ManifestArguments};
 use std::path::{Path, PathBuf};
 
 impl Selection {
     /// Returns this selection with the settings of the named system. For a name that the config
     /// file does not have, returns it unchanged.
-    pub(crate) fn of_system(&self, name: &str, config: &Config) -> Self {
+    pub(crate) fn for_system(&self, name: &str, config: &Config) -> Self {
         let Some(source) = config.systems.sources.get(name) else { return self.clone() };
         let manifests = if self.manifests.is_empty() { &source.manifests } else { &self.manifests };
         self.merged_with(source, manifests)
@@ -18,11 +18,11 @@ impl Selection {
 
     /// Narrows the manifests to the part that the named built-in system applies. Changes nothing
     /// for other systems, or unless the selection has exactly one manifest path.
-    pub(crate) fn applied_by(mut self, name: &str, config: &Config) -> Self {
+    pub(crate) fn narrowed_to_applied_part(mut self, name: &str, config: &Config) -> Self {
         if let Some(built_in) = config.built_in(name)
             && let [tree] = self.manifests.as_mut_slice()
         {
-            *tree = built_in.applied_part(tree, self.trust.root());
+            *tree = built_in.path_to_apply(tree, self.trust.root());
         }
         self
     }
@@ -35,7 +35,7 @@ impl Selection {
         config: &'c Config,
     ) -> impl Iterator<Item = (&'c String, Self)> + use<'c> {
         let variants = config.systems.variants.get(name).into_iter().flatten();
-        let system_manifests = self.of_system(name, config).manifests;
+        let system_manifests = self.for_system(name, config).manifests;
 
         variants.map(move |(variant_name, source)| {
             let manifests =
@@ -46,7 +46,7 @@ impl Selection {
 
     /// Returns the selection of the named system, followed by those of its variants.
     pub(crate) fn with_variants(&self, name: &str, config: &Config) -> Vec<Self> {
-        let mut selections = vec![self.of_system(name, config)];
+        let mut selections = vec![self.for_system(name, config)];
         selections.extend(self.variants(name, config).map(|(_, variant)| variant));
         selections
     }
@@ -64,7 +64,7 @@ impl Selection {
                 && let Some(last) = source.manifests.last()
                 && root.real(last) == root.real(path)
             {
-                return Some(self.of_system(name, config));
+                return Some(self.for_system(name, config));
             }
         }
         None
@@ -72,13 +72,20 @@ impl Selection {
 
     /// Returns a selection of these manifests with the settings of `source`. The flags of this
     /// selection come after those settings, so that the flags win.
-    fn merged_with(&self, source: &Source, manifests: &[PathBuf]) -> Self {
-        let Source {
-            with, values, set, version, release_name, release_namespace, releases, ..
+    fn merged_with(&self, source: &ManifestArguments, manifests: &[PathBuf]) -> Self {
+        let ManifestArguments {
+            with,
+            values,
+            set,
+            version,
+            release_name,
+            release_namespace,
+            releases,
+            ..
         } = source.clone();
 
         let flags = self.charts.clone();
-        let charts = Charts {
+        let charts = ChartSettings {
             set: [set, flags.set].concat(),
             chart_version: flags.chart_version.or(version),
             release_name: flags.release_name.or(release_name),

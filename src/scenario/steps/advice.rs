@@ -11,14 +11,17 @@
 //! earlier fix does.
 
 use crate::{
-    manifest::{Index, ManifestSet, Place, Roles, compose::in_compose_words, normal, roles::Redis},
-    rules::{self, Facts},
+    manifest::{
+        ManifestSet, ObjectIndex, Place, Roles, compose::in_compose_words, normalize_path,
+        roles::Redis,
+    },
+    rules::{self, ManifestFacts},
     scenario::{
         case::Case,
         steps::{
-            BoundStep, Circumstance, Failure, Step, World,
-            phrase::{Change, doc_comment, split},
-            traits::{Seen, Traits},
+            BoundStep, Circumstance, Failure, StepResult, World,
+            phrase::{ConditionalFix, doc_comment, split_doc_comment},
+            traits::{DeploymentTraits, RunTraits},
         },
     },
     survival::run::peers,
@@ -67,7 +70,7 @@ impl World {
     }
 
     /// Joins the changes whose conditions hold for this deployment into one fix.
-    pub(crate) fn fitting(&self, changes: &[Change]) -> Option<Fix> {
+    pub(crate) fn applicable_fix(&self, changes: &[ConditionalFix]) -> Option<Fix> {
         let (Ok(set), Ok(roles), Ok(redis)) =
             (self.stage.set(), self.stage.roles(), self.stage.redis())
         else {
@@ -75,8 +78,9 @@ impl World {
             return join_applicable(changes, |_| false);
         };
 
-        let run_traits = self.engine.run.as_deref().map(Seen::of).unwrap_or_default();
-        let traits = Traits { set: &set, roles: &roles, redis: &redis, seen: run_traits };
+        let run_traits = self.engine.run.as_deref().map(RunTraits::from_run).unwrap_or_default();
+        let traits =
+            DeploymentTraits { set: &set, roles: &roles, redis: &redis, observed: run_traits };
         let mut fix = join_applicable(changes, |condition| traits.meets(condition) == Some(true))?;
         if redis.of_compose {
             fix.text = in_compose_words(&fix.text);
@@ -86,9 +90,9 @@ impl World {
 }
 
 /// Joins the changes whose conditions all hold into one fix.
-fn join_applicable(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<Fix> {
+fn join_applicable(changes: &[ConditionalFix], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     let mut fixes = Vec::new();
-    for Change { conditions, fix } in changes {
+    for ConditionalFix { conditions, fix } in changes {
         let applies = conditions.iter().all(|condition| match condition.as_str() {
             OTHERWISE => fixes.is_empty(),
             condition => holds(condition),
@@ -103,7 +107,7 @@ fn join_applicable(changes: &[Change], holds: impl Fn(&str) -> bool) -> Option<F
 /// Attaches a fix to the failure of the current step. In order of preference, that is the fix from
 /// the step's definition, the failure's own fix, or the fix from the step's doc comment.
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
-    let failure = failure.rather_fixed_by(world.fitting(&changes_from_definition(world)));
+    let failure = failure.override_fix(world.applicable_fix(&changes_from_definition(world)));
 
     // The failure of an inner step has its advice already. Its `corrected_redis` is then set.
     if let Some(requested) = failure.fix()
@@ -123,15 +127,15 @@ pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) 
     if has_other_cause {
         return failure;
     }
-    failure.or_fixed_by(world.fitting(&changes_from_doc_comment(step)))
+    failure.or_fixed_by(world.applicable_fix(&changes_from_doc_comment(step)))
 }
 
 /// Returns the `Fix` lines of the Gherkin definitions that the current step was expanded from.
-fn changes_from_definition(world: &World) -> Vec<Change> {
+fn changes_from_definition(world: &World) -> Vec<ConditionalFix> {
     let mut changes = Vec::new();
     for line in world.stage.case.scenario.steps.fixes(world.step) {
         let fix = Fix::advice(line.text.clone(), line.is_safe);
-        changes.push(Change { conditions: Vec::new(), fix });
+        changes.push(ConditionalFix { conditions: Vec::new(), fix });
     }
     changes
 }
@@ -148,8 +152,8 @@ async fn advise_corrections(
     let roles = Roles::of(&set);
     let redis = redis_to_correct(world, &roles, requested.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
-    let index = Index::of(&set);
-    let facts = Facts::new(&index, &roles, redis, &usage);
+    let index = ObjectIndex::new(&set);
+    let facts = ManifestFacts::new(&index, &roles, redis, &usage);
 
     let system_set = stage.case.subject.manifests().await.ok()?;
     let edits_system_file = place.is_none_or(|place| has_file_of(&system_set, place));
@@ -178,10 +182,10 @@ async fn advise_corrections(
 
 /// Whether any object of the set comes from the file that `place` is in.
 fn has_file_of(set: &ManifestSet, place: &Place) -> bool {
-    let wanted = normal(&place.file);
+    let wanted = normalize_path(&place.file);
     let fields = set.objects.iter().flat_map(|object| object.places.values());
     let files: BTreeSet<_> = fields.map(|field| &field.file).collect();
-    files.into_iter().any(|file| normal(file) == wanted)
+    files.into_iter().any(|file| normalize_path(file) == wanted)
 }
 
 /// A corrected value that is right for only one number of pods, such as a quorum.
@@ -246,8 +250,8 @@ fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Op
 async fn changed_pod_count(
     world: &World,
     system_set: &ManifestSet,
-    facts: &Facts<'_>,
-) -> Step<Option<PodCounts>> {
+    facts: &ManifestFacts<'_>,
+) -> StepResult<Option<PodCounts>> {
     let system_roles = Roles::of(system_set);
     let tested_servers = peers(facts.roles, facts.redis);
 
@@ -286,7 +290,7 @@ fn redis_to_correct<'r>(
 
     let preferred = candidates.first().copied();
     match correction {
-        Correction::Setting { name, .. } if rules::is_of_sentinel(name) => preferred,
+        Correction::Setting { name, .. } if rules::is_sentinel_option(name) => preferred,
         Correction::Setting { name, .. } => {
             candidates.into_iter().find(|redis| Some(&redis.server.place_of_setting(name)) == place)
         }
@@ -298,8 +302,8 @@ fn redis_to_correct<'r>(
 
 /// Returns the `Fix` lines of the step's doc comment, with `{1}`, `{2}` and so on replaced by the
 /// step's arguments.
-fn changes_from_doc_comment(step: &BoundStep) -> Vec<Change> {
-    let (_, mut changes) = split(doc_comment(step.function.location));
+fn changes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
+    let (_, mut changes) = split_doc_comment(doc_comment(step.function.location));
     for (argument, number) in argument_texts(step).iter().zip(1..) {
         let placeholder = format!("{{{number}}}");
         for change in &mut changes {
@@ -334,7 +338,7 @@ mod tests {
     use super::*;
     use crate::{
         plan::spec::Document,
-        scenario::steps::{phrase::phrases, stage::workload::Redis},
+        scenario::steps::{phrase::documented_steps, stage::workload::RedisUnderTest},
     };
     use cucumber::step::Location;
     use std::path::Path;
@@ -346,10 +350,16 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
                           --maxmemory, '0'] }] } } }
 ";
 
-    fn with_traits<T>(manifests: &str, ask: impl FnOnce(&Traits<'_>) -> T) -> T {
+    fn with_traits<T>(manifests: &str, ask: impl FnOnce(&DeploymentTraits<'_>) -> T) -> T {
         let set = ManifestSet::parse(manifests, "a.yaml").expect("manifests");
-        let redis = Redis::in_set(&set, None).unwrap_or_else(|failure| panic!("{failure}"));
-        ask(&Traits { set: &set, roles: &Roles::of(&set), redis: &redis, seen: Seen::default() })
+        let redis =
+            RedisUnderTest::in_set(&set, None).unwrap_or_else(|failure| panic!("{failure}"));
+        ask(&DeploymentTraits {
+            set: &set,
+            roles: &Roles::of(&set),
+            redis: &redis,
+            observed: RunTraits::default(),
+        })
     }
 
     #[rstest::rstest]
@@ -363,7 +373,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         #[case] expected: Option<(&str, bool)>,
     ) {
         let comment = format!("It checks. {lines}");
-        let (explanation, changes) = split(&comment);
+        let (explanation, changes) = split_doc_comment(&comment);
         let fix = with_traits(SINGLE, |traits| {
             join_applicable(&changes, |condition| traits.meets(condition).expect("a known term"))
         });
@@ -393,14 +403,14 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
 
     #[test]
     fn every_condition_is_known_and_no_general_change_speaks_of_what_a_redis_may_lack() {
-        for phrase in phrases(crate::systems::BUILT_INS) {
+        for phrase in documented_steps(crate::systems::BUILT_INS) {
             let path = phrase.place.file.to_str().expect("a path").to_owned().leak();
             let location = Location {
                 path,
                 line: u32::try_from(phrase.place.line).expect("a line"),
                 column: 0,
             };
-            for Change { conditions, fix } in split(doc_comment(location)).1 {
+            for ConditionalFix { conditions, fix } in split_doc_comment(doc_comment(location)).1 {
                 let is_known = |condition: &String| {
                     condition == OTHERWISE
                         || with_traits(SINGLE, |traits| traits.meets(condition).is_some())
@@ -428,7 +438,7 @@ spec: { template: { spec: { containers: [{ name: redis, image: redis, args: [--a
         let mut steps: Vec<_> = scenarios.flat_map(|scenario| &scenario.steps).collect();
         steps.retain(|step| {
             let changes = changes_from_doc_comment(
-                &BoundStep::of(step).expect("one function").expect("a function"),
+                &BoundStep::for_step(step).expect("one function").expect("a function"),
             );
             changes.iter().any(|change| change.fix.text.contains('{'))
         });

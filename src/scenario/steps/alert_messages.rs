@@ -2,7 +2,7 @@
 
 use crate::{
     scenario::{
-        monitoring::{Blame, PromtoolError, Selector},
+        monitoring::{AlertMistake, PromtoolError, Selector},
         steps::Failure,
     },
     targets::Capability,
@@ -21,8 +21,8 @@ impl From<PromtoolError> for Failure {
     }
 }
 
-impl From<Blame> for Failure {
-    fn from(blame: Blame) -> Self {
+impl From<AlertMistake> for Failure {
+    fn from(blame: AlertMistake) -> Self {
         Self::violated(&blame.text)
             .titled(&blame.title)
             .titled(&blame.text)
@@ -32,14 +32,14 @@ impl From<Blame> for Failure {
 }
 
 /// Says that no step gives a value for this selector. The text follows the name of an alert.
-pub(super) fn needs(selector: &Selector) -> String {
+pub(super) fn unstated_metric_reason(selector: &Selector) -> String {
     format!(
         "reads `{selector}`, for which no step states a value; state the metric with these labels"
     )
 }
 
 /// Lists the names that are most similar to `wanted`, and says how many others there are.
-pub(super) fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
+pub(super) fn list_similar_names(wanted: &str, names: BTreeSet<&str>) -> String {
     const MAX_NAMES: usize = 8;
 
     let similarity = |name: &str| strsim::sorensen_dice(name, wanted);
@@ -54,7 +54,7 @@ pub(super) fn nearest(wanted: &str, names: BTreeSet<&str>) -> String {
 }
 
 /// Lists the names in alphabetical order, each once. A long list is cut short.
-pub(super) fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
+pub(super) fn list_sorted_names<'n>(names: impl Iterator<Item = &'n str>) -> String {
     const MAX_NAMES: usize = 20;
 
     let sorted: BTreeSet<&str> = names.collect();

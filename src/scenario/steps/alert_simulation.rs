@@ -1,17 +1,17 @@
 //! Tests the alert rules of the manifests on simulated metrics, with `promtool`.
 //!
-//! A [`Course`] describes the simulated series: one state, and then a change. The steps in
+//! A [`AlertSimulation`] describes the simulated series: one state, and then a change. The steps in
 //! `monitoring.rs` and `stated_metrics.rs` build a course, and check which alerts fire during it.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     plan::built_in::BuiltIns,
     scenario::{
         monitoring::{
-            Blame, Course, Expected, Otherwise, Promtool, Rule, Selector, at_latest, monitored,
-            why_silent,
+            AlertExpectation, AlertMismatch, AlertMistake, AlertSimulation, Promtool, Rule,
+            Selector, monitored, why_silent, with_worst_case_delays,
         },
-        steps::{Failure, Step, stage::Stage},
+        steps::{Failure, StepResult, stage::ScenarioStage},
     },
 };
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) const EVALUATION_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the alerting and recording rules of the manifests. Fails if there are none, or if a
 /// query is not valid.
-pub(super) fn prometheus_rules(stage: &Stage) -> Step<Vec<Rule>> {
+pub(super) fn prometheus_rules(stage: &ScenarioStage) -> StepResult<Vec<Rule>> {
     let set = stage.set()?;
     match Rule::all(&set) {
         Ok(rules) if rules.is_empty() => Err(Failure::absent("no alert rules for Prometheus")),
@@ -37,18 +37,20 @@ pub(super) fn prometheus_rules(stage: &Stage) -> Step<Vec<Rule>> {
 /// Fails if an alert fires during the course before `end`. `fix_for` gives the fix for such an
 /// alert.
 pub(super) async fn check_no_alert_fires(
-    stage: &Stage,
-    course: &Course,
+    stage: &ScenarioStage,
+    course: &AlertSimulation,
     end: Duration,
     fix_for: impl Fn(&Rule) -> Option<String>,
-) -> Step {
+) -> StepResult {
     let rules = prometheus_rules(stage)?;
-    let unexpected = simulate(stage.built_ins(), &rules, course, Expected::Silence(end)).await?;
+    let unexpected =
+        simulate(stage.built_ins(), &rules, course, AlertExpectation::Silence(end)).await?;
     let Some(fired) = unexpected else { return Ok(()) };
 
     let firing_alerts = rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &fired));
     Failure::all(
-        firing_alerts.map(|alert| Failure::from(Blame::of_firing(alert, fix_for(alert)))),
+        firing_alerts
+            .map(|alert| Failure::from(AlertMistake::for_false_alarm(alert, fix_for(alert)))),
     )?;
 
     // The output of promtool names none of the alerts.
@@ -59,14 +61,15 @@ pub(super) async fn check_no_alert_fires(
 /// Fails unless an alert fires at most `limit` after the metrics of the course change. `condition`
 /// describes that change for messages.
 pub(super) async fn check_an_alert_fires(
-    stage: &Stage,
-    course: &Course,
+    stage: &ScenarioStage,
+    course: &AlertSimulation,
     condition: &str,
     limit: Duration,
-) -> Step {
+) -> StepResult {
     let rules = prometheus_rules(stage)?;
-    let expected = Expected::Alarm(Course::CHANGE + limit);
-    let unexpected = simulate(stage.built_ins(), &at_latest(&rules), course, expected).await?;
+    let expected = AlertExpectation::Alarm(AlertSimulation::CHANGE + limit);
+    let unexpected =
+        simulate(stage.built_ins(), &with_worst_case_delays(&rules), course, expected).await?;
     if unexpected.is_none() {
         return Ok(());
     }
@@ -83,16 +86,16 @@ pub(super) async fn check_an_alert_fires(
 }
 
 /// Combines the blames into one violation. Returns `None` if there are none.
-pub(super) fn combine_blames(blames: impl IntoIterator<Item = Blame>) -> Option<Failure> {
+pub(super) fn combine_blames(blames: impl IntoIterator<Item = AlertMistake>) -> Option<Failure> {
     Failure::all(blames.into_iter().map(Failure::from)).err()
 }
 
 /// Returns a reason why alerts that are silent in the simulation may fire in a real cluster.
 fn assumption_behind_silence(
-    stage: &Stage,
+    stage: &ScenarioStage,
     rules: &[Rule],
-    course: &Course,
-) -> Step<Option<Assumption>> {
+    course: &AlertSimulation,
+) -> StepResult<Option<Assumption>> {
     let watching: Vec<&Rule> =
         rules.iter().filter(|rule| rule.is_alert && reads_changed_metric(rule, course)).collect();
     if !watching.is_empty() {
@@ -113,25 +116,25 @@ fn assumption_behind_silence(
     let Some(name) = unsimulated else { return Ok(None) };
 
     let text = format!("a rule reads {name}, which is not simulated");
-    Ok(Some(Assumption::hindering(Kind::Ignored, name, text)))
+    Ok(Some(Assumption::hindering(AssumptionKind::Ignored, name, text)))
 }
 
 /// Whether the rule reads a metric that changes during the course. Only names are compared, so that
 /// an alert with a wrong label counts too.
-fn reads_changed_metric(rule: &Rule, course: &Course) -> bool {
+fn reads_changed_metric(rule: &Rule, course: &AlertSimulation) -> bool {
     rule.selectors
         .iter()
         .any(|selector| course.changed().any(|series| series.name() == selector.name()))
 }
 
 /// Whether the course has a series with this metric name.
-pub(super) fn has_metric(course: &Course, name: &str) -> bool {
+pub(super) fn has_metric(course: &AlertSimulation, name: &str) -> bool {
     course.series().any(|series| series.name() == name)
 }
 
 /// Returns an assumption if no ServiceMonitor scrapes one of the exporters. The labels of its
 /// series are then unknown, so a correct query may miss them.
-pub(super) fn unknown_labels_assumption(stage: &Stage) -> Step<Option<Assumption>> {
+pub(super) fn unknown_labels_assumption(stage: &ScenarioStage) -> StepResult<Option<Assumption>> {
     let set = stage.set()?;
     let all_are_scraped =
         stage.exporters()?.iter().all(|exporter| monitored(&set, exporter).is_ok());
@@ -140,16 +143,16 @@ pub(super) fn unknown_labels_assumption(stage: &Stage) -> Step<Option<Assumption
     }
 
     let text = "no ServiceMonitor scrapes the exporter, so the labels of its series are unknown";
-    Ok(Some(Assumption::hindering(Kind::Invented, "labels", text)))
+    Ok(Some(Assumption::hindering(AssumptionKind::Invented, "labels", text)))
 }
 
 /// Like [`run_promtool`], but gives the cache's hit rate in percent if a rule expects that.
 pub(super) async fn simulate(
     built_ins: BuiltIns,
     rules: &[Rule],
-    course: &Course,
-    expected: Expected,
-) -> Step<Option<String>> {
+    course: &AlertSimulation,
+    expected: AlertExpectation,
+) -> StepResult<Option<String>> {
     let mut course = course.clone();
     if rules.iter().any(|rule| rule.expects_percent(built_ins)) {
         course = course.with_hit_rate_in_percent(built_ins);
@@ -161,13 +164,13 @@ pub(super) async fn simulate(
 /// otherwise the alerts that promtool saw, as it prints them.
 pub(super) async fn run_promtool(
     rules: &[Rule],
-    course: &Course,
-    expected: Expected,
-) -> Step<Option<String>> {
+    course: &AlertSimulation,
+    expected: AlertExpectation,
+) -> StepResult<Option<String>> {
     match Promtool::find()?.test(rules, course, expected).await? {
         Ok(()) => Ok(None),
-        Err(Otherwise::Seen(alerts)) => Ok(Some(alerts)),
-        Err(Otherwise::Refused(error)) => {
+        Err(AlertMismatch::Seen(alerts)) => Ok(Some(alerts)),
+        Err(AlertMismatch::Refused(error)) => {
             let named_rule = rules.iter().find(|rule| error.contains(&rule.name));
             Err(Failure::violated(format!("Prometheus would not load the rules: {error}"))
                 .titled("Prometheus would not load the alert rules")

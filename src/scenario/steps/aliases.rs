@@ -3,42 +3,42 @@
 
 use crate::{
     plan::spec::declare,
-    scenario::steps::{Premise, Step, World, data, faults},
-    survival::run::Data,
+    scenario::steps::{Premise, StepResult, World, data, faults},
+    survival::run::ClientData,
 };
 use cucumber::{given, then};
 use std::time::Duration;
 
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
-async fn clients_have_written_to_it(world: &mut World) -> Step {
+async fn clients_have_written_to_it(world: &mut World) -> StepResult {
     // No data is needed if the scenario's event cannot happen.
     if world.engine.impossible.is_some() {
         return Ok(());
     }
-    data::write_data(world, Data::MIXED).await
+    data::write_data(world, ClientData::MIXED).await
 }
 
 /// Same as `Redis is ready within 60 seconds`.
 #[then(expr = "Redis is ready again within {int} seconds")]
-async fn redis_is_ready_again(world: &mut World, seconds: u64) -> Step {
-    world.premise_of_change();
-    faults::is_ready_within(world, Duration::from_secs(seconds)).await
+async fn redis_is_ready_again(world: &mut World, seconds: u64) -> StepResult {
+    world.require_earlier_change();
+    faults::check_ready_within(world, Duration::from_secs(seconds)).await
 }
 
 declare!(every_write_is_still_there: ChecksWrites);
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
-async fn every_write_is_still_there(world: &mut World) -> Step {
+async fn every_write_is_still_there(world: &mut World) -> StepResult {
     let (_, comparison) = world.comparison().await?;
-    world.premise(Premise::ActionSucceeded, !world.fault.has_failed_before(world.step));
-    world.premise(Premise::Change, data::last_change_unix_ns(world).is_ok());
+    world.require_premise(Premise::ActionSucceeded, !world.fault.has_failed_before(world.step));
+    world.require_premise(Premise::Change, data::last_change_unix_ns(world).is_ok());
     data::none_is_lost(world, &comparison).await
 }
 
 /// Same as `all acknowledged writes are lost`.
 #[then("every acknowledged write is lost")]
-async fn every_write_is_lost(world: &mut World) -> Step {
+async fn every_write_is_lost(world: &mut World) -> StepResult {
     let (ledger, comparison) = world.comparison().await?;
     // With no cutoff time, every write counts.
     data::all_are_lost(world, &ledger, &comparison, u64::MAX)

@@ -7,7 +7,7 @@
 use crate::{
     plan::spec::Property,
     scenario::steps::{
-        Step, World,
+        StepResult, World,
         faults::{milder, save_snapshot},
     },
     survival::traffic::{Answer, Endpoint, Limits},
@@ -23,7 +23,7 @@ const DELAY_SETTING: &str = "rdb-key-save-delay";
 /// Whether a later step of the scenario has one of these properties.
 fn is_followed_by(world: &World, properties: &[Property]) -> bool {
     let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
-    later_steps.any(|step| properties.iter().any(|property| property.is_of(step)))
+    later_steps.any(|step| properties.iter().any(|property| property.applies_to(step)))
 }
 
 /// Whether later steps check a restore, or run a procedure and check the writes.
@@ -48,7 +48,7 @@ fn may_take_backup(world: &World, commands: &str, has_bgsave: bool) -> bool {
     }
 
     let current_step = world.stage.case.scenario.steps.get(world.step);
-    let runs_job = current_step.is_some_and(|step| Property::RunsJob.is_of(step));
+    let runs_job = current_step.is_some_and(|step| Property::RunsJob.applies_to(step));
     let runs_script = commands.contains(".sh");
     (runs_job || runs_script)
         && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
@@ -63,7 +63,7 @@ impl SlowSnapshots {
     ///
     /// A few hundred keys are saved at once. Without the delay, a backup that does not wait for its
     /// `BGSAVE` would still be complete.
-    pub(super) async fn before(world: &mut World, commands: &str) -> Step<Self> {
+    pub(super) async fn start_if_backup(world: &mut World, commands: &str) -> StepResult<Self> {
         let has_bgsave = commands.to_uppercase().contains("BGSAVE");
         if !may_take_backup(world, commands, has_bgsave) || world.grounds.data_was_deleted {
             return Ok(Self::default());
@@ -88,7 +88,7 @@ impl SlowSnapshots {
                 world.stage.note("snapshots were slowed down to one second, as with more data");
                 slowed.push(endpoint);
             } else if has_bgsave {
-                milder::qualify(
+                milder::add_caveat(
                     world,
                     "with an instant snapshot",
                     "CONFIG is refused, so BGSAVE could not be slowed down as by more data",
@@ -102,7 +102,7 @@ impl SlowSnapshots {
     ///
     /// The reply is only recorded: a Redis that has restarted meanwhile needs no reset, and may not
     /// answer.
-    pub(super) async fn end(self, world: &mut World) -> Step {
+    pub(super) async fn end(self, world: &mut World) -> StepResult {
         let reset = ["CONFIG", "SET", DELAY_SETTING, "0"];
         for endpoint in self.0 {
             let client = world.client().await?;
@@ -127,7 +127,7 @@ fn count_keys(info: &str) -> u64 {
 
 /// Replaces the snapshots that still hold the data, after a step has deleted that data between a
 /// backup and its restore.
-pub(super) async fn save_deletion(world: &mut World) -> Step {
+pub(super) async fn save_deletion(world: &mut World) -> StepResult {
     if !world.grounds.data_was_deleted || !may_restore_later(world) {
         return Ok(());
     }
@@ -146,7 +146,7 @@ pub(super) async fn save_deletion(world: &mut World) -> Step {
     Ok(())
 }
 
-async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> Step<bool> {
+async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepResult<bool> {
     let run = world.run().await?;
     let path = run.observation.borrow().shards[0].snapshot_path();
     let output = run.target().exec(container, &["sh", "-c", "test -e \"$0\"", &path], b"").await?;
@@ -160,7 +160,7 @@ pub(super) fn qualify_restore(world: &mut World) {
     if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(0) {
         let remedy =
             "between the steps of backup and restore, add: When everything is deleted by FLUSHALL";
-        milder::qualify(
+        milder::add_caveat(
             world,
             "perhaps from the old snapshot",
             format!("Redis may have loaded its own snapshot and not the backup; {remedy}"),

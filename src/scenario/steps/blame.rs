@@ -5,7 +5,7 @@ use crate::{manifest::Place, plan::spec::Property, scenario::steps::World};
 use cucumber::gherkin::StepType;
 
 /// A runbook procedure that has succeeded.
-pub(super) struct Procedure {
+pub(super) struct CompletedProcedure {
     /// The procedure as a message names it: `the runbook's restore`.
     pub(super) name: String,
     /// The location of its first line.
@@ -16,18 +16,19 @@ pub(super) struct Procedure {
 
 /// Records that the current step has run this procedure.
 pub(super) fn record_procedure(world: &mut World, name: String, place: Place) {
-    let procedure = Procedure { name, place: world.stage.original_place(place), step: world.step };
-    *world.state.get_mut::<Option<Procedure>>() = Some(procedure);
+    let procedure =
+        CompletedProcedure { name, place: world.stage.original_place(place), step: world.step };
+    *world.state.get_mut::<Option<CompletedProcedure>>() = Some(procedure);
 }
 
 /// Returns the last procedure, unless a fault or another `When` step has followed it.
-pub(super) fn last_procedure(world: &World) -> Option<&Procedure> {
-    let procedure = world.state.get::<Option<Procedure>>().as_ref()?;
+pub(super) fn last_procedure(world: &World) -> Option<&CompletedProcedure> {
+    let procedure = world.state.get::<Option<CompletedProcedure>>().as_ref()?;
 
     let earlier_steps = world.stage.case.scenario.steps.with_roles().take(world.step);
     let has_later_action = earlier_steps
         .skip(procedure.step + 1)
-        .any(|(step, role)| role == StepType::When || Property::InjectsFault.is_of(step));
+        .any(|(step, role)| role == StepType::When || Property::InjectsFault.applies_to(step));
     if has_later_action { None } else { Some(procedure) }
 }
 

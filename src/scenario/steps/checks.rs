@@ -1,11 +1,11 @@
 //! Steps that check the answer to one Redis command, or that one rule has no finding.
 
 use crate::{
-    manifest::Index,
+    manifest::ObjectIndex,
     plan::spec::declare,
     rules,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         requests::{ask_master, saw},
         survival::judge,
         words::unescaped,
@@ -27,7 +27,7 @@ async fn redis_answers(
     step: &gherkin::Step,
     command: String,
     expected: String,
-) -> Step {
+) -> StepResult {
     let result = compare_answer(world, &unescaped(&command), &unescaped(&expected)).await;
     match result {
         Err(failure) if step.ty == StepType::Given => {
@@ -38,16 +38,16 @@ async fn redis_answers(
 }
 
 /// Sends a command, and fails unless each master that was asked gives the expected answer.
-async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Step {
+async fn compare_answer(world: &mut World, command: &str, expected: &str) -> StepResult {
     let answers = ask_master(world, command).await?;
 
     let mut failures = Vec::new();
     for answer in &answers {
-        if answer.status.is_silence() {
+        if answer.status.is_unanswered() {
             failures.push(no_answer(command, &answer.text));
             continue;
         }
-        if let Some(doubt) = answer.status.doubt()
+        if let Some(doubt) = answer.status.doubt_about_refusal()
             && expected == "ERR"
         {
             failures.push(Failure::broken(format!("Redis answers {:?}; {doubt}", answer.text)));
@@ -69,8 +69,8 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     Failure::all(failures)?;
 
     let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();
-    let summary = saw::bounded(&texts.join("; "), world.evidence().redactor());
-    saw::keep(world, summary);
+    let summary = saw::to_short_line(&texts.join("; "), world.evidence().redactor());
+    saw::store_summary(world, summary);
     Ok(())
 }
 
@@ -97,7 +97,7 @@ declare!(there_is_no_finding: Names(1, "rule"));
 /// Fails if this rule, such as `snapshot-only`, finds its cause in the manifests or in the faults
 /// so far. It heals those that last.
 #[then(expr = "there is no finding {string}")]
-async fn there_is_no_finding(world: &mut World, id: String) -> Step {
+async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
     if !rules::ids().contains(&id.as_str()) {
         return Err(Failure::broken(format!(
             "there is no rule {id}; `redis-conformance explain` lists all rules"
@@ -109,8 +109,9 @@ async fn there_is_no_finding(world: &mut World, id: String) -> Step {
     // Fail unless it is clear which Redis the scenario is about.
     world.stage.redis()?;
     let applications = world.stage.applications()?;
-    let mut findings: Vec<Finding> =
-        rules::check(&Index::of(&set), &roles, |redis| world.stage.usage(&applications, redis));
+    let mut findings: Vec<Finding> = rules::check(&ObjectIndex::new(&set), &roles, |redis| {
+        world.stage.usage(&applications, redis)
+    });
 
     let run = world.engine.run.as_ref();
     let has_fault = run.is_some_and(|run| run.observation.borrow().event.is_some());

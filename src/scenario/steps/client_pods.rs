@@ -1,7 +1,7 @@
 //! Starts and reuses the client pods that send requests to applications, one for each namespace.
 
 use crate::{
-    scenario::steps::{Step, World, stage::admission::admit_clients},
+    scenario::steps::{StepResult, World, stage::admission::admit_clients},
     survival::traffic::Client,
     targets::Target,
 };
@@ -13,7 +13,7 @@ struct ClientPods(BTreeMap<String, Arc<Client>>);
 
 /// Returns a client pod in this namespace that NetworkPolicies let through. Its agent is not the
 /// one that polls Redis.
-pub(super) async fn client_in(world: &mut World, namespace: &str) -> Step<Arc<Client>> {
+pub(super) async fn client_in(world: &mut World, namespace: &str) -> StepResult<Arc<Client>> {
     let target = world.stage.target().await?;
     admit_clients(target.as_ref(), namespace).await?;
 
@@ -28,7 +28,7 @@ pub(super) async fn client_or_new(
     existing: Option<Arc<Client>>,
     target: Arc<dyn Target>,
     namespace: &str,
-) -> Step<Arc<Client>> {
+) -> StepResult<Arc<Client>> {
     match existing {
         Some(client) if !client.has_ended() => Ok(client),
         _ => Ok(Arc::new(Client::attach(target, namespace).await?)),

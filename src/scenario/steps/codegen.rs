@@ -5,8 +5,8 @@
 //! [`Expression`].
 
 use super::{
-    Step, World,
-    words::{GRAMMAR, OF_CUCUMBER},
+    StepResult, World,
+    words::{CUCUMBER_TYPES, GRAMMAR},
 };
 use cucumber::{
     gherkin::StepType,
@@ -21,20 +21,20 @@ pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     GRAMMAR
         .0
         .iter()
-        .filter(|kind| !OF_CUCUMBER.contains(&kind.name))
+        .filter(|kind| !CUCUMBER_TYPES.contains(&kind.name))
         .map(|kind| (kind.name, GRAMMAR.pattern(kind)))
         .collect()
 });
 
 /// Parses the arguments of a step and calls its function.
-pub(crate) type Call = for<'w> fn(&'w mut World, Context) -> LocalBoxFuture<'w, Step>;
+pub(crate) type StepCall = for<'w> fn(&'w mut World, Context) -> LocalBoxFuture<'w, StepResult>;
 
 /// One use of `#[given]`, `#[when]` or `#[then]` on a step function.
 pub(crate) struct Attribute {
     pub(crate) keyword: StepType,
     pub(crate) pattern: &'static LazyLock<Regex>,
     pub(crate) location: Location,
-    pub(crate) call: Call,
+    pub(crate) call: StepCall,
 }
 
 inventory::collect!(Attribute);
@@ -65,7 +65,7 @@ macro_rules! register_step {
     ) => {
         const _: () = {
             static PATTERN: ::std::sync::LazyLock<::cucumber::codegen::Regex> = ::std::sync::LazyLock::new($regex);
-            ::cucumber_rs::codegen::submit!($crate::plan::spec::Wording {
+            ::cucumber_rs::codegen::submit!($crate::plan::spec::StepWording {
                 function: concat!(module_path!(), "::", stringify!($function)),
                 keyword: ::cucumber::gherkin::StepType::$keyword,
                 pattern: &PATTERN,

@@ -5,27 +5,28 @@
 
 use crate::{
     base::{
-        assumption::{self, Assumption, Effect},
+        assumption::{self, Assumption, VerdictEffect},
         wait::{Look, Until},
     },
     plan::spec::{Property, declare},
     scenario::steps::{
-        Failure, Premise, Step, World, backup, blame,
+        Failure, Premise, StepResult, World, backup, blame,
         client_pods::client_or_new,
         faults::{
-            Persistence, REAL_TIME, RECONNECT, await_delayed_refusal, milder, watch::updated_run,
+            CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound,
+            await_delayed_refusal, milder, watch::updated_run,
         },
         later_loss,
-        manifests::claims::Growth,
-        redis::memory::Pressure,
+        manifests::claims::ClaimResize,
+        redis::memory::PressureOutcome,
         stage::admission::admit_clients,
         survival::{diagnose, recovered_run, unless_stalled},
         words,
     },
     survival::{
-        observation::Settling,
+        observation::SettledState,
         run,
-        run::{Goal, Run},
+        run::{SurvivalRun, WaitGoal},
         traffic::{Answer, Client, Comparison, Endpoint, Ledger, Load, Reply},
         view::ProblemKind,
     },
@@ -41,15 +42,15 @@ use tempfile::TempPath;
 
 /// The state that steps leave for later steps of the same scenario.
 #[derive(Debug, Default)]
-pub(super) struct Data {
+pub(super) struct ScenarioData {
     /// The client pod, once a step has needed it.
     pub(super) client: Option<Arc<Client>>,
     /// An address that an earlier step named.
     pub(super) address: Option<String>,
     /// The eviction of keys that an earlier step began.
-    pub(super) pressure: Option<Pressure>,
+    pub(super) pressure: Option<PressureOutcome>,
     /// Files that are deleted when the scenario ends.
-    pub(super) passing: Vec<TempPath>,
+    pub(super) files_to_delete: Vec<TempPath>,
     /// The steps whose writes are recorded, in order.
     writing_steps: Vec<WritingStep>,
     /// The index of the step that started the clients that keep writing.
@@ -67,7 +68,7 @@ pub(super) struct Data {
     /// The volume claims that Redis had at an earlier step.
     pub(super) claims: BTreeSet<String>,
     /// An attempt to make a claim larger.
-    pub(super) growth: Option<Growth>,
+    pub(super) growth: Option<ClaimResize>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,7 +87,7 @@ struct ShortenedRun {
     /// The writes from before this time count as older than the bound.
     old_until_ns: u64,
     /// How each master persists writes within the bound.
-    masters: Vec<Persistence>,
+    masters: Vec<PersistenceInBound>,
 }
 
 /// Writes reach the append-only file and the replicas within this time.
@@ -114,7 +115,7 @@ fn unix_ns(moment: Instant) -> u64 {
     now.saturating_sub(age)
 }
 
-impl Data {
+impl ScenarioData {
     /// Whether this is the scenario's client pod, and it still runs.
     pub(super) fn has_client(&self, client: &Arc<Client>) -> bool {
         self.client.as_ref().is_some_and(|known| Arc::ptr_eq(known, client) && !known.has_ended())
@@ -124,7 +125,7 @@ impl Data {
 impl World {
     /// Returns the client pod of this scenario, which NetworkPolicies let through. The first call
     /// creates it.
-    pub(crate) async fn client(&mut self) -> Step<Arc<Client>> {
+    pub(crate) async fn client(&mut self) -> StepResult<Arc<Client>> {
         let namespace = self.stage.redis()?.workload.namespace;
         let target = self.stage.target().await?;
         if admit_clients(target.as_ref(), &namespace).await? {
@@ -140,7 +141,7 @@ impl World {
 
     /// Sends one command and returns the reply. It retries while the connection fails, because a
     /// busy cluster may not resolve a name for a moment.
-    pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Reply> {
+    pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> StepResult<Reply> {
         let client = self.client().await?;
         Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
@@ -155,7 +156,11 @@ impl World {
 
     /// Sends one command, which Redis must answer, and returns the answer as JSON. Errors of Redis
     /// itself come back as an object with `error`.
-    pub(crate) async fn command(&mut self, endpoint: &Endpoint, words: &[&str]) -> Step<Value> {
+    pub(crate) async fn command(
+        &mut self,
+        endpoint: &Endpoint,
+        words: &[&str],
+    ) -> StepResult<Value> {
         let name = words.first().copied().unwrap_or_default();
         match self.reply(endpoint, words).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
@@ -171,13 +176,13 @@ impl World {
     }
 
     /// Like [`Self::command`], for this database of the master.
-    pub(crate) async fn in_database(&mut self, database: u64, words: &[&str]) -> Step<Value> {
+    pub(crate) async fn in_database(&mut self, database: u64, words: &[&str]) -> StepResult<Value> {
         let endpoint = self.endpoint(database).await?;
         self.command(&endpoint, words).await
     }
 
     /// Returns the keys that match a pattern in this database of the master.
-    pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> Step<Vec<String>> {
+    pub(crate) async fn keys(&mut self, database: u64, pattern: &str) -> StepResult<Vec<String>> {
         let answer = self.in_database(database, &["KEYS", pattern]).await?;
         let Some(keys) = answer.as_array() else { return Ok(Vec::new()) };
         Ok(keys.iter().filter_map(Value::as_str).map(str::to_owned).collect())
@@ -185,7 +190,7 @@ impl World {
 
     /// Before a fault, waits until the writes are older than the loss that the scenario allows.
     /// Otherwise the fault could not lose more than that, and the check could not fail.
-    pub(super) async fn age_writes(&mut self, run: &Run) -> Step {
+    pub(super) async fn age_writes(&mut self, run: &SurvivalRun) -> StepResult {
         let allowed_loss = longest_allowed_loss(self);
         let Some(last_writes) = self.data.writing_steps.last().copied() else { return Ok(()) };
 
@@ -194,28 +199,28 @@ impl World {
         let Some(bound) = allowed_loss else { return Ok(()) };
 
         // A long bound is not waited for if Redis can persist the writes now.
-        if bound > REAL_TIME {
+        if bound > MAX_REAL_TIME_BOUND {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
                 let first = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
                 self.data.shortened.get_or_insert(first).masters.extend(masters);
-                return Ok(run.pass(PROPAGATION_TIME).await?);
+                return Ok(run.poll_for(PROPAGATION_TIME).await?);
             }
             self.stage.note("SAVE is disabled, so the run waited for the whole time");
         }
 
         let age_ns = now_unix_ns().saturating_sub(last_writes.acknowledged_unix_ns);
         let remaining = (bound + AGE_MARGIN).saturating_sub(Duration::from_nanos(age_ns));
-        Ok(run.pass(remaining).await?)
+        Ok(run.poll_for(remaining).await?)
     }
 
     /// Stops the clients and returns their writes. Fails if no write was acknowledged.
-    pub(super) async fn ledger(&mut self) -> Step<Ledger> {
+    pub(super) async fn ledger(&mut self) -> StepResult<Ledger> {
         let run = self.run().await?;
         if run.has_own_clients() && run.write_progress().is_some() {
             // If a client were stopped while it waits for a connection, its outage would have no
             // end.
-            run.await_masters(Some(RECONNECT)).await?;
+            run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
             run.stop_clients().await?;
         }
 
@@ -228,7 +233,7 @@ impl World {
 
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with the data of
     /// the masters.
-    pub(super) async fn comparison(&mut self) -> Step<(Ledger, Comparison)> {
+    pub(super) async fn comparison(&mut self) -> StepResult<(Ledger, Comparison)> {
         milder::require_finished_rollout(self).await?;
         updated_run(self).await?;
 
@@ -243,17 +248,20 @@ impl World {
     }
 
     /// Stops the clients and compares the writes with the data that the masters have now.
-    pub(super) async fn read_back(&mut self, run: &Run) -> Step<(Ledger, Comparison)> {
+    pub(super) async fn read_back(
+        &mut self,
+        run: &SurvivalRun,
+    ) -> StepResult<(Ledger, Comparison)> {
         self.record_faults(run);
         let (mut comparison, in_flight) = run.read_back().await?;
 
-        let current = Settling { view: run.view(), ..Settling::default() };
+        let current = SettledState { view: run.view(), ..SettledState::default() };
         let final_state = run.observation.borrow_mut().after.get_or_insert(current).clone();
         let has_unread_shard =
             run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none());
         if has_unread_shard {
             let message = format!("no master answers ({})", final_state.view);
-            return Err(diagnose::unhealthy(self, run, &message, final_state).await);
+            return Err(diagnose::unhealthy_failure(self, run, &message, final_state).await);
         }
 
         // The clients of an event count only for the steps about events.
@@ -272,7 +280,7 @@ impl World {
     }
 
     /// Stops the clients. Fails if they could not write for longer than `limit` after any fault.
-    pub(super) async fn outage_is_within(&mut self, limit: Duration) -> Step {
+    pub(super) async fn outage_is_within(&mut self, limit: Duration) -> StepResult {
         let ledger = self.ledger().await?;
         let run = self.run().await?;
         let faults = possible_faults_unix_ns(self);
@@ -333,7 +341,7 @@ fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
 
 /// Sends a load to the master, which must acknowledge `count` commands. The writes are not
 /// recorded.
-pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> Step {
+pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u64) -> StepResult {
     let endpoint = world.endpoint(database).await?;
     let acknowledged = world.client().await?.load(&endpoint, load).await?.acknowledged;
     if acknowledged < count {
@@ -345,15 +353,15 @@ pub(crate) async fn load(world: &mut World, database: u64, load: Load, count: u6
 }
 
 /// Makes the default number of writes, and records them for a later check.
-pub(crate) async fn write_data(world: &mut World, data: run::Data) -> Step {
-    write_and_record(world, data, run::WRITES).await
+pub(crate) async fn write_data(world: &mut World, data: run::ClientData) -> StepResult {
+    write_and_record(world, data, run::WRITES_BEFORE_EVENT).await
 }
 
-async fn write_and_record(world: &mut World, data: run::Data, count: u64) -> Step {
+async fn write_and_record(world: &mut World, data: run::ClientData, count: u64) -> StepResult {
     let run = recovered_run(world).await?;
     if run.has_faults() {
         let settling = run.await_masters(None).await?;
-        world.is_settled(&run, "clients cannot write", settling).await?;
+        world.ensure_settled(&run, "clients cannot write", settling).await?;
     }
     run.write(data, count, world.stage.case.tagged_event().is_some()).await?;
 
@@ -366,7 +374,7 @@ async fn write_and_record(world: &mut World, data: run::Data, count: u64) -> Ste
     Ok(())
 }
 
-fn record_writing_step(world: &mut World, data: run::Data) {
+fn record_writing_step(world: &mut World, data: run::ClientData) {
     let step = WritingStep { index: world.step, acknowledged_unix_ns: now_unix_ns() };
     world.data.writing_steps.push(step);
 
@@ -380,7 +388,7 @@ fn record_writing_step(world: &mut World, data: run::Data) {
 
 /// Records that a step has emptied this database, or all databases for `None`. That deletes the
 /// scenario's data only if clients have written there.
-pub(super) fn flushed(world: &mut World, database: Option<u32>) {
+pub(super) fn record_flush(world: &mut World, database: Option<u32>) {
     let had_data = match database {
         Some(database) => world.data.databases.contains(&database),
         None => !world.data.databases.is_empty(),
@@ -389,7 +397,7 @@ pub(super) fn flushed(world: &mut World, database: Option<u32>) {
 }
 
 /// Starts clients that write in the background until a later step stops them.
-pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
+pub(crate) async fn keep_writing(world: &mut World, data: run::ClientData) -> StepResult {
     let run = world.steady_run().await?;
     run.keep_writing(data).await?;
     world.data.writing_since = world.step;
@@ -399,14 +407,14 @@ pub(crate) async fn keep_writing(world: &mut World, data: run::Data) -> Step {
     // not, so that problem must still fail the step.
     let mut before = run.observation.borrow().before.clone();
     before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
-    world.is_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+    world.ensure_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
 }
 
 impl ShortenedRun {
     /// Describes the save rules of the first master that takes no snapshot within the bound.
     fn late_save_rules(&self) -> Option<String> {
         let save = self.masters.iter().find_map(|master| match master {
-            Persistence::TooLate(save) => Some(save),
+            PersistenceInBound::TooLate(save) => Some(save),
             _ => None,
         })?;
         let seconds = self.bound.as_secs();
@@ -417,7 +425,7 @@ impl ShortenedRun {
     /// no master relies on such a snapshot.
     fn changes_for_snapshot(&self) -> Option<u64> {
         let changes = self.masters.iter().filter_map(|master| match master {
-            Persistence::Snapshot { changes } => Some(*changes),
+            PersistenceInBound::Snapshot { changes } => Some(*changes),
             _ => None,
         });
         changes.max()
@@ -428,10 +436,10 @@ impl ShortenedRun {
 /// records which mechanism the pass relies on.
 async fn judge_shortened_run(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     comparison: &Comparison,
     shortened: &ShortenedRun,
-) -> Step {
+) -> StepResult {
     let has_lost_old_writes =
         comparison.missed_unix_ns.iter().any(|written_at| *written_at < shortened.old_until_ns);
     if !has_lost_old_writes {
@@ -442,7 +450,7 @@ async fn judge_shortened_run(
     let Some(late_rules) = shortened.late_save_rules() else {
         let message =
             format!("writes are lost that Redis had saved before the fault: {comparison}");
-        let failure = diagnose::lost(world, run, message).await;
+        let failure = diagnose::lost_writes_failure(world, run, message).await;
         return Err(failure.titled("writes are lost that Redis had saved before the fault"));
     };
 
@@ -455,12 +463,12 @@ async fn judge_shortened_run(
 
 /// Records the mechanism that kept the writes of a shortened run, and the cases that it does not
 /// cover.
-fn record_shortened_pass(world: &mut World, run: &Run, shortened: &ShortenedRun) {
+fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &ShortenedRun) {
     let mechanism = if has_failed_over(run) {
         "replication"
     } else if let Some(late_rules) = shortened.late_save_rules() {
         let reason = format!("would lose more: this fault kept the data, but {late_rules}");
-        world.not_asked("a crash".into(), &reason);
+        world.record_not_checked("a crash".into(), &reason);
         "the save rules"
     } else if let Some(changes) = shortened.changes_for_snapshot() {
         if changes > 1 {
@@ -469,7 +477,7 @@ fn record_shortened_pass(world: &mut World, run: &Run, shortened: &ShortenedRun)
                  {changes} changes",
                 shortened.bound.as_secs()
             );
-            world.not_asked("a quiet application".into(), &reason);
+            world.record_not_checked("a quiet application".into(), &reason);
         }
         "the save rules"
     } else {
@@ -477,12 +485,17 @@ fn record_shortened_pass(world: &mut World, run: &Run, shortened: &ShortenedRun)
     };
 
     let text = format!("a long bound on lost writes was judged by {mechanism} and a shortened run");
-    let assumption = Assumption::new(assumption::Kind::Shortened, Effect::Helps, mechanism, text);
+    let assumption = Assumption::new(
+        assumption::AssumptionKind::Shortened,
+        VerdictEffect::Helps,
+        mechanism,
+        text,
+    );
     world.stage.assumed.add(assumption);
 }
 
 /// Whether a pod that was a replica before the faults is now a master.
-fn has_failed_over(run: &Run) -> bool {
+fn has_failed_over(run: &SurvivalRun) -> bool {
     let before = run.observation.borrow().before.view.clone();
     let masters = run.shard_masters();
     masters.iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod))
@@ -490,7 +503,7 @@ fn has_failed_over(run: &Run) -> bool {
 
 /// Returns when the last fault or other `When` step began, by the clock of the clients. Fails
 /// unless it came after the first writes.
-pub(super) fn last_change_unix_ns(world: &World) -> Step<u64> {
+pub(super) fn last_change_unix_ns(world: &World) -> StepResult<u64> {
     if world.fault.has_failed_before(world.step) {
         return Err(Failure::broken(Premise::ActionSucceeded.reason()));
     }
@@ -515,7 +528,7 @@ declare!(clients_have_written: RecordsWrites);
 /// Makes 300 writes to each master and records them. Streams get a consumer group and pending
 /// entries.
 #[given(expr = "clients have written {data}")]
-async fn clients_have_written(world: &mut World, data: words::Data) -> Step {
+async fn clients_have_written(world: &mut World, data: words::Data) -> StepResult {
     // No data is needed if the scenario's event cannot happen.
     if world.engine.impossible.is_some() {
         return Ok(());
@@ -527,7 +540,7 @@ declare!(clients_keep_writing: RecordsWrites);
 /// Makes 200 writes per second until a step reads them back. The clients connect by the Service,
 /// the Sentinels or the cluster.
 #[given(expr = "clients keep writing {data}")]
-async fn clients_keep_writing(world: &mut World, data: words::Data) -> Step {
+async fn clients_keep_writing(world: &mut World, data: words::Data) -> StepResult {
     keep_writing(world, data.0).await
 }
 
@@ -535,7 +548,7 @@ declare!(writes_are_lost: ChecksWrites);
 /// Waits for recovery and reads back every write that Redis acknowledged. A changed value counts as
 /// lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
-async fn writes_are_lost(world: &mut World, amount: words::Amount) -> Step {
+async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult {
     let expects_all_lost = amount.0;
     let (ledger, comparison) = world.comparison().await?;
     let fault_unix_ns = last_change_unix_ns(world)?;
@@ -548,7 +561,7 @@ async fn writes_are_lost(world: &mut World, amount: words::Amount) -> Step {
 }
 
 /// Fails with a diagnosis unless the comparison found the data intact.
-pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> Step {
+pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
     if comparison.is_whole() {
         qualify_kept_writes(world).await?;
         world.stage.note(comparison.to_string());
@@ -556,7 +569,7 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
     }
 
     let run = world.run().await?;
-    let mut failure = diagnose::lost(world, &run, comparison.to_string()).await;
+    let mut failure = diagnose::lost_writes_failure(world, &run, comparison.to_string()).await;
     let summary = comparison.summary();
     failure = failure.titled(&summary);
     if let Some(procedure) = blame::last_procedure(world) {
@@ -566,7 +579,7 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
 }
 
 /// Adds the caveats that apply to a check which found the writes intact.
-async fn qualify_kept_writes(world: &mut World) -> Step {
+async fn qualify_kept_writes(world: &mut World) -> StepResult {
     if world.grounds.data_was_deleted || world.grounds.block_flushes {
         backup::qualify_restore(world);
     }
@@ -582,7 +595,7 @@ pub(super) fn all_are_lost(
     ledger: &Ledger,
     comparison: &Comparison,
     fault_unix_ns: u64,
-) -> Step {
+) -> StepResult {
     let written = ledger
         .writes
         .iter()
@@ -612,9 +625,9 @@ declare!(little_is_lost: LimitsLoss);
 /// Each fault may lose the writes of this time. A bound above 30 seconds is judged by the save
 /// rules and a shortened run.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
-async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
+async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult {
     if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
-        return Err(Failure::unforeseen("each When before it"));
+        return Err(Failure::unprepared_by("each When before it"));
     }
 
     let (ledger, comparison) = world.comparison().await?;
@@ -633,7 +646,9 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
         } else {
             format!("{lost_ms} ms of writes")
         };
-        let failure = diagnose::lost(world, &run, format!("{lost} are lost: {comparison}")).await;
+        let failure =
+            diagnose::lost_writes_failure(world, &run, format!("{lost} are lost: {comparison}"))
+                .await;
         return Err(failure.titled(&comparison.summary()).titled(&format!("{lost} are lost")));
     }
 
@@ -647,7 +662,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> Step {
     }
 
     let has_fault = world.fault.began().is_some();
-    world.premise(Premise::AtLeastOne("fault"), has_fault);
+    world.require_premise(Premise::AtLeastOne("fault"), has_fault);
     qualify_kept_writes(world).await?;
     world.data.aged_for = None;
     world.grounds.allows_loss = true;
@@ -661,16 +676,16 @@ declare!(the_outage_lasts: IgnoresData);
 /// replica and automatic failover. Fix with a lasting fault, without failover, with replicas: Add
 /// automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
-async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> Step {
+async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResult {
     let run = updated_run(world).await?;
     if run.write_progress().is_some() {
         await_delayed_refusal(world, &run).await?;
-        let settling = run.await_masters(Some(limit.0.max(RECONNECT))).await?;
-        world.is_settled(&run, "the outage has not ended", settling).await?;
+        let settling = run.await_masters(Some(limit.0.max(CLIENT_RECONNECT_TIMEOUT))).await?;
+        world.ensure_settled(&run, "the outage has not ended", settling).await?;
         if !run.has_lasting_fault() {
             // An old master takes writes until it ends or is demoted, so the outage may be still to
             // come.
-            run.await_goal(Goal::Recovered, None).await?;
+            run.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
     world.outage_is_within(limit.0).await
@@ -680,7 +695,7 @@ declare!(clients_were_without_redis: IgnoresData);
 /// Checks that background writes failed for a while and then succeeded again, or that the new pod
 /// took over without a gap.
 #[then("clients were without Redis until the new pod was ready")]
-async fn clients_were_without_redis(world: &mut World) -> Step {
+async fn clients_were_without_redis(world: &mut World) -> StepResult {
     let ledger = world.ledger().await?;
     // Redis may start within the time between two writes.
     if ledger.outage().is_none() && ledger.servers() <= 1 {
@@ -694,7 +709,7 @@ declare!(one_single_redis_answered: IgnoresData);
 /// Service. Unsafe fix with several pods, without failover: Set `replicas: 1`. Fix with a rolling
 /// update: Set `strategy.type` to `Recreate`.
 #[then("only one Redis answered at any time")]
-async fn one_single_redis_answered(world: &mut World) -> Step {
+async fn one_single_redis_answered(world: &mut World) -> StepResult {
     let ledger = world.ledger().await?;
     let view = world.run().await?.poll().await?;
     if ledger.servers() == 0 {
@@ -718,15 +733,15 @@ async fn one_single_redis_answered(world: &mut World) -> Step {
 /// Writes this many small keys to database 0, for example enough to trigger a save rule. They count
 /// as acknowledged writes.
 #[when(expr = "{int} keys are written")]
-async fn keys_are_written(world: &mut World, count: u64) -> Step {
+async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
     if may_be_read_back(world) {
         if count > MAX_RECORDED_WRITES {
-            world.not_asked(
+            world.record_not_checked(
                 format!("{count} keys"),
                 &format!("were not read back; write at most {MAX_RECORDED_WRITES} in one step"),
             );
         } else if count > 0 {
-            let data = run::Data { keys: &[(0, "bulk:")], ..run::Data::KEYS };
+            let data = run::ClientData { keys: &[(0, "bulk:")], ..run::ClientData::KEYS };
             return write_and_record(world, data, count).await;
         }
     }
@@ -741,7 +756,7 @@ fn may_be_read_back(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
     let has_check = [ChecksWrites, LimitsLoss, ChecksBackup, ChecksRestore]
         .into_iter()
-        .any(|check| steps.have(check));
+        .any(|check| steps.any_has(check));
     let has_recorded_writes = !world.data.writing_steps.is_empty();
     (has_check || has_recorded_writes) && !backup::is_past_the_backup(world)
 }

@@ -7,11 +7,11 @@ use crate::{
     manifest::{ObjectKey, json::text},
     plan::spec::Property,
     scenario::steps::{
-        Step, World,
+        StepResult, World,
         stage::live::container_in,
-        words::{Check, Reading, Subject},
+        words::{CheckSubject, Reading, StepCheck},
     },
-    targets::{ContainerRef, Target, TargetError, is_of, status::ContainerStatus},
+    targets::{ContainerRef, Target, TargetError, pod_belongs_to, status::ContainerStatus},
 };
 use cucumber::gherkin;
 use serde_json::Value;
@@ -31,10 +31,10 @@ const READ_BUFFER_BYTES: usize = 8192;
 
 /// The part of a container's log that has been read so far.
 #[derive(Clone, Default)]
-pub(super) struct Log {
+pub(super) struct FollowedLog {
     pub(super) bytes: Vec<u8>,
     /// Why the end of the log is missing. `None` if nothing is missing.
-    pub(super) cut: Option<String>,
+    pub(super) truncation_reason: Option<String>,
 }
 
 /// One run of a container. Each restart begins a new run with a new log.
@@ -48,7 +48,7 @@ struct ContainerRun {
 struct FollowedRun {
     pod: Value,
     run: ContainerRun,
-    log: watch::Receiver<Log>,
+    log: watch::Receiver<FollowedLog>,
 }
 
 #[derive(Default)]
@@ -71,8 +71,8 @@ fn lock(runs: &Mutex<FollowedRuns>) -> MutexGuard<'_, FollowedRuns> {
 }
 
 /// Follows the log of each container that runs now or starts later, if a step may need it.
-pub(super) async fn follow(world: &mut World) -> Step {
-    let Some(target) = world.stage.standing().cloned() else { return Ok(()) };
+pub(super) async fn follow(world: &mut World) -> StepResult {
+    let Some(target) = world.stage.existing_target().cloned() else { return Ok(()) };
     if !may_need_logs(world) {
         return Ok(());
     }
@@ -106,13 +106,15 @@ async fn follow_new_runs(
                 continue;
             }
 
-            let (sender, log) = watch::channel(Log::default());
+            let (sender, log) = watch::channel(FollowedLog::default());
             match target.follow_logs(&run.container).await {
                 Ok(stream) => {
                     lock(runs).readers.spawn(read_log(stream, sender));
                 }
                 Err(TargetError::Missing(_)) => continue,
-                Err(error) => sender.send_modify(|log| log.cut = Some(error.to_string())),
+                Err(error) => {
+                    sender.send_modify(|log| log.truncation_reason = Some(error.to_string()))
+                }
             }
             lock(runs).followed.push(FollowedRun { pod: pod.clone(), run, log });
         }
@@ -125,7 +127,7 @@ fn current_runs(pod: &Value) -> Vec<ContainerRun> {
     let uid = text(pod, "/metadata/uid");
 
     let mut runs = Vec::new();
-    for status in ContainerStatus::lasting(pod) {
+    for status in ContainerStatus::long_running(pod) {
         let has_exited = status.exit().is_some() || status.last_exit.is_some();
         if status.is_running() || has_exited {
             runs.push(ContainerRun {
@@ -143,18 +145,18 @@ fn may_need_logs(world: &World) -> bool {
 
     // Steps that the user's code adds are not known in advance, so any may follow its fault.
     let is_fault_from_user_code = world.inserted > 0
-        && steps.get(world.step).is_some_and(|step| Property::InjectsFault.is_of(step));
+        && steps.get(world.step).is_some_and(|step| Property::InjectsFault.applies_to(step));
     is_fault_from_user_code || steps.iter().skip(world.step).any(is_negative_log_check)
 }
 
 fn is_negative_log_check(step: &gherkin::Step) -> bool {
-    let Some(check) = Check::of_step(&step.value) else { return false };
-    let reads_log = matches!(check.subject, Subject::Reading(Reading::Log(_)));
-    reads_log && check.comparison.denied().is_some()
+    let Some(check) = StepCheck::from_step_text(&step.value) else { return false };
+    let reads_log = matches!(check.subject, CheckSubject::Reading(Reading::Log(_)));
+    reads_log && check.comparison.positive_form().is_some()
 }
 
 /// Appends the stream to the log until the stream ends or fails, or the log is too long.
-async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<Log>) {
+async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sender<FollowedLog>) {
     let mut buffer = vec![0; READ_BUFFER_BYTES];
     let reason_to_stop = loop {
         match stream.read(&mut buffer).await {
@@ -166,20 +168,22 @@ async fn read_log(mut stream: Pin<Box<dyn AsyncRead + Send>>, sender: watch::Sen
             Err(error) => break error.to_string(),
         }
     };
-    sender.send_modify(|log| log.cut = Some(reason_to_stop));
+    sender.send_modify(|log| log.truncation_reason = Some(reason_to_stop));
 }
 
 /// Returns the log of each followed run, past or current, of the workload's containers that
 /// `is_wanted` accepts.
-pub(super) fn of(
+pub(super) fn for_workload(
     world: &World,
     workload: &ObjectKey,
     is_wanted: impl Fn(&ContainerRef) -> bool,
-) -> Vec<Log> {
+) -> Vec<FollowedLog> {
     let runs = lock(&world.state.get::<EarlierLogs>().runs);
     runs.followed
         .iter()
-        .filter(|followed| is_of(&followed.pod, workload) && is_wanted(&followed.run.container))
+        .filter(|followed| {
+            pod_belongs_to(&followed.pod, workload) && is_wanted(&followed.run.container)
+        })
         .map(|followed| followed.log.borrow().clone())
         .collect()
 }

@@ -17,7 +17,10 @@ use crate::{
 use std::fmt;
 
 /// The result of a step, and of the helpers that steps call.
-pub type Step<T = ()> = Result<T, Failure>;
+pub type StepResult<T = ()> = Result<T, Failure>;
+
+/// The released name.
+pub use self::StepResult as Step;
 
 /// The reason that a step did not pass, with its locations in the manifests if they are known.
 #[derive(Clone, Debug)]
@@ -128,7 +131,7 @@ impl Failure {
 
     /// An earlier step had to prepare for this one, but the user's code added this one only after
     /// that step had run. `earlier` names that step, such as `the When`.
-    pub(super) fn unforeseen(earlier: &str) -> Self {
+    pub(super) fn unprepared_by(earlier: &str) -> Self {
         Self::broken(format!(
             "{earlier} must prepare for this step, but had already run; put both in one call of \
              `step`"
@@ -139,7 +142,7 @@ impl Failure {
     ///
     /// The violations become one failure, with a line for each. Other failures count only if there
     /// is no violation, and then the first one is returned.
-    pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> Step {
+    pub(crate) fn all(failures: impl IntoIterator<Item = Self>) -> StepResult {
         let (violations, others): (Vec<Self>, Vec<Self>) =
             failures.into_iter().partition(Self::is_violation);
         let Some(first) = violations.first() else {
@@ -370,7 +373,7 @@ impl Failure {
     }
 
     /// Replaces the fix of a violation that has no cause. `None` keeps the earlier fix.
-    pub(super) fn rather_fixed_by(mut self, fix: Option<Fix>) -> Self {
+    pub(super) fn override_fix(mut self, fix: Option<Fix>) -> Self {
         if fix.is_some() && self.is_violation() && self.cause.is_none() {
             self.fix = fix.map(Box::new);
         }

@@ -4,10 +4,10 @@
 //! that are defined in Gherkin, and steps that the user's program registers in Rust.
 
 use super::{
-    Failure, RustStep, Step, World,
+    Failure, RustStep, StepResult, World,
     application::dependencies,
     call_rust_step,
-    codegen::{Attribute, Call, Regex, inventory},
+    codegen::{Attribute, Regex, StepCall, inventory},
     earlier_logs,
     faults::watch,
     inspect,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::plan::spec::{
     definitions::{self, Definition},
-    expand, has_function,
+    expand, has_step_function,
 };
 use cucumber::{
     gherkin::{self, StepType},
@@ -27,14 +27,14 @@ use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 
 /// A step function with one keyword and pattern. A function with several attributes has several.
 #[derive(Clone, Copy)]
-pub(crate) struct Function {
+pub(crate) struct StepFunction {
     pub(crate) keyword: StepType,
     pub(crate) pattern: &'static Regex,
     pub(crate) location: Location,
-    call: Call,
+    call: StepCall,
 }
 
-impl Function {
+impl StepFunction {
     /// Returns the step functions from all three sources.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let defined_in_gherkin = definitions::built_in().iter().flat_map(Self::for_definition);
@@ -105,7 +105,7 @@ impl Function {
 
 /// A step of a scenario with its function and its arguments.
 pub(crate) struct BoundStep {
-    pub(super) function: Function,
+    pub(super) function: StepFunction,
     pub(super) context: Context,
 }
 
@@ -114,9 +114,9 @@ impl BoundStep {
     ///
     /// # Errors
     /// Fails if several functions match the step.
-    pub(crate) fn of(step: &gherkin::Step) -> Result<Option<Self>, AmbiguousMatchError> {
-        let mut matching: Vec<Function> =
-            Function::all().filter(|function| function.matches(step)).collect();
+    pub(crate) fn for_step(step: &gherkin::Step) -> Result<Option<Self>, AmbiguousMatchError> {
+        let mut matching: Vec<StepFunction> =
+            StepFunction::all().filter(|function| function.matches(step)).collect();
         if matching.len() < 2 {
             return Ok(matching.pop().and_then(|function| function.bind(step)));
         }
@@ -133,7 +133,7 @@ impl BoundStep {
     ///
     /// A panic is a bug, which the panic hook reports. It is caught here, so that the scenario is
     /// still cleaned up.
-    pub(crate) async fn call(&self, world: &mut World) -> Step {
+    pub(crate) async fn call(&self, world: &mut World) -> StepResult {
         Box::pin(earlier_logs::follow(world)).await?;
         let context = self.context_with_kept_values(world)?;
 
@@ -143,7 +143,7 @@ impl BoundStep {
 
         match outcome {
             // Other steps consist of steps with a function, whose failures are explained already.
-            Ok(Err(failure)) if has_function(&self.context.step) => {
+            Ok(Err(failure)) if has_step_function(&self.context.step) => {
                 Err(Box::pin(dependencies::explain(world, failure)).await)
             }
             Ok(result) => result,
@@ -153,8 +153,8 @@ impl BoundStep {
 
     /// Returns the arguments of the step, with each placeholder replaced by the value that an
     /// earlier step has kept.
-    fn context_with_kept_values(&self, world: &World) -> Step<Context> {
-        let Some(filled) = placeholders::filled(world, &self.context.step)? else {
+    fn context_with_kept_values(&self, world: &World) -> StepResult<Context> {
+        let Some(filled) = placeholders::with_kept_values(world, &self.context.step)? else {
             return Ok(self.context.clone());
         };
         let Some(Self { mut context, .. }) = self.function.bind(&filled) else {
@@ -175,12 +175,15 @@ impl BoundStep {
 ///
 /// Only a scenario that a program has built needs this. In a feature file, definitions are expanded
 /// when the file is read.
-fn call_definition(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, Step> {
+fn call_definition(
+    world: &mut World,
+    Context { step, .. }: Context,
+) -> LocalBoxFuture<'_, StepResult> {
     Box::pin(async move {
         let inner_steps =
             expand([&step], &Arc::default(), &[]).expect("a built-in definition expands");
         for inner_step in &inner_steps {
-            let bound = BoundStep::of(inner_step)
+            let bound = BoundStep::for_step(inner_step)
                 .ok()
                 .flatten()
                 .expect("a built-in definition has built-in steps");

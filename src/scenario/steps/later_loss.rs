@@ -5,10 +5,10 @@
 
 use crate::{
     manifest::{
-        Container, Index, Roles,
-        roles::{Call, Command, Script, Server, has_words},
+        Container, ObjectIndex, Roles,
+        roles::{HostCall, Script, ScriptCommand, Server, has_words},
     },
-    scenario::steps::{Step, World, caveat},
+    scenario::steps::{StepResult, World, caveat},
     survival::run::peers,
 };
 
@@ -22,7 +22,7 @@ const RUNTIMES: [&str; 10] =
     ["bundle", "dotnet", "java", "node", "npm", "perl", "php", "python", "rake", "ruby"];
 
 /// Adds caveats for code that may delete the written keys later, and for keys that will expire.
-pub(super) async fn qualify_kept_writes(world: &mut World) -> Step {
+pub(super) async fn qualify_kept_writes(world: &mut World) -> StepResult {
     qualify_deletions(world).await?;
 
     let run = world.run().await?;
@@ -38,11 +38,11 @@ pub(super) async fn qualify_kept_writes(world: &mut World) -> Step {
 
 /// Reports the first code in the manifests that deletes keys of this Redis in bulk, and each client
 /// whose code the manifests do not show.
-pub(super) async fn qualify_deletions(world: &mut World) -> Step {
+pub(super) async fn qualify_deletions(world: &mut World) -> StepResult {
     let set = world.stage.whole_set().await?;
     let redis = world.stage.redis()?.role;
-    let index = Index::of(&set);
-    let roles = Roles::of_index(&index);
+    let index = ObjectIndex::new(&set);
+    let roles = Roles::from_index(&index);
     let own_servers: Vec<&Server> =
         peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
     let active_workloads = set.workloads().filter(|workload| {
@@ -92,12 +92,12 @@ fn report_hidden_code(world: &mut World, container: &Container<'_>) {
 
 /// Whether a container works on some Redis, but on none of `own_servers`.
 pub(super) fn is_for_another_redis(
-    index: &Index<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     own_servers: &[&Server],
     roles: &Roles,
 ) -> bool {
-    let calls = Call::all_of(index, container);
+    let calls = HostCall::for_container(index, container);
     let is_target = |server: &Server| works_on(index, container, &calls, server, roles);
 
     if own_servers.iter().copied().any(is_target) {
@@ -109,9 +109,9 @@ pub(super) fn is_for_another_redis(
 /// Whether a container runs in the pod of this server, or names the server. The `calls` that its
 /// commands make take precedence over the addresses that it is given.
 fn works_on(
-    index: &Index<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
-    calls: &[Call],
+    calls: &[HostCall],
     server: &Server,
     roles: &Roles,
 ) -> bool {
@@ -126,7 +126,7 @@ fn works_on(
 
 /// Whether a container is given the address of a Service that leads to this server.
 fn has_address_of(
-    index: &Index<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     server: &Server,
     roles: &Roles,
@@ -145,21 +145,21 @@ fn has_address_of(
 }
 
 /// Whether one of the calls names a Service of this server.
-fn is_called(server: &Server, calls: &[Call]) -> bool {
+fn is_called(server: &Server, calls: &[HostCall]) -> bool {
     server.services.iter().any(|service| calls.iter().any(|call| call.names(service)))
 }
 
 /// Whether a container may use this Redis from code that the manifests do not show.
 fn is_client_with_hidden_code(
-    index: &Index<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
-    commands: &[Command],
+    commands: &[ScriptCommand],
     server: &Server,
     roles: &Roles,
 ) -> bool {
     let has_address = has_address_of(index, container, server, roles);
     if commands.iter().any(runs_code_of_its_image) {
-        return has_address || is_called(server, &Call::all_of(index, container));
+        return has_address || is_called(server, &HostCall::for_container(index, container));
     }
 
     // A `PING` does not show what the container does: it may only wait for Redis, or be a probe.
@@ -170,7 +170,7 @@ fn is_client_with_hidden_code(
 
 /// Whether a command runs a program of the application or a language runtime, rather than a
 /// standard tool or a script from the manifests.
-fn runs_code_of_its_image(command: &Command) -> bool {
+fn runs_code_of_its_image(command: &ScriptCommand) -> bool {
     if command.is_followed || command.is_redis_cli() {
         return false;
     }
@@ -186,9 +186,9 @@ fn runs_code_of_its_image(command: &Command) -> bool {
 /// Says where a container deletes keys in bulk: in a command, in a program that is passed to a
 /// command, or in a mounted file. Returns `None` if no such code is found.
 fn describe_bulk_deletion(
-    index: &Index<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
-    commands: &[Command],
+    commands: &[ScriptCommand],
 ) -> Option<String> {
     let deleting_command = find_deleting_command(commands)
         .or_else(|| commands.iter().find(|command| deletes_in_bulk(&command.lines().join("\n"))));
@@ -252,8 +252,8 @@ fn has_any_word(line: &str, words: &[&str]) -> bool {
 }
 
 /// Finds a command that empties a database, or that removes keys which the script has listed.
-fn find_deleting_command(commands: &[Command]) -> Option<&Command> {
-    let cli_commands: Vec<&Command> =
+fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
+    let cli_commands: Vec<&ScriptCommand> =
         commands.iter().filter(|command| command.is_redis_cli()).collect();
 
     // An `ACL` command names `FLUSHALL` only to allow or forbid it.
@@ -272,7 +272,7 @@ fn find_deleting_command(commands: &[Command]) -> Option<&Command> {
     commands.iter().find(|command| is_given_any(command, &["del", "unlink", "expire", "pexpire"]))
 }
 
-fn is_given_any(command: &Command, words: &[&str]) -> bool {
+fn is_given_any(command: &ScriptCommand, words: &[&str]) -> bool {
     words.iter().any(|word| command.is_given(word))
 }
 

@@ -39,11 +39,11 @@ mod world;
 
 pub(crate) use advice::{Advice, with_fix};
 pub(crate) use failure::Circumstance;
-pub use failure::{Failure, Step};
-pub(crate) use functions::{BoundStep, Function};
+pub use failure::{Failure, Step, StepResult};
+pub(crate) use functions::{BoundStep, StepFunction};
 use own::{RustStep, call_rust_step, rust_steps};
-pub use phrase::Phrase;
-pub(crate) use phrase::{inspect, nearest, needs_applications, phrases};
+pub use phrase::{DocumentedStep, Phrase};
+pub(crate) use phrase::{documented_steps, inspect, nearest_step, needs_applications};
 use requests::last_answers;
 pub(crate) use resolve::resolve;
 pub use world::World;

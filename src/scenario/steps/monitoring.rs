@@ -7,7 +7,7 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::{Look, Until},
     },
     manifest::{
@@ -17,17 +17,17 @@ use crate::{
     plan::{built_in::BuiltIns, spec::declare},
     scenario::{
         monitoring::{
-            Course, Dashboard, Expected, Labels, Measure, Promtool, Rule, Sample, Selector,
-            Trouble, monitored, scrapes_more_than, selects_more_than, target, why_early,
-            wrong_labels,
+            AlertExpectation, AlertSimulation, Dashboard, Labels, Measure, Promtool, Rule, Sample,
+            Selector, SimulatedFailure, has_monitor_without_exporter, monitored,
+            monitors_other_targets, target, why_early, wrong_labels,
         },
         steps::{
-            Failure, Premise, Step, World,
+            Failure, Premise, StepResult, World,
             alert_simulation::{
                 EVALUATION_INTERVAL, check_an_alert_fires, check_no_alert_fires, combine_blames,
                 has_fired, has_metric, prometheus_rules, simulate, unknown_labels_assumption,
             },
-            stage::{Stage, obstacles::missing_image},
+            stage::{ScenarioStage, obstacles::missing_image},
         },
     },
     survival::{
@@ -47,10 +47,10 @@ const PLATFORM_METRICS: [&str; 7] =
 const NO_DASHBOARD: &str = "no ConfigMap holds a Grafana dashboard, and the repository has no \
                             grafana/redis-cache-dashboard.json";
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the exporters of the Redis under test: first those in its pods, then those in
     /// workloads of their own. Fails if there is none.
-    pub(crate) fn exporters(&self) -> Step<Vec<Exporter>> {
+    pub(crate) fn exporters(&self) -> StepResult<Vec<Exporter>> {
         let set = self.set()?;
         let roles = self.roles()?;
         let redis = self.redis()?;
@@ -109,7 +109,7 @@ fn names_service_of(words: &[&str], server: &Server) -> bool {
 }
 
 /// Returns the labels that Prometheus would give the metrics of each Redis pod in the manifests.
-fn target_labels(stage: &Stage) -> Step<Vec<Labels>> {
+fn target_labels(stage: &ScenarioStage) -> StepResult<Vec<Labels>> {
     let set = stage.set()?;
     let exporters = stage.exporters()?;
     let workload = stage.redis_object()?;
@@ -131,7 +131,7 @@ fn target_labels(stage: &Stage) -> Step<Vec<Labels>> {
 
 /// Returns the dashboards in ConfigMaps, or else the one in the file that the system's document
 /// names.
-fn dashboards(stage: &Stage) -> Step<Vec<Dashboard>> {
+fn dashboards(stage: &ScenarioStage) -> StepResult<Vec<Dashboard>> {
     let deployed = Dashboard::all(stage.set()?.as_ref());
     if !deployed.is_empty() {
         return Ok(deployed);
@@ -145,7 +145,7 @@ fn dashboards(stage: &Stage) -> Step<Vec<Dashboard>> {
     let place = Place::of_file(&file);
     let json = serde_json::from_slice(&bytes)
         .map_err(|error| unimportable_dashboard(&place, &error.to_string()))?;
-    let dashboard = Dashboard::of(&json, place.clone())
+    let dashboard = Dashboard::from_json(&json, place.clone())
         .ok_or_else(|| unimportable_dashboard(&place, "it has no panels"))?;
     Ok(vec![dashboard])
 }
@@ -161,7 +161,7 @@ fn invalid_dashboard_query(dashboard: &Dashboard, error: &str) -> Failure {
 }
 
 /// Scrapes each exporter in each of its pods, and returns one list of samples for each scrape.
-pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
+pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sample>>> {
     let set = world.stage.set()?;
     let exporters = world.stage.exporters()?;
     for Exporter { id, .. } in &exporters {
@@ -176,7 +176,7 @@ pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
     for exporter in &exporters {
         let is_sidecar = exporter.id.workload == redis_workload;
         let pods = if is_sidecar {
-            world.asks_one_workload()?;
+            world.record_other_workloads_unchecked()?;
             world.stage.redis_pods().await?
         } else {
             world.stage.ready_pods(&exporter.id.workload, |_| Ok(true)).await?
@@ -203,7 +203,12 @@ pub(crate) async fn scrapes(world: &mut World) -> Step<Vec<Vec<Sample>>> {
 }
 
 /// Reads the metrics that a pod serves at this port, and saves them as evidence.
-async fn scrape_pod(stage: &Stage, client: &Client, pod: &Value, port: u16) -> Step<Vec<Sample>> {
+async fn scrape_pod(
+    stage: &ScenarioStage,
+    client: &Client,
+    pod: &Value,
+    port: u16,
+) -> StepResult<Vec<Sample>> {
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     let address = pod["status"]["podIP"].as_str().unwrap_or_default();
     let request =
@@ -223,7 +228,7 @@ async fn scrape_pod(stage: &Stage, client: &Client, pod: &Value, port: u16) -> S
     })
 }
 
-async fn poll_metrics(client: &Client, request: &HttpRequest) -> Step<Look<String>> {
+async fn poll_metrics(client: &Client, request: &HttpRequest) -> StepResult<Look<String>> {
     Ok(match client.http(request).await? {
         Ok(answer) if answer.status == 200 => {
             Look::Ready(String::from_utf8_lossy(&answer.body).into_owned())
@@ -240,11 +245,11 @@ fn find_sample<'s>(samples: &'s [Sample], name: &str) -> Option<&'s Sample> {
 /// Reads the metrics of every exporter, in the pods of Redis or in its own. Each must report
 /// `redis_up 1`.
 #[then("each exporter says that its Redis is up")]
-async fn each_redis_is_up(world: &mut World) -> Step {
+async fn each_redis_is_up(world: &mut World) -> StepResult {
     let exporters = world.stage.exporters()?;
 
     let mut failures = Vec::new();
-    for samples in scrapes(world).await? {
+    for samples in scrape_exporters(world).await? {
         let Some(up) = find_sample(&samples, "redis_up") else {
             return Err(Failure::violated("an exporter does not say whether its Redis is up"));
         };
@@ -287,7 +292,7 @@ declare!(a_monitor_leads_to_each: ReadsMonitoring);
 /// Fix: Let a `ServiceMonitor` select the exporter's Service, with that Service's name for the port
 /// and the exporter's path and scheme.
 #[then("a ServiceMonitor selects each exporter")]
-async fn a_monitor_leads_to_each(world: &mut World) -> Step {
+async fn a_monitor_leads_to_each(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     let exporters = world.stage.exporters()?;
 
@@ -301,7 +306,7 @@ async fn a_monitor_leads_to_each(world: &mut World) -> Step {
         }
     }
     Failure::all(failures)?;
-    world.asks_one_workload()
+    world.record_other_workloads_unchecked()
 }
 
 /// A selector in the query of an alert, a recording rule or a dashboard panel.
@@ -322,7 +327,7 @@ declare!(the_series_of_alerts_exist: ReadsMonitoring);
 /// Searches the exporters' output for each metric in the alert rules. An alert on metrics from
 /// elsewhere counts as not asked.
 #[then("every metric in the alerts comes from an exporter or from the cache client")]
-async fn the_series_of_alerts_exist(world: &mut World) -> Step {
+async fn the_series_of_alerts_exist(world: &mut World) -> StepResult {
     let rules = prometheus_rules(&world.stage)?;
     let recorded_metrics: Vec<&str> =
         rules.iter().filter(|rule| !rule.is_alert).map(|rule| rule.name.as_str()).collect();
@@ -347,7 +352,7 @@ declare!(the_series_of_the_dashboard_exist: ReadsMonitoring);
 /// Searches the exporters' output for each metric in the Grafana dashboards. A panel on metrics
 /// from elsewhere counts as not asked.
 #[then("every metric in the dashboard comes from an exporter or from the cache client")]
-async fn the_series_of_the_dashboard_exist(world: &mut World) -> Step {
+async fn the_series_of_the_dashboard_exist(world: &mut World) -> StepResult {
     let mut uses = Vec::new();
     for dashboard in dashboards(&world.stage)? {
         let selectors =
@@ -383,8 +388,8 @@ fn is_platform_metric(name: &str) -> bool {
 
 /// Fails unless the exporters serve a series for each selector. Metrics of the cache client or of
 /// the platform are exempt.
-async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step {
-    let samples: Vec<Sample> = scrapes(world).await?.into_iter().flatten().collect();
+async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> StepResult {
+    let samples: Vec<Sample> = scrape_exporters(world).await?.into_iter().flatten().collect();
     if samples.iter().any(|sample| sample.name() == "redis_up" && sample.value < 1.0) {
         return Err(Failure::skipped(
             "an exporter does not reach its Redis, so its series are unknown",
@@ -431,9 +436,13 @@ fn explain_missing_series(metric: &MetricUse, samples: &[Sample]) -> Failure {
 
 /// Reports each of these uses whose metric is not among the samples as not tested. A metric of the
 /// cache client is accepted if the manifests have a monitor besides that of the exporter.
-fn report_unchecked_metrics(world: &mut World, uses: &[&MetricUse], samples: &[Sample]) -> Step {
+fn report_unchecked_metrics(
+    world: &mut World,
+    uses: &[&MetricUse],
+    samples: &[Sample],
+) -> StepResult {
     let set = world.stage.set()?;
-    let is_client_scraped = scrapes_more_than(&set, &world.stage.exporters()?[0]);
+    let is_client_scraped = has_monitor_without_exporter(&set, &world.stage.exporters()?[0]);
 
     for metric in uses.iter().filter(|metric| !metric.is_served_by(samples)) {
         let reason = if !is_published_by_client(world.stage.built_ins(), &metric.selector) {
@@ -444,7 +453,7 @@ fn report_unchecked_metrics(world: &mut World, uses: &[&MetricUse], samples: &[S
             continue;
         };
         let name = metric.selector.name();
-        world.not_asked(metric.reader.clone(), &format!("reads {name}, which {reason}"));
+        world.record_not_checked(metric.reader.clone(), &format!("reads {name}, which {reason}"));
     }
     Ok(())
 }
@@ -454,7 +463,7 @@ declare!(the_client_is_scraped: ReadsMonitoring);
 /// besides the exporter's. Fix: Add a `ServiceMonitor` for the application that publishes these
 /// metrics.
 #[then("Prometheus scrapes the cache's client if an alert reads its metrics")]
-async fn the_client_is_scraped(world: &mut World) -> Step {
+async fn the_client_is_scraped(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     let built_ins = world.stage.built_ins();
     let mut readers = prometheus_rules(&world.stage)?;
@@ -466,14 +475,19 @@ async fn the_client_is_scraped(world: &mut World) -> Step {
     }
 
     let exporters = world.stage.exporters()?;
-    if selects_more_than(&set, &exporters[0]) {
+    if monitors_other_targets(&set, &exporters[0]) {
         return Ok(());
     }
-    if scrapes_more_than(&set, &exporters[0]) {
+    if has_monitor_without_exporter(&set, &exporters[0]) {
         let subject = "a client that the monitor selects";
         let text = "the monitor for the cache's client selects nothing in these manifests; check \
                     its selector against your application";
-        world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
+        world.stage.assumed.add(Assumption::new(
+            AssumptionKind::Invented,
+            VerdictEffect::Helps,
+            subject,
+            text,
+        ));
         return Ok(());
     }
 
@@ -489,10 +503,10 @@ declare!(each_alert_can_fire: ReadsMonitoring);
 /// Simulates each failure at its worst. Every alert must fire at least once. One whose metrics are
 /// not simulated counts as not asked.
 #[then("each alert can fire")]
-async fn each_alert_can_fire(world: &mut World) -> Step {
+async fn each_alert_can_fire(world: &mut World) -> StepResult {
     let built_ins = world.stage.built_ins();
     let rules = prometheus_rules(&world.stage)?;
-    let courses = Course::worst_cases(built_ins, &target_labels(&world.stage)?);
+    let courses = AlertSimulation::worst_cases(built_ins, &target_labels(&world.stage)?);
 
     // Alerts for two levels of severity often share a name, so each is simulated under a unique
     // one.
@@ -508,17 +522,17 @@ async fn each_alert_can_fire(world: &mut World) -> Step {
             continue;
         }
         match first_unsimulated_metric(built_ins, original, &courses[0]) {
-            Some(name) => world.not_asked(
+            Some(name) => world.record_not_checked(
                 format!("alert {}", original.name),
                 &format!("reads {name}, which is not simulated"),
             ),
             None => silent.push(SimulatedAlert { original, renamed }),
         }
     }
-    world.premise(Premise::AtLeastOne("alert on simulated metrics"), !silent.is_empty());
+    world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), !silent.is_empty());
 
     // If promtool expects silence, it prints the alerts that fire.
-    let expected = Expected::Silence(Course::CHANGE + Course::REST);
+    let expected = AlertExpectation::Silence(AlertSimulation::CHANGE + AlertSimulation::REST);
     for course in &courses {
         if silent.is_empty() {
             break;
@@ -545,7 +559,7 @@ struct SimulatedAlert<'r> {
 fn first_unsimulated_metric<'r>(
     built_ins: BuiltIns,
     alert: &'r Rule,
-    course: &Course,
+    course: &AlertSimulation,
 ) -> Option<&'r str> {
     alert
         .selectors
@@ -557,7 +571,7 @@ fn first_unsimulated_metric<'r>(
 
 /// Returns the violation for an alert that no simulated failure makes fire. It blames the wrong
 /// labels if there are any, and otherwise the whole expression.
-fn explain_never_firing(alert: &Rule, course: &Course) -> Failure {
+fn explain_never_firing(alert: &Rule, course: &AlertSimulation) -> Failure {
     let blames = alert
         .selectors
         .iter()
@@ -576,7 +590,7 @@ declare!(the_dashboard_is_there: ReadsMonitoring);
 /// checks its queries with `promtool`. Fix: Provide a dashboard with the `uid` {1} and a valid
 /// query in each panel.
 #[then(expr = "the dashboard {string} exists, and its queries are valid")]
-async fn the_dashboard_is_there(world: &mut World, uid: String) -> Step {
+async fn the_dashboard_is_there(world: &mut World, uid: String) -> StepResult {
     let dashboards = dashboards(&world.stage)?;
     let Some(dashboard) = dashboards.iter().find(|dashboard| dashboard.uid == uid) else {
         let uids: Vec<&str> = dashboards.iter().map(|dashboard| dashboard.uid.as_str()).collect();
@@ -602,26 +616,32 @@ declare!(no_alert_fires: ReadsMonitoring);
 /// Tests the alert rules with simulated metrics in which one value is at this level, such as
 /// `90 percent of maxmemory in use`.
 #[then(expr = "no alert fires at {int} {}")]
-async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> Step {
+async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> StepResult {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
     let pods = target_labels(&world.stage)?;
-    let course = Course::constant(world.stage.built_ins(), &pods, measured, value.into());
+    let course = AlertSimulation::constant(world.stage.built_ins(), &pods, measured, value.into());
 
     let rules = prometheus_rules(&world.stage)?;
     let is_watched = rules.iter().any(|rule| course.series().any(|series| rule.reads(series)));
-    world.premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
+    world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
 
-    check_no_alert_fires(&world.stage, &course, Course::CHANGE + Course::REST, |_| None).await
+    check_no_alert_fires(
+        &world.stage,
+        &course,
+        AlertSimulation::CHANGE + AlertSimulation::REST,
+        |_| None,
+    )
+    .await
 }
 
 declare!(an_alert_fires: ReadsMonitoring);
 /// Simulates metrics that reach this level, such as `91 percent of maxmemory in use`. An alert must
 /// fire in time.
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
-async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> Step {
+async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> StepResult {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
     let pods = target_labels(&world.stage)?;
-    let course = Course::changing(world.stage.built_ins(), &pods, measured, value.into());
+    let course = AlertSimulation::changing(world.stage.built_ins(), &pods, measured, value.into());
 
     let limit = Duration::from_mins(within.into());
     check_an_alert_fires(&world.stage, &course, &format!("{value} {measure}"), limit).await
@@ -631,13 +651,13 @@ declare!(an_alert_fires_after: ReadsMonitoring);
 /// Simulates `a Redis that does not answer its exporter`, `a pod that answers no scrape` or
 /// `a replica without its master`.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
-async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> Step {
-    let simulated: Trouble = trouble.parse().map_err(Failure::broken)?;
+async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> StepResult {
+    let simulated: SimulatedFailure = trouble.parse().map_err(Failure::broken)?;
     let pods = target_labels(&world.stage)?;
-    let course = Course::failing(world.stage.built_ins(), &pods, simulated);
+    let course = AlertSimulation::failing(world.stage.built_ins(), &pods, simulated);
 
     let delay = Duration::from_mins(after.into());
-    let silent_until = Course::CHANGE + delay - Course::STEP;
+    let silent_until = AlertSimulation::CHANGE + delay - AlertSimulation::STEP;
     check_no_alert_fires(&world.stage, &course, silent_until, |alert| {
         Some(why_early(alert, delay))
     })

@@ -5,7 +5,7 @@
 
 use crate::{
     plan::spec::declare,
-    scenario::steps::{Circumstance, Failure, Step, World},
+    scenario::steps::{Circumstance, Failure, StepResult, World},
     verdicts::{Outcome, finding::Finding, title::not_met},
 };
 use cucumber::{gherkin::StepType, given, then};
@@ -31,14 +31,14 @@ impl Recommendations {
 impl World {
     /// Turns a violation into a warning, and a skipped check into a note. Other failures are
     /// returned.
-    pub(crate) fn warn(&mut self, failure: Failure) -> Step {
+    pub(crate) fn warn(&mut self, failure: Failure) -> StepResult {
         match failure.clone().at(String::new()) {
             Outcome::Failed { message, .. } => {
                 let case = &self.stage.case;
                 let title = match failure.title() {
                     Some(title) => title.to_owned(),
                     None => {
-                        let step = case.scenario.written(self.step);
+                        let step = case.scenario.step_as_written(self.step);
                         not_met(&step, &case.scenario.name, &case.guarantee)
                     }
                 };
@@ -57,7 +57,7 @@ impl World {
 /// Turns the failure of a recommended step into a warning, and returns any other failure.
 ///
 /// Under a mutant of the guarantee, the failure stays a failure, so that it kills the mutant.
-pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> Step {
+pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> StepResult {
     let has_specific_mutant = world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general());
     if !world.recommendations.active || has_specific_mutant {
         return Err(failure);
@@ -83,7 +83,7 @@ declare!(the_rest_is_recommended: OnlyReads, BeginsRecommendations);
 /// If a later step of the scenario fails, that is a warning and no violation.
 #[given("the rest is only recommended")]
 #[then("the rest is only recommended")]
-async fn the_rest_is_recommended(world: &mut World) -> Step {
+async fn the_rest_is_recommended(world: &mut World) -> StepResult {
     world.check_own_tasks()?;
 
     let steps = &world.stage.case.scenario.steps;

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{ManifestSet, Roles},
     scenario::steps::{
-        Step,
+        StepResult,
         stage::{
             jobs,
             names::{claim_template, only, redis, service, workload},
@@ -13,7 +13,7 @@ use crate::{
 
 /// Fails unless the manifests have something of this `kind` with this `name`, such as the `Service`
 /// or the `claim` that a step names.
-pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> Step {
+pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> StepResult {
     match kind {
         "Service" if name.contains(':') => service(set, name).map(drop),
         "Service" => {
@@ -34,7 +34,7 @@ pub(crate) fn resolve(set: &ManifestSet, kind: &str, name: &str) -> Step {
 }
 
 /// Accepts a claim template of a StatefulSet, or a PersistentVolumeClaim.
-fn resolve_claim(set: &ManifestSet, name: &str) -> Step {
+fn resolve_claim(set: &ManifestSet, name: &str) -> StepResult {
     if set.of_kind("StatefulSet").any(|owner| claim_template(owner, name).is_some()) {
         return Ok(());
     }
@@ -45,7 +45,7 @@ fn resolve_claim(set: &ManifestSet, name: &str) -> Step {
 
 /// Accepts a workload that runs Redis, or a name that only a request can be sent to: a pod of a
 /// Redis or Sentinel, or any of their workloads if there is at most one Redis.
-fn resolve_redis(set: &ManifestSet, name: &str) -> Step {
+fn resolve_redis(set: &ManifestSet, name: &str) -> StepResult {
     let roles = Roles::of(set);
 
     // A pod of a StatefulSet is named after it, with an ordinal: `redis-0`.

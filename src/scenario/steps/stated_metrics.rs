@@ -7,11 +7,12 @@ use crate::{
     plan::spec::{Property, declare},
     scenario::{
         monitoring::{
-            Blame, Course, Expected, Inputs, Rule, Sample, Selector, Value, at_latest, why_silent,
+            AlertExpectation, AlertInputs, AlertMistake, AlertSimulation, Rule, Sample, Selector,
+            SeriesValue, why_silent, with_worst_case_delays,
         },
         steps::{
-            Failure, Step, World,
-            alert_messages::{listed, nearest, needs},
+            Failure, StepResult, World,
+            alert_messages::{list_similar_names, list_sorted_names, unstated_metric_reason},
             alert_simulation::{
                 combine_blames, has_fired, has_metric, prometheus_rules, run_promtool,
             },
@@ -29,21 +30,22 @@ const MAX_SIMULATED_TIME: Duration = Duration::from_secs(8 * 86_400);
 #[derive(Default)]
 struct StatedMetrics {
     /// `None` until a step states a metric.
-    course: Option<Course>,
+    course: Option<AlertSimulation>,
     /// A `Given` step has stated a value while no later change was known. That value is then
     /// missing from the time before the change.
     lacks_baseline: bool,
 }
 
 /// Adds a value for a series, such as `jobs{queue='mail'}`, to the stated metrics.
-async fn state_metric(world: &mut World, series: &str, value: Value) -> Step {
-    let Some(sample) = Sample::named(&words::unescaped(series)) else {
+async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> StepResult {
+    let Some(sample) = Sample::parse_series(&words::unescaped(series)) else {
         let example = "such as \"jobs_waiting\" or \"jobs_waiting{queue='mail'}\"";
         return Err(Failure::broken(format!(
             "{series} is no series; write a name and its labels, {example}"
         )));
     };
-    if !matches!(value, Value::Is(number) | Value::Grows(number) if number.is_finite()) {
+    if !matches!(value, SeriesValue::Is(number) | SeriesValue::Grows(number) if number.is_finite())
+    {
         return Err(Failure::broken(format!("the value of {series} is no finite number")));
     }
     if world.stage.set().is_err() {
@@ -56,23 +58,26 @@ async fn state_metric(world: &mut World, series: &str, value: Value) -> Step {
     let is_given = steps.role(world.step) == StepType::Given;
     let scenario_has_change = steps
         .with_roles()
-        .any(|(step, role)| role != StepType::Given && Property::StatesMetric.is_of(step));
+        .any(|(step, role)| role != StepType::Given && Property::StatesMetric.applies_to(step));
     let is_baseline = is_given && scenario_has_change;
 
     let stated = world.state.get_mut::<StatedMetrics>();
     if !is_given && stated.lacks_baseline {
-        return Err(Failure::unforeseen("the Given that states a metric"));
+        return Err(Failure::unprepared_by("the Given that states a metric"));
     }
     if is_given && !scenario_has_change {
         stated.lacks_baseline = true;
     }
-    stated.course.get_or_insert_with(Course::stated).state(sample, value, is_baseline);
+    stated.course.get_or_insert_with(AlertSimulation::empty).set_series(sample, value, is_baseline);
     Ok(())
 }
 
 /// Returns the stated metrics and the rules to evaluate on them. If `alert_name` is given, the
 /// rules must have that alert.
-fn stated_metrics_and_rules(world: &World, alert_name: Option<&str>) -> Step<(Course, Vec<Rule>)> {
+fn stated_metrics_and_rules(
+    world: &World,
+    alert_name: Option<&str>,
+) -> StepResult<(AlertSimulation, Vec<Rule>)> {
     let Some(course) = world.state.get::<StatedMetrics>().course.clone() else {
         return Err(Failure::broken(
             "no earlier step states a metric; add: When the metric \"NAME\" is 600",
@@ -89,14 +94,15 @@ fn stated_metrics_and_rules(world: &World, alert_name: Option<&str>) -> Step<(Co
 }
 
 /// Fails unless the rules have an alert of this name.
-fn require_alert(rules: &[Rule], name: &str) -> Step {
+fn require_alert(rules: &[Rule], name: &str) -> StepResult {
     let alert_names: BTreeSet<&str> =
         rules.iter().filter(|rule| rule.is_alert).map(|rule| rule.name.as_str()).collect();
     if alert_names.contains(name) {
         return Ok(());
     }
 
-    let message = format!("there is no alert {name}; there are: {}", nearest(name, alert_names));
+    let message =
+        format!("there is no alert {name}; there are: {}", list_similar_names(name, alert_names));
     Err(Failure::violated_at(rules[0].place.clone(), message)
         .titled(&format!("there is no alert {name}"))
         .fixed_by(format!("Add the alert {name}, or correct its name.")))
@@ -104,9 +110,13 @@ fn require_alert(rules: &[Rule], name: &str) -> Step {
 
 /// Fails if the named alert fires on the stated metrics within `time`. Without a name, no alert may
 /// fire. Without a time, the check lasts an hour beyond the longest `for`.
-async fn check_silence(world: &mut World, name: Option<&str>, time: Option<Duration>) -> Step {
+async fn check_silence(
+    world: &mut World,
+    name: Option<&str>,
+    time: Option<Duration>,
+) -> StepResult {
     let (course, rules) = stated_metrics_and_rules(world, name)?;
-    let mut alerts = Inputs::all(&rules, &course);
+    let mut alerts = AlertInputs::all(&rules, &course);
     require_each_metric_is_read(&alerts, &course)?;
 
     if let Some(name) = name {
@@ -114,20 +124,21 @@ async fn check_silence(world: &mut World, name: Option<&str>, time: Option<Durat
     }
     alerts.retain(|inputs| course.series().any(|series| inputs.reads(series)));
 
-    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(Course::REST));
+    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(AlertSimulation::REST));
     let firing = firing_alerts(&rules, &alerts, &course, time).await?;
     if let Some(alert) = firing.first() {
-        return Err(Blame::of_firing(alert, None).into());
+        return Err(AlertMistake::for_false_alarm(alert, None).into());
     }
     report_untested_alerts(world, name, &alerts)
 }
 
 /// Skips the check if no alert reads one of the stated metrics.
-fn require_each_metric_is_read(alerts: &[Inputs<'_>], course: &Course) -> Step {
+fn require_each_metric_is_read(alerts: &[AlertInputs<'_>], course: &AlertSimulation) -> StepResult {
     let unread = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series)));
     let Some(unread) = unread else { return Ok(()) };
 
-    let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
+    let read =
+        list_sorted_names(alerts.iter().flat_map(AlertInputs::selectors).map(Selector::name));
     Err(Failure::skipped(format!(
         "no alert reads {}, so their silence proves nothing; they read: {read}",
         unread.name()
@@ -135,7 +146,7 @@ fn require_each_metric_is_read(alerts: &[Inputs<'_>], course: &Course) -> Step {
 }
 
 /// Returns the longest `for` of the alerts, or zero if none has one.
-fn longest_for(alerts: &[Inputs<'_>]) -> Duration {
+fn longest_for(alerts: &[AlertInputs<'_>]) -> Duration {
     alerts
         .iter()
         .filter_map(|inputs| inputs.alert.pending())
@@ -146,7 +157,11 @@ fn longest_for(alerts: &[Inputs<'_>]) -> Duration {
 
 /// Reports each silent alert that also reads a metric without a stated value, because its silence
 /// proves nothing. Skips the check if no other alert is left.
-fn report_untested_alerts(world: &mut World, name: Option<&str>, alerts: &[Inputs<'_>]) -> Step {
+fn report_untested_alerts(
+    world: &mut World,
+    name: Option<&str>,
+    alerts: &[AlertInputs<'_>],
+) -> StepResult {
     if alerts.is_empty() {
         return Err(Failure::skipped(format!(
             "{} reads none of the stated metrics, so its silence proves nothing",
@@ -157,7 +172,7 @@ fn report_untested_alerts(world: &mut World, name: Option<&str>, alerts: &[Input
     let mut untested = Vec::new();
     for inputs in alerts {
         if let Some(selector) = inputs.missed.first() {
-            untested.push((&inputs.alert.name, needs(selector)));
+            untested.push((&inputs.alert.name, unstated_metric_reason(selector)));
         }
     }
     if untested.len() == alerts.len() {
@@ -166,7 +181,7 @@ fn report_untested_alerts(world: &mut World, name: Option<&str>, alerts: &[Input
     }
 
     for (alert, reason) in untested {
-        world.not_asked(format!("alert {alert}"), &reason);
+        world.record_not_checked(format!("alert {alert}"), &reason);
     }
     Ok(())
 }
@@ -175,10 +190,10 @@ fn report_untested_alerts(world: &mut World, name: Option<&str>, alerts: &[Input
 /// metrics.
 async fn firing_alerts<'r>(
     rules: &[Rule],
-    alerts: &[Inputs<'r>],
-    course: &Course,
+    alerts: &[AlertInputs<'r>],
+    course: &AlertSimulation,
     time: Duration,
-) -> Step<Vec<&'r Rule>> {
+) -> StepResult<Vec<&'r Rule>> {
     if time > MAX_SIMULATED_TIME {
         return Err(Failure::skipped(
             "an alert waits for more than a week, which is not simulated",
@@ -187,7 +202,7 @@ async fn firing_alerts<'r>(
 
     let mut candidates: Vec<&Rule> = alerts
         .iter()
-        .filter(|inputs| inputs.fires_only_by_them())
+        .filter(|inputs| inputs.fires_only_by_stated_series())
         .map(|inputs| inputs.alert)
         .collect();
     let recording_rules = rules.iter().filter(|rule| !rule.is_alert);
@@ -195,7 +210,7 @@ async fn firing_alerts<'r>(
         recording_rules.chain(candidates.iter().copied()).cloned().collect();
 
     let course = course.clone().lasting(time);
-    let expected = Expected::Silence(Course::CHANGE + time);
+    let expected = AlertExpectation::Silence(AlertSimulation::CHANGE + time);
     let Some(fired) = run_promtool(&tested_rules, &course, expected).await? else {
         return Ok(Vec::new());
     };
@@ -212,8 +227,8 @@ declare!(the_metric_is: StatesMetric);
 /// it ten minutes after the `Given` steps.
 #[given(expr = "the metric {string} is {float}")]
 #[when(expr = "the metric {string} is {float}")]
-async fn the_metric_is(world: &mut World, series: String, value: f64) -> Step {
-    state_metric(world, &series, Value::Is(value)).await
+async fn the_metric_is(world: &mut World, series: String, value: f64) -> StepResult {
+    state_metric(world, &series, SeriesValue::Is(value)).await
 }
 
 declare!(the_metric_rises: StatesMetric);
@@ -225,24 +240,25 @@ async fn the_metric_rises(
     series: String,
     amount: f64,
     time: words::Duration,
-) -> Step {
+) -> StepResult {
     if amount.is_sign_negative() {
         return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
     }
-    state_metric(world, &series, Value::Grows(amount / time.0.as_secs_f64())).await
+    state_metric(world, &series, SeriesValue::Grows(amount / time.0.as_secs_f64())).await
 }
 
 declare!(the_alert_fires: ReadsMonitoring);
 /// `promtool` evaluates the alert rules of the manifests on the stated metrics. The time is
 /// simulated, and counts from their change.
 #[then(expr = "the alert {string} fires within {duration}")]
-async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> Step {
+async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> StepResult {
     let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
     rules.retain(|rule| !rule.is_alert || rule.name == name);
-    let delayed_rules = at_latest(&rules);
-    let alerts = Inputs::all(&delayed_rules, &course);
-    let reads_a_change =
-        alerts.iter().any(|inputs| course.with_new_value().any(|series| inputs.reads(series)));
+    let delayed_rules = with_worst_case_delays(&rules);
+    let alerts = AlertInputs::all(&delayed_rules, &course);
+    let reads_a_change = alerts
+        .iter()
+        .any(|inputs| course.series_with_new_value().any(|series| inputs.reads(series)));
 
     let firing = firing_alerts(&rules, &alerts, &course, limit.0).await?;
     if !firing.is_empty() {
@@ -256,8 +272,8 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     }
 
     // The alert is silent. Give the most specific reason that is known.
-    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated(&course)) {
-        return Err(Failure::skipped(format!("{name} {}", needs(selector))));
+    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated_selector(&course)) {
+        return Err(Failure::skipped(format!("{name} {}", unstated_metric_reason(selector))));
     }
     if reads_a_change {
         let blames = why_silent(&rules, &course, "the stated values", limit.0);
@@ -266,8 +282,9 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
         }
     }
 
-    let read = listed(alerts.iter().flat_map(Inputs::selectors).map(Selector::name));
-    let stated = listed(course.series().map(Sample::name));
+    let read =
+        list_sorted_names(alerts.iter().flat_map(AlertInputs::selectors).map(Selector::name));
+    let stated = list_sorted_names(course.series().map(Sample::name));
     let message = format!("{name} does not fire: it reads {read}, and the steps state {stated}");
     Err(Failure::violated(message)
         .titled(&format!("the alert {name} does not fire"))
@@ -278,7 +295,11 @@ declare!(the_alert_does_not_fire: ReadsMonitoring);
 /// The alert must stay silent for this long on the stated metrics. It is not tested unless each
 /// metric that it reads has a value.
 #[then(expr = "the alert {string} does not fire within {duration}")]
-async fn the_alert_does_not_fire(world: &mut World, name: String, time: words::Duration) -> Step {
+async fn the_alert_does_not_fire(
+    world: &mut World,
+    name: String,
+    time: words::Duration,
+) -> StepResult {
     check_silence(world, Some(&name), Some(time.0)).await
 }
 
@@ -286,6 +307,6 @@ declare!(no_alert_fires_on_stated_metrics: ReadsMonitoring);
 /// Each alert that reads a stated metric must stay silent for an hour beyond its `for`. A metric
 /// that no alert reads tests nothing.
 #[then("no alert fires")]
-async fn no_alert_fires_on_stated_metrics(world: &mut World) -> Step {
+async fn no_alert_fires_on_stated_metrics(world: &mut World) -> StepResult {
     check_silence(world, None, None).await
 }

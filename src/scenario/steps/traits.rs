@@ -3,33 +3,33 @@
 //!
 //! A condition is `with` or `without` and a term. There are three kinds of terms:
 //!
-//! * A name from the list in [`Traits::has_named_trait`].
+//! * A name from the list in [`DeploymentTraits::has_named_trait`].
 //! * A Redis setting in backticks, such as `maxmemory` or `appendonly yes`. A setting without a
 //!   value holds only if it is set and not 0.
 //! * A field of the Redis container or of its pod in backticks, such as `/livenessProbe`.
 
 use crate::{
     manifest::{ManifestSet, Roles, roles::Sentinel},
-    scenario::steps::{stage::workload::Redis, words},
+    scenario::steps::{stage::workload::RedisUnderTest, words},
     survival::{
-        observation::{Fault, Observation},
-        run::Run,
-        view::View,
+        observation::{EventObservation, InjectedFault},
+        run::SurvivalRun,
+        view::HealthView,
     },
 };
 use serde_json::Value;
 
 /// The deployment that conditions are evaluated against.
-pub(super) struct Traits<'a> {
+pub(super) struct DeploymentTraits<'a> {
     pub(super) set: &'a ManifestSet,
     pub(super) roles: &'a Roles,
-    pub(super) redis: &'a Redis,
-    pub(super) seen: Seen,
+    pub(super) redis: &'a RedisUnderTest,
+    pub(super) observed: RunTraits,
 }
 
 /// The facts that only a run can show. The default stands for a scenario without a run.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct RunTraits {
     /// A fault has not been healed.
     has_lasting_fault: bool,
     /// The last fault hit the master.
@@ -42,8 +42,8 @@ pub(super) struct Seen {
     down_after_ms: u64,
 }
 
-impl Seen {
-    pub(super) fn of(run: &Run) -> Self {
+impl RunTraits {
+    pub(super) fn from_run(run: &SurvivalRun) -> Self {
         let view = run.view();
         let down_after_ms =
             view.monitors().map(|(_, monitor)| monitor.down_after_ms).min().unwrap_or(0);
@@ -69,7 +69,11 @@ impl Seen {
 }
 
 /// Whether the Redis process that was the master before the fault still runs in the `current` view.
-fn master_outlived(fault: &Fault, observation: &Observation, current: &View) -> bool {
+fn master_outlived(
+    fault: &InjectedFault,
+    observation: &EventObservation,
+    current: &HealthView,
+) -> bool {
     let Some(before) = observation.view_before(fault) else { return false };
     let master = before.members.iter().find(|member| {
         !member.is_sentinel && member.pod == fault.master && member.run_id.is_some()
@@ -80,7 +84,7 @@ fn master_outlived(fault: &Fault, observation: &Observation, current: &View) -> 
     current.members.iter().any(|member| member.run_id == master.run_id)
 }
 
-impl Traits<'_> {
+impl DeploymentTraits<'_> {
     /// Whether a condition such as `without a budget` holds. `None` if it is not a known condition.
     pub(super) fn meets(&self, condition: &str) -> Option<bool> {
         match condition.split_once(' ')? {
@@ -133,10 +137,10 @@ impl Traits<'_> {
             "a password" => role.password.is_some(),
             "snapshots" => !role.server.config.saves().is_empty(),
             "ACL users" => self.has_setting("aclfile") || self.has_setting("user"),
-            "a lasting fault" => self.seen.has_lasting_fault,
-            "a fault of the master" => self.seen.has_hit_master,
-            "a running master" => self.seen.has_running_master,
-            "an interrupted master" => self.seen.has_interrupted_master,
+            "a lasting fault" => self.observed.has_lasting_fault,
+            "a fault of the master" => self.observed.has_hit_master,
+            "a running master" => self.observed.has_running_master,
+            "an interrupted master" => self.observed.has_interrupted_master,
             _ => return None,
         };
         Some(has_trait)
@@ -146,7 +150,7 @@ impl Traits<'_> {
     /// that is not a duration gives `false`.
     fn sentinels_wait_at_least(&self, time: &str) -> bool {
         let Ok(words::Duration(time)) = time.parse::<words::Duration>() else { return false };
-        u128::from(self.seen.down_after_ms) >= time.as_millis()
+        u128::from(self.observed.down_after_ms) >= time.as_millis()
     }
 
     /// Returns the value at a JSON pointer in the workload of Redis.

@@ -6,11 +6,11 @@
 use super::error_or_warning;
 use crate::survival::{
     Capacity, WhenFull,
-    capacity::{size, time},
+    capacity::{format_duration, format_size},
     events::Fills,
-    observation::Observation,
-    result::{Checked, Fate, Limit, Severity, SymptomKind},
-    view::View,
+    observation::EventObservation,
+    result::{CapacityLimit, EventVerdict, Fate, Severity, SymptomKind},
+    view::HealthView,
     wordings::Logged,
 };
 
@@ -20,7 +20,7 @@ fn clearly_exceeds(needed: u64, allowed: u64) -> bool {
 }
 
 /// Whether the last run of any Redis container ended with `OOMKilled`.
-fn shows_oom_kill(view: &View) -> bool {
+fn shows_oom_kill(view: &HealthView) -> bool {
     view.members
         .iter()
         .filter(|member| !member.is_sentinel)
@@ -28,7 +28,7 @@ fn shows_oom_kill(view: &View) -> bool {
         .any(|(reason, _)| reason == "OOMKilled")
 }
 
-impl Observation {
+impl EventObservation {
     /// Returns a line with this meaning from any log.
     pub(crate) fn logged(&self, meaning: Logged) -> Option<&str> {
         self.logs.iter().find_map(|log| log.find(meaning))
@@ -74,9 +74,9 @@ fn config_line(name: &str, value: &str) -> String {
     format!("{name} {value}").trim_end().to_owned()
 }
 
-impl Checked {
+impl EventVerdict {
     /// Reports each limit that Redis ran into, or would run into with a full data set.
-    pub(super) fn capacity(&mut self, observation: &Observation, capacity: &Capacity) {
+    pub(super) fn check_capacity(&mut self, observation: &EventObservation, capacity: &Capacity) {
         self.check_memory(observation, capacity);
         self.check_volume(observation, capacity);
         self.check_final_save(observation, capacity);
@@ -87,7 +87,7 @@ impl Checked {
         self.add_in_flight_writes();
     }
 
-    fn report_limit(&mut self, limit: Limit, severity: Severity, text: String) {
+    fn report_limit(&mut self, limit: CapacityLimit, severity: Severity, text: String) {
         self.report(SymptomKind::Limit(limit), severity, text);
     }
 
@@ -100,20 +100,20 @@ impl Checked {
         }
     }
 
-    fn check_memory(&mut self, observation: &Observation, capacity: &Capacity) {
+    fn check_memory(&mut self, observation: &EventObservation, capacity: &Capacity) {
         if observation.is_oom_killed() {
             let text = format!(
                 "Redis reported {} of data and {} of memory before the kill",
-                size(capacity.data_bytes),
-                size(capacity.peak_memory_bytes.unwrap_or(0))
+                format_size(capacity.data_bytes),
+                format_size(capacity.peak_memory_bytes.unwrap_or(0))
             );
-            self.report_limit(Limit::Memory, Severity::Error, text);
+            self.report_limit(CapacityLimit::Memory, Severity::Error, text);
             return;
         }
 
         if capacity.save_failed {
             let text = "the save of a full Redis failed".into();
-            self.report_limit(Limit::Save, Severity::Error, text);
+            self.report_limit(CapacityLimit::Save, Severity::Error, text);
             return;
         }
 
@@ -142,34 +142,34 @@ impl Checked {
         if is_certain || peak > limit {
             let text = format!(
                 "a sample of {} predicts a peak of {}",
-                size(capacity.data_bytes),
-                size(peak)
+                format_size(capacity.data_bytes),
+                format_size(peak)
             );
-            self.report_limit(Limit::Memory, error_or_warning(is_certain), text);
+            self.report_limit(CapacityLimit::Memory, error_or_warning(is_certain), text);
         }
     }
 
-    fn check_volume(&mut self, observation: &Observation, capacity: &Capacity) {
+    fn check_volume(&mut self, observation: &EventObservation, capacity: &Capacity) {
         let data_fits = capacity.peak_disk_bytes.is_some();
         if !data_fits && let Some(claim_bytes) = capacity.claim_bytes {
             let text = format!(
                 "the claim of {} was full with {} of data in Redis",
-                size(claim_bytes),
-                size(capacity.full_bytes())
+                format_size(claim_bytes),
+                format_size(capacity.full_bytes())
             );
-            self.report_limit(Limit::Claim, Severity::Error, text);
+            self.report_limit(CapacityLimit::Claim, Severity::Error, text);
         }
 
         let liveness_failed =
             capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false));
         if observation.ended_on_full_volume() && liveness_failed {
             let text = "the liveness probe failed while the volume was full".into();
-            self.report_limit(Limit::Liveness, Severity::Warning, text);
+            self.report_limit(CapacityLimit::Liveness, Severity::Warning, text);
         }
     }
 
     /// Checks that the snapshot at shutdown fits into the grace period.
-    fn check_final_save(&mut self, observation: &Observation, capacity: &Capacity) {
+    fn check_final_save(&mut self, observation: &EventObservation, capacity: &Capacity) {
         // The append-only file has all writes, even if the snapshot is cut short.
         let depends_on_snapshot = observation.shards.first().is_some_and(|shard| {
             !shard.persistence.append_only && shard.persistence.source.is_some()
@@ -191,11 +191,11 @@ impl Checked {
             let severity = error_or_warning(is_clearly_too_slow && has_no_replica && is_predicted);
             let text = format!(
                 "saving {} takes {} of CPU time, and the grace period is {}",
-                size(capacity.full_bytes()),
-                time(cpu_ms),
-                time(grace_ms)
+                format_size(capacity.full_bytes()),
+                format_duration(cpu_ms),
+                format_duration(grace_ms)
             );
-            self.report_limit(Limit::GracePeriod, severity, text);
+            self.report_limit(CapacityLimit::GracePeriod, severity, text);
         }
 
         // A faster machine might have finished the save.
@@ -204,18 +204,22 @@ impl Checked {
         }
     }
 
-    fn check_readiness_while_loading(&mut self, observation: &Observation, capacity: &Capacity) {
+    fn check_readiness_while_loading(
+        &mut self,
+        observation: &EventObservation,
+        capacity: &Capacity,
+    ) {
         if capacity.loading_replies > 0 && observation.route.service().is_some() {
             let text = format!(
                 "{} writes through {} were answered with LOADING",
                 capacity.loading_replies, observation.route
             );
-            self.report_limit(Limit::Readiness, Severity::Warning, text);
+            self.report_limit(CapacityLimit::Readiness, Severity::Warning, text);
         }
     }
 
     /// Checks that Redis loads its data before a startup or liveness probe restarts it.
-    fn check_loading_time(&mut self, observation: &Observation, capacity: &Capacity) {
+    fn check_loading_time(&mut self, observation: &EventObservation, capacity: &Capacity) {
         let Some(probe) = capacity.probe_against_loading() else { return };
         let cpu_ms = capacity.load_cpu_ms.unwrap_or(0);
 
@@ -232,12 +236,12 @@ impl Checked {
             let severity = error_or_warning(was_killed || is_kill_predicted);
             let text = format!(
                 "loading {} takes {} of CPU time, and the {} probe allows {}",
-                size(capacity.full_bytes()),
-                time(cpu_ms),
+                format_size(capacity.full_bytes()),
+                format_duration(cpu_ms),
                 probe.kind,
-                time(probe.allows_ms)
+                format_duration(probe.allows_ms)
             );
-            self.report_limit(Limit::LoadingTime, severity, text);
+            self.report_limit(CapacityLimit::LoadingTime, severity, text);
         }
 
         // A faster machine might have finished loading.
@@ -245,7 +249,7 @@ impl Checked {
             self.downgrade_to_untested(|kind| {
                 matches!(
                     kind,
-                    SymptomKind::NotRecovered(_) | SymptomKind::Limit(Limit::LoadingTime)
+                    SymptomKind::NotRecovered(_) | SymptomKind::Limit(CapacityLimit::LoadingTime)
                 )
             });
         }

@@ -12,19 +12,19 @@ mod tests;
 
 use super::{
     Event,
-    events::Needs,
-    observation::{Fault, Observation, ReadBack, Settling, Shard, Upgrade},
-    persistence::Storage,
-    result::{Checked, Failover, Fate, Severity, Symptom, SymptomKind},
-    view::{Member, Problem, ProblemKind, Topology, View},
+    events::EventNeeds,
+    observation::{EventObservation, InjectedFault, ReadBack, SettledState, ShardRecord, Upgrade},
+    persistence::StorageKind,
+    result::{EventVerdict, Failover, Fate, Severity, Symptom, SymptomKind},
+    view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
 };
 use std::{collections::BTreeMap, ops::Range};
 
 /// The start of the message for a result that is worthless because the machine stalled.
 pub(crate) const STALLED: &str = "the machine stalled";
 
-pub(crate) fn check(observation: &Observation) -> Checked {
-    let mut checked = Checked {
+pub(crate) fn check(observation: &EventObservation) -> EventVerdict {
+    let mut checked = EventVerdict {
         fate: Fate::NotTried,
         pods: BTreeMap::new(),
         acknowledged: observation.shards.iter().map(|shard| shard.acknowledged).sum(),
@@ -85,7 +85,7 @@ impl SymptomKind {
     }
 }
 
-impl Checked {
+impl EventVerdict {
     fn report(&mut self, kind: SymptomKind, severity: Severity, text: String) {
         self.symptoms.push(Symptom { kind, severity, text });
     }
@@ -97,7 +97,12 @@ impl Checked {
     }
 
     /// Records the fate `NeverStarts` if the problem is that a Redis under test is not up.
-    fn mark_if_down(&mut self, observation: &Observation, view: &View, problem: &Problem) {
+    fn mark_if_down(
+        &mut self,
+        observation: &EventObservation,
+        view: &HealthView,
+        problem: &HealthProblem,
+    ) {
         let tested: Vec<&Member> = view
             .members
             .iter()
@@ -109,7 +114,7 @@ impl Checked {
             .any(|member| !member.answers() || !member.ready);
         let never_had_pods = tested.is_empty() && observation.faults.is_empty();
 
-        if problem.kind.is_of_a_pod() && is_down {
+        if problem.kind.is_pod_problem() && is_down {
             self.worsen_fate(&problem.pod, Fate::NeverStarts);
         } else if problem.kind == ProblemKind::MissingPod && never_had_pods {
             self.worsen_fate(&observation.workload, Fate::NeverStarts);
@@ -117,7 +122,7 @@ impl Checked {
     }
 
     /// Reports the problems that the deployment had before any fault.
-    fn check_startup(&mut self, observation: &Observation) {
+    fn check_startup(&mut self, observation: &EventObservation) {
         let before = &observation.before;
         for problem in &before.problems {
             self.mark_if_down(observation, &before.view, problem);
@@ -137,7 +142,7 @@ impl Checked {
     }
 
     /// Reports a Redis Cluster that the run had to form, and workloads that are not part of it.
-    fn check_cluster_formation(&mut self, observation: &Observation) {
+    fn check_cluster_formation(&mut self, observation: &EventObservation) {
         if observation.formed_cluster {
             let severity = unformed_cluster_severity(observation);
             self.report(
@@ -157,7 +162,7 @@ impl Checked {
         }
     }
 
-    fn check_left_out_containers(&mut self, observation: &Observation) {
+    fn check_left_out_containers(&mut self, observation: &EventObservation) {
         for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
             let text = format!(
                 "container {container} of {workload} was not tested: the image {image} is not \
@@ -168,7 +173,7 @@ impl Checked {
     }
 
     /// Reports Services that send writers to replicas.
-    fn check_services(&mut self, observation: &Observation) {
+    fn check_services(&mut self, observation: &EventObservation) {
         for (sample, service) in observation.services.iter().enumerate() {
             if service.read_only == 0 {
                 continue;
@@ -184,7 +189,7 @@ impl Checked {
     }
 
     /// Judges everything that happened during and after the event.
-    fn check_event(&mut self, observation: &Observation, event: Event, after: &Settling) {
+    fn check_event(&mut self, observation: &EventObservation, event: Event, after: &SettledState) {
         self.check_elections(observation, event);
 
         let mut problems = after.problems.clone();
@@ -192,9 +197,9 @@ impl Checked {
         self.check_recovery(observation, after, &problems);
 
         self.check_earlier_writes(observation, event);
-        self.in_flight(observation, event);
+        self.check_in_flight_writes(observation, event);
         if let Some(capacity) = &observation.capacity {
-            self.capacity(observation, capacity);
+            self.check_capacity(observation, capacity);
         }
 
         let fault_count = observation.faults.len();
@@ -204,16 +209,16 @@ impl Checked {
         self.failovers = (0..fault_count).filter_map(|fault| observation.failover(fault)).collect();
     }
 
-    fn check_elections(&mut self, observation: &Observation, event: Event) {
+    fn check_elections(&mut self, observation: &EventObservation, event: Event) {
         for (index, fault) in observation.faults.iter().enumerate() {
             let Some(election) = &fault.election else { continue };
 
             // Several pods share a node by the scheduler's choice, which another cluster may make
             // differently.
             let is_independent_of_scheduler =
-                fault.pods.len() == 1 || event.spec().needs == Needs::Replicas;
+                fault.pods.len() == 1 || event.spec().needs == EventNeeds::Replicas;
             let severity =
-                error_or_warning(observation.promises_failover() && is_independent_of_scheduler);
+                error_or_warning(observation.guarantees_failover() && is_independent_of_scheduler);
 
             if election.promoted.is_none() {
                 let seconds = election.view.at_ms.saturating_sub(fault.at_ms) / 1000;
@@ -235,9 +240,9 @@ impl Checked {
     /// Reports the problems that remained at the end of the run.
     fn check_recovery(
         &mut self,
-        observation: &Observation,
-        after: &Settling,
-        problems: &[Problem],
+        observation: &EventObservation,
+        after: &SettledState,
+        problems: &[HealthProblem],
     ) {
         self.recovered = Some(problems.is_empty());
 
@@ -255,7 +260,7 @@ impl Checked {
     }
 
     /// Judges the writes that were made before the event, and sets the fate of each shard.
-    fn check_earlier_writes(&mut self, observation: &Observation, event: Event) {
+    fn check_earlier_writes(&mut self, observation: &EventObservation, event: Event) {
         let had_to_wait = observation.faults.iter().any(|fault| fault.waits);
 
         for (index, shard) in observation.shards.iter().enumerate() {
@@ -292,7 +297,7 @@ impl Checked {
         self.lost += read_back.lost;
     }
 
-    fn check_rollout(&mut self, observation: &Observation) {
+    fn check_rollout(&mut self, observation: &EventObservation) {
         let Some(reason) = &observation.stuck_rollout else { return };
 
         // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
@@ -327,7 +332,7 @@ impl Checked {
 
     /// Marks the result as undecided if a stall may have caused an error, or if the run passed
     /// without testing anything.
-    fn withhold_unreliable_verdict(&mut self, observation: &Observation) {
+    fn withhold_unreliable_verdict(&mut self, observation: &EventObservation) {
         if let Some(stall) = &observation.stall
             && let Some(error) =
                 self.symptoms.iter().find(|symptom| stall_may_explain(observation, symptom))
@@ -347,7 +352,7 @@ impl Checked {
 }
 
 /// Returns the severity of a problem that the deployment had before any fault.
-fn startup_severity(observation: &Observation, problem: &Problem) -> Severity {
+fn startup_severity(observation: &EventObservation, problem: &HealthProblem) -> Severity {
     let before = &observation.before;
 
     // The user's cluster may have more nodes than this one, and the image of every sidecar.
@@ -365,7 +370,7 @@ fn startup_severity(observation: &Observation, problem: &Problem) -> Severity {
 }
 
 /// Returns the severity of a Redis Cluster that the manifests did not form.
-fn unformed_cluster_severity(observation: &Observation) -> Severity {
+fn unformed_cluster_severity(observation: &EventObservation) -> Severity {
     let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
 
     // The stand-in for the Job's image may lack a tool.
@@ -375,7 +380,7 @@ fn unformed_cluster_severity(observation: &Observation) -> Severity {
 }
 
 /// Whether the symptom is an error that a stalled machine may have caused.
-fn stall_may_explain(observation: &Observation, symptom: &Symptom) -> bool {
+fn stall_may_explain(observation: &EventObservation, symptom: &Symptom) -> bool {
     if symptom.severity != Severity::Error || !symptom.kind.depends_on_time() {
         return false;
     }
@@ -389,16 +394,16 @@ fn stall_may_explain(observation: &Observation, symptom: &Symptom) -> bool {
     }
 }
 
-impl Observation {
+impl EventObservation {
     /// Whether the problem is a replica that cannot sync because the master refuses its login.
-    fn is_refused_replica(&self, problem: &Problem) -> bool {
+    fn is_refused_replica(&self, problem: &HealthProblem) -> bool {
         problem.kind == ProblemKind::ReplicaNotSynced
             && self.logs.iter().any(|log| log.pod == problem.pod && log.ends_with_refused_login())
     }
 
     /// Returns each member that runs beside a crashing sidecar, with the resulting problem. Such a
     /// sidecar keeps its pod out of every Service.
-    fn crashed_sidecars<'s>(&self, settled: &'s Settling) -> Vec<(&'s Member, Problem)> {
+    fn crashed_sidecars<'s>(&self, settled: &'s SettledState) -> Vec<(&'s Member, HealthProblem)> {
         let mut crashed = Vec::new();
         for member in &settled.view.members {
             let is_already_reported = settled
@@ -410,7 +415,10 @@ impl Observation {
             }
 
             if let Some(crash) = self.crashes.iter().find(|crash| crash.pod == member.pod) {
-                crashed.push((member, Problem::of(ProblemKind::Crash, member, crash.text.clone())));
+                crashed.push((
+                    member,
+                    HealthProblem::new(ProblemKind::Crash, member, crash.text.clone()),
+                ));
             }
         }
         crashed
@@ -419,7 +427,7 @@ impl Observation {
     /// Returns the problems that the new manifests of an upgrade have from their start, and that
     /// the old ones did not have. The wait for recovery misses them, because it takes that start
     /// for the healthy state.
-    fn problems_from_upgrade(&self, after: &Settling) -> Vec<Problem> {
+    fn problems_from_upgrade(&self, after: &SettledState) -> Vec<HealthProblem> {
         if !self.is_upgrade() {
             return Vec::new();
         }
@@ -436,7 +444,7 @@ impl Observation {
 
         if let Some(master) = self.masters_split_by_upgrade().pop() {
             let text = format!("there are several masters: {}", after.view);
-            problems.push(Problem::of(ProblemKind::SeveralMasters, master, text));
+            problems.push(HealthProblem::new(ProblemKind::SeveralMasters, master, text));
         }
         problems
     }
@@ -448,7 +456,7 @@ impl Observation {
 
         let upgraded_one_master = self.is_upgrade() && self.before.view.masters().count() == 1;
         let settled_as_independent =
-            after.problems.is_empty() && after.view.topology() == Topology::Independent;
+            after.problems.is_empty() && after.view.topology() == RedisTopology::Independent;
         if !upgraded_one_master || !settled_as_independent {
             return Vec::new();
         }
@@ -461,14 +469,14 @@ impl Observation {
 
     /// Whether the shard is an independent master that no fault hit and that kept its data. It ran
     /// on another node, so the event says nothing about it.
-    fn is_bystander(&self, shard: &Shard) -> bool {
+    fn is_bystander(&self, shard: &ShardRecord) -> bool {
         let kept_data = shard.read_back.as_ref().is_some_and(|read_back| read_back.lost == 0);
-        self.topology == Topology::Independent && !self.was_hit(&shard.pod) && kept_data
+        self.topology == RedisTopology::Independent && !self.was_hit(&shard.pod) && kept_data
     }
 
     /// Returns the pod under which the shard's fate is listed. That is the master, unless the
     /// workload under test has only replicas: then it is one of its pods that a fault hit.
-    fn listed_pod<'o>(&'o self, shard: &'o Shard) -> &'o str {
+    fn listed_pod<'o>(&'o self, shard: &'o ShardRecord) -> &'o str {
         let tested: Vec<&Member> = self
             .before
             .view
@@ -488,23 +496,23 @@ impl Observation {
 
     /// Returns why the shard's data should have survived the event; `None` if the manifests accept
     /// its loss.
-    fn data_guarantee(&self, shard: &Shard, event: Event) -> Option<String> {
+    fn data_guarantee(&self, shard: &ShardRecord, event: Event) -> Option<String> {
         if self.setting_that_drops_data().is_some() {
             return None;
         }
-        if let Some(guarantee) = shard.persistence.promise(event) {
+        if let Some(guarantee) = shard.persistence.guarantee(event) {
             return Some(guarantee);
         }
 
-        let had_copy = event.spec().needs == Needs::Replicas || self.has_spared_replica(shard);
-        if self.promises_failover() && had_copy {
+        let had_copy = event.spec().needs == EventNeeds::Replicas || self.has_spared_replica(shard);
+        if self.guarantees_failover() && had_copy {
             return Some("a replica had the data and could take over".to_owned());
         }
         self.host_path_guarantee(shard)
     }
 
     /// Whether the shard had a replica that was in sync and that no fault hit.
-    fn has_spared_replica(&self, shard: &Shard) -> bool {
+    fn has_spared_replica(&self, shard: &ShardRecord) -> bool {
         let before = &self.before.view;
         before
             .masters()
@@ -514,20 +522,20 @@ impl Observation {
     }
 
     /// Whether the manifests are meant to replace a lost master.
-    fn promises_failover(&self) -> bool {
-        if self.topology == Topology::Sentinel {
+    fn guarantees_failover(&self) -> bool {
+        if self.topology == RedisTopology::Sentinel {
             return true;
         }
-        let can_promote = self.topology == Topology::Cluster || self.operator.is_some();
+        let can_promote = self.topology == RedisTopology::Cluster || self.operator.is_some();
         can_promote && self.before.view.replicas().next().is_some()
     }
 
     /// Returns why an upgrade should have kept data that is in a directory of the node. Returns
     /// `None` if that does not apply, for example because the pod moved to another node.
-    fn host_path_guarantee(&self, shard: &Shard) -> Option<String> {
+    fn host_path_guarantee(&self, shard: &ShardRecord) -> Option<String> {
         let persistence = &shard.persistence;
         let writes_files = persistence.append_only || persistence.snapshots;
-        let is_stored_on_node = persistence.storage == Storage::HostPath && writes_files;
+        let is_stored_on_node = persistence.storage == StorageKind::HostPath && writes_files;
         if self.upgrade.is_none() || !is_stored_on_node {
             return None;
         }
@@ -538,14 +546,14 @@ impl Observation {
     }
 
     /// Returns the period from the fault with this index until the next fault.
-    fn window(&self, fault: usize) -> Range<u64> {
+    fn fault_window(&self, fault: usize) -> Range<u64> {
         let end_ms = self.faults.get(fault + 1).map_or(u64::MAX, |next| next.at_ms);
         self.faults[fault].at_ms..end_ms
     }
 
     /// Returns the first view in which a shard had two writable masters for a while. Returns `None`
     /// if they were still there at the end, because that is reported as a symptom.
-    pub(crate) fn passing_split_brain(&self) -> Option<&View> {
+    pub(crate) fn temporary_split_brain(&self) -> Option<&HealthView> {
         let after = self.after.as_ref()?;
         let had_replicas = self.before.view.replicas().next().is_some();
         let is_permanent =
@@ -560,14 +568,14 @@ impl Observation {
 
     fn had_two_masters(&self, fault: usize) -> bool {
         let shards = self.before.view.masters().count();
-        self.views
-            .iter()
-            .any(|view| self.window(fault).contains(&view.at_ms) && view.has_two_masters(shards))
+        self.views.iter().any(|view| {
+            self.fault_window(fault).contains(&view.at_ms) && view.has_two_masters(shards)
+        })
     }
 
     /// Returns the pod of a surviving Sentinel that counts dead ones, and so needs more votes than
     /// there are Sentinels left.
-    fn sentinel_without_majority(&self, fault: &Fault) -> Option<String> {
+    fn sentinel_without_majority(&self, fault: &InjectedFault) -> Option<String> {
         let before = self.view_before(fault)?;
         let during = &fault.election.as_ref()?.view;
 
@@ -591,7 +599,7 @@ impl Observation {
     fn failover(&self, index: usize) -> Option<Failover> {
         let fault = &self.faults[index];
         let before = self.view_before(fault)?;
-        let end = self.last_view_until(self.window(index).end)?;
+        let end = self.last_view_until(self.fault_window(index).end)?;
         let (old_master, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
 
         let old_replicas: Vec<&Member> =
@@ -625,7 +633,7 @@ impl Observation {
     }
 
     /// Returns the last view that was taken no later than `end_ms`.
-    fn last_view_until(&self, end_ms: u64) -> Option<&View> {
+    fn last_view_until(&self, end_ms: u64) -> Option<&HealthView> {
         if let Some(after) = &self.after
             && after.view.at_ms <= end_ms
         {
@@ -635,6 +643,6 @@ impl Observation {
     }
 }
 
-fn node_of<'v>(view: &'v View, pod: &str) -> Option<&'v str> {
+fn node_of<'v>(view: &'v HealthView, pod: &str) -> Option<&'v str> {
     view.members.iter().find(|member| member.pod == pod).map(|member| member.node.as_str())
 }

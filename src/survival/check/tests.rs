@@ -2,19 +2,19 @@
 
 use super::*;
 use crate::survival::{
-    observation::{ReadBack, Settling, Shard, WriteOutcome, Writes},
-    persistence::{Persistence, Storage},
+    observation::{ReadBack, SettledState, ShardRecord, WriteOutcome, WriteStreak},
+    persistence::{PersistenceSetup, StorageKind},
     view::Member,
 };
 use proptest::{prelude::*, sample::select};
 
 /// A single Redis with a claim and an append-only file. After a fault at 1 s, its writes have these
 /// outcomes for so many milliseconds.
-fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
+fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> EventObservation {
     let (mut at_ms, healthy) = (0, [(WriteOutcome::Acknowledged, 1000)]);
     let writes = healthy.iter().chain(stretches).chain(&healthy).map(|(outcome, ms)| {
         at_ms += ms;
-        Writes {
+        WriteStreak {
             from_ms: at_ms - ms,
             until_ms: at_ms,
             count: 1,
@@ -23,24 +23,24 @@ fn observed(event: Event, stretches: &[(WriteOutcome, u64)]) -> Observation {
             waits: Vec::new(),
         }
     });
-    let shard = Shard {
-        persistence: Persistence {
-            storage: Storage::Claim,
+    let shard = ShardRecord {
+        persistence: PersistenceSetup {
+            storage: StorageKind::Claim,
             append_only: true,
-            ..Persistence::default()
+            ..PersistenceSetup::default()
         },
         acknowledged: 300,
         read_back: Some(ReadBack::default()),
         writes: writes.collect(),
-        ..Shard::default()
+        ..ShardRecord::default()
     };
-    let faults = vec![Fault { at_ms: 1000, ..Fault::default() }];
-    Observation {
+    let faults = vec![InjectedFault { at_ms: 1000, ..InjectedFault::default() }];
+    EventObservation {
         event: Some(event),
-        after: Some(Settling::default()),
+        after: Some(SettledState::default()),
         faults,
         shards: vec![shard],
-        ..Observation::default()
+        ..EventObservation::default()
     }
 }
 
@@ -53,20 +53,20 @@ fn stretches() -> impl Strategy<Value = Vec<(WriteOutcome, u64)>> {
     prop::collection::vec((select(outcomes), 1..5000u64), 0..8)
 }
 
-fn is_green(observation: &Observation) -> bool {
+fn is_green(observation: &EventObservation) -> bool {
     let checked = check(observation);
     checked.fate <= Fate::Waits
         && checked.undecided.is_none()
         && checked.symptoms.iter().all(|symptom| symptom.severity == Severity::Warning)
 }
 
-fn problem(kind: ProblemKind) -> Problem {
-    Problem::of(kind, &Member::default(), String::new())
+fn problem(kind: ProblemKind) -> HealthProblem {
+    HealthProblem::new(kind, &Member::default(), String::new())
 }
 
 #[test]
 fn a_result_does_not_stand_for_a_node_outside_the_cluster() {
-    let observation = Observation {
+    let observation = EventObservation {
         outside_cluster: vec!["Deployment default/d".into()],
         ..observed(Event::PodDeleted, &[])
     };
@@ -117,7 +117,7 @@ proptest! {
             4 => observation.shards[0].read_back = None,
             5 => observation.shards[0].read_back = Some(ReadBack { lost: 1, ..ReadBack::default() }),
             6 => observation.before.problems.push(problem(ProblemKind::Crash)),
-            _ => observation.after = Some(Settling { problems: vec![problem(ProblemKind::SeveralMasters)], ..Settling::default() }),
+            _ => observation.after = Some(SettledState { problems: vec![problem(ProblemKind::SeveralMasters)], ..SettledState::default() }),
         }
         prop_assert!(!is_green(&observation));
     }
@@ -125,8 +125,8 @@ proptest! {
     #[test]
     fn a_stall_voids_a_timeout_but_not_a_crash(event in select(Event::ALL), crashed: bool) {
         let problems = vec![problem(if crashed { ProblemKind::Crash } else { ProblemKind::NoMaster })];
-        let after = Some(Settling { problems, ..Settling::default() });
-        let observation = Observation { after, stall: Some("TILT".into()), ..observed(event, &[]) };
+        let after = Some(SettledState { problems, ..SettledState::default() });
+        let observation = EventObservation { after, stall: Some("TILT".into()), ..observed(event, &[]) };
         prop_assert_eq!(check(&observation).undecided.is_none(), crashed);
     }
 

@@ -7,10 +7,10 @@
 use super::error_or_warning;
 use crate::survival::{
     Event,
-    events::{Destroys, Replacement},
-    observation::{Observation, Shard, WriteOutcome, Writes},
-    result::{Checked, InFlight, SymptomKind},
-    view::{Topology, View},
+    events::{Destroys, PodReplacement},
+    observation::{EventObservation, ShardRecord, WriteOutcome, WriteStreak},
+    result::{EventVerdict, InFlight, SymptomKind},
+    view::{HealthView, RedisTopology},
 };
 use std::{collections::BTreeMap, ops::Range};
 
@@ -27,7 +27,7 @@ const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
 pub(super) struct LostStretch<'o> {
     /// The index of the fault that ended the stretch.
     pub(super) fault: usize,
-    pub(super) writes: &'o Writes,
+    pub(super) writes: &'o WriteStreak,
 }
 
 impl LostStretch<'_> {
@@ -56,11 +56,11 @@ impl Allowance {
     }
 }
 
-impl Observation {
+impl EventObservation {
     /// Returns how long the clients of the worst shard could not write because of this fault.
     /// Returns `None` if the outage never ended, or ended only because the run undid the fault.
     pub(super) fn down_ms(&self, fault: usize) -> Option<u64> {
-        let outage = self.outage(&self.window(fault))?;
+        let outage = self.outage(&self.fault_window(fault))?;
         let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
         let never_ended = outage.is_open && !recovered;
         if self.faults[fault].waits || never_ended {
@@ -70,7 +70,7 @@ impl Observation {
     }
 
     /// Returns each stretch of lost writes of a shard, in order.
-    pub(super) fn losses<'o>(&self, shard: &'o Shard) -> Vec<LostStretch<'o>> {
+    pub(super) fn losses<'o>(&self, shard: &'o ShardRecord) -> Vec<LostStretch<'o>> {
         let mut losses = Vec::new();
         for (index, writes) in shard.writes.iter().enumerate() {
             if writes.outcome != WriteOutcome::Lost {
@@ -95,7 +95,7 @@ impl Observation {
 
     /// Returns the longest period from the first to the last write that one fault lost; `None` if
     /// the shard lost no write during the event.
-    fn longest_loss_ms(&self, shard: &Shard) -> Option<u64> {
+    fn longest_loss_ms(&self, shard: &ShardRecord) -> Option<u64> {
         let mut period_by_fault: BTreeMap<usize, Range<u64>> = BTreeMap::new();
         for LostStretch { fault, writes } in self.losses(shard) {
             let period = period_by_fault.entry(fault).or_insert(writes.from_ms..writes.until_ms);
@@ -114,18 +114,18 @@ impl Observation {
         // A Deployment starts the new pod while the old one is still shutting down.
         let is_replaced_at_once =
             self.workload.starts_with("Deployment ") && spec.destroys == Destroys::Pod;
-        is_replaced_at_once && spec.graceful && !self.promises_failover()
+        is_replaced_at_once && spec.graceful && !self.guarantees_failover()
     }
 
     fn has_promoted_replica(&self) -> bool {
         let old_replicas: Vec<&String> =
             self.before.view.replicas().map(|(replica, _)| &replica.pod).collect();
-        let mut masters = self.views.iter().flat_map(View::masters);
+        let mut masters = self.views.iter().flat_map(HealthView::masters);
         masters.any(|(master, _)| old_replicas.contains(&&master.pod))
     }
 
     /// Returns the losses that the settings allow, in the order in which they are tried.
-    fn allowances(&self, shard: &Shard, event: Event, overlapped: bool) -> Vec<Allowance> {
+    fn allowances(&self, shard: &ShardRecord, event: Event, overlapped: bool) -> Vec<Allowance> {
         let mut allowances = Vec::new();
         if let Some(setting) = self.setting_that_drops_data() {
             allowances.push(Allowance::avoidable(&setting, UNLIMITED));
@@ -133,7 +133,7 @@ impl Observation {
         if let Some(allowance) = self.event_allowance(shard, event, overlapped) {
             allowances.push(allowance);
         }
-        if shard.persistence.promise(event).is_none() {
+        if shard.persistence.guarantee(event).is_none() {
             allowances.push(Allowance::avoidable("its persistence", UNLIMITED));
         }
         allowances
@@ -141,7 +141,12 @@ impl Observation {
 
     /// Returns the loss that follows from the way in which Redis was stopped or replaced; `None` if
     /// no write should be lost.
-    fn event_allowance(&self, shard: &Shard, event: Event, overlapped: bool) -> Option<Allowance> {
+    fn event_allowance(
+        &self,
+        shard: &ShardRecord,
+        event: Event,
+        overlapped: bool,
+    ) -> Option<Allowance> {
         let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
         let fsync_setting = format!("appendfsync {fsync}");
         let syncs_late = shard.persistence.append_only && fsync != "always";
@@ -169,17 +174,17 @@ impl Observation {
         }
         // The new pod may load the data while the old Redis still takes writes. No `appendfsync`
         // prevents that.
-        if event.traits().replacement == Some(Replacement::Forced) {
+        if event.traits().replacement == Some(PodReplacement::Forced) {
             return Some(Allowance::accepted("a forced deletion", LAG_MS));
         }
         syncs_late.then(|| Allowance::accepted(&fsync_setting, LAG_MS))
     }
 
     /// Returns how long the old master may accept writes although a replica has been promoted.
-    fn split_brain_allowance(&self, shard: &Shard, event: Event) -> Allowance {
+    fn split_brain_allowance(&self, shard: &ShardRecord, event: Event) -> Allowance {
         let number = |name: &str| shard.config.get(name)?.parse::<u64>().ok();
 
-        if self.topology == Topology::Cluster {
+        if self.topology == RedisTopology::Cluster {
             let timeout_ms =
                 number("cluster-node-timeout").unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS);
             return Allowance::accepted("cluster-node-timeout", 2 * timeout_ms + LAG_MS);
@@ -199,9 +204,9 @@ impl Observation {
     }
 }
 
-impl Checked {
+impl EventVerdict {
     /// Counts the writes made during the event, and reports the lost ones.
-    pub(super) fn in_flight(&mut self, observation: &Observation, event: Event) {
+    pub(super) fn check_in_flight_writes(&mut self, observation: &EventObservation, event: Event) {
         let mut totals = InFlight::default();
         let mut are_all_allowed = true;
 
@@ -237,7 +242,7 @@ impl Checked {
     /// avoidable. Returns the reason why the loss is allowed, if it is.
     fn judge_loss(
         &mut self,
-        observation: &Observation,
+        observation: &EventObservation,
         event: Event,
         shard: usize,
         loss: &LostStretch<'_>,
@@ -260,7 +265,7 @@ impl Checked {
 }
 
 /// Counts the acknowledged writes, including those that were lost later.
-fn count_acknowledged(history: &[Writes]) -> usize {
+fn count_acknowledged(history: &[WriteStreak]) -> usize {
     history
         .iter()
         .filter(|writes| !matches!(writes.outcome, WriteOutcome::Failed(_)))

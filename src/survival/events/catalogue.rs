@@ -1,156 +1,160 @@
 //! The static description of each event: its names, its help text, which deployments it applies to
-//! and what it destroys. The fields are documented at [`Spec`].
+//! and what it destroys. The fields are documented at [`EventSpec`].
 
-use super::{Destroys, Fills, Master, Needs, Replacement, Spec, Traits};
-use crate::manifest::{Index, ManifestSet, Workload, roles::Redis};
+use super::{Destroys, EventNeeds, EventSpec, EventTraits, Fills, MasterFault, PodReplacement};
+use crate::manifest::{ManifestSet, ObjectIndex, Workload, roles::Redis};
 use serde_json::{Value, json};
 
-pub(super) const CONTAINER_KILLED: Spec = Spec {
+pub(super) const CONTAINER_KILLED: EventSpec = EventSpec {
     name: "container-killed",
     help: "The container gets SIGKILL and restarts in its pod.",
     compose: Some("kill, up"),
-    traits: Traits { hits_one_service: true, ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { hits_one_service: true, ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Container,
     graceful: false,
     disruptive: false,
 };
 
-pub(super) const CONTAINER_TERMINATED: Spec = Spec {
+pub(super) const CONTAINER_TERMINATED: EventSpec = EventSpec {
     name: "container-terminated",
     help: "The container gets SIGTERM and restarts in its pod.",
     compose: Some("restart, up --force-recreate"),
-    traits: Traits {
+    traits: EventTraits {
         compose_without_volume: Some("up --force-recreate"),
         hits_one_service: true,
-        ..Traits::NONE
+        ..EventTraits::NONE
     },
-    needs: Needs::Any,
+    needs: EventNeeds::Any,
     destroys: Destroys::Container,
     graceful: true,
     disruptive: false,
 };
 
-pub(super) const POD_DELETED: Spec = Spec {
+pub(super) const POD_DELETED: EventSpec = EventSpec {
     name: "pod-deleted",
     help: "The pod is deleted, as by `kubectl delete pod`.",
     compose: Some("down, up"),
-    traits: Traits { alias: Some("container-removed"), hits_one_service: true, ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits {
+        alias: Some("container-removed"),
+        hits_one_service: true,
+        ..EventTraits::NONE
+    },
+    needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
 };
 
-pub(super) const POD_FORCE_DELETED: Spec = Spec {
+pub(super) const POD_FORCE_DELETED: EventSpec = EventSpec {
     name: "pod-force-deleted",
     help: "The pod is deleted by `--grace-period=0 --force`.",
     compose: None,
-    traits: Traits { replacement: Some(Replacement::Forced), ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { replacement: Some(PodReplacement::Forced), ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: false,
     disruptive: false,
 };
 
-pub(super) const ROLLOUT: Spec = Spec {
+pub(super) const ROLLOUT: EventSpec = EventSpec {
     name: "rollout",
     help: "The workload is restarted, as by `kubectl rollout restart`.",
     compose: None,
-    traits: Traits { replacement: Some(Replacement::ByStrategy), ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { replacement: Some(PodReplacement::ByStrategy), ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
 };
 
-pub(super) const NODE_DRAINED: Spec = Spec {
+pub(super) const NODE_DRAINED: EventSpec = EventSpec {
     name: "node-drained",
     help: "The node is cordoned and its pods are evicted, as for an upgrade.",
     compose: None,
-    traits: Traits { hits_node: true, ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { hits_node: true, ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: true,
 };
 
-pub(super) const NODE_REBOOTED: Spec = Spec {
+pub(super) const NODE_REBOOTED: EventSpec = EventSpec {
     name: "node-rebooted",
     help: "The node stops without warning and is back before its pods are evicted.",
     compose: Some("host reboot"),
-    traits: Traits { alias: Some("host-rebooted"), hits_node: true, ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { alias: Some("host-rebooted"), hits_node: true, ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Memory,
     graceful: false,
     disruptive: true,
 };
 
-pub(super) const NODE_LOST: Spec = Spec {
+pub(super) const NODE_LOST: EventSpec = EventSpec {
     name: "node-lost",
     help: "The node stops and does not return; its pods are moved as soon as they no longer \
            tolerate that.",
     compose: None,
-    traits: Traits { hits_node: true, ..Traits::NONE },
-    needs: Needs::Any,
+    traits: EventTraits { hits_node: true, ..EventTraits::NONE },
+    needs: EventNeeds::Any,
     destroys: Destroys::Pod,
     graceful: false,
     disruptive: true,
 };
 
-pub(super) const FAILOVER: Spec = Spec {
+pub(super) const FAILOVER: EventSpec = EventSpec {
     name: "failover",
     help: "The master crashes and stays away until a replica takes over, twice; then a master \
            freezes and resumes. A replica may be deleted between the crashes.",
     compose: Some("failover"),
-    traits: Traits { master: Some(Master::Down), ..Traits::NONE },
-    needs: Needs::Replicas,
+    traits: EventTraits { master: Some(MasterFault::Down), ..EventTraits::NONE },
+    needs: EventNeeds::Replicas,
     destroys: Destroys::Pod,
     graceful: false,
     disruptive: true,
 };
 
-pub(super) const MASTER_ISOLATED: Spec = Spec {
+pub(super) const MASTER_ISOLATED: EventSpec = EventSpec {
     name: "master-isolated",
     help: "The master is cut off from its replicas and Sentinels while clients still reach it.",
     compose: None,
-    traits: Traits { master: Some(Master::Isolated), ..Traits::NONE },
-    needs: Needs::Replicas,
+    traits: EventTraits { master: Some(MasterFault::Isolated), ..EventTraits::NONE },
+    needs: EventNeeds::Replicas,
     destroys: Destroys::Nothing,
     graceful: false,
     disruptive: false,
 };
 
-pub(super) const ALL_PODS_DELETED: Spec = Spec {
+pub(super) const ALL_PODS_DELETED: EventSpec = EventSpec {
     name: "all-pods-deleted",
     help: "All Redis and Sentinel pods are deleted at once and get new addresses.",
     compose: Some("down, up"),
-    traits: Traits::NONE,
-    needs: Needs::SeveralPods,
+    traits: EventTraits::NONE,
+    needs: EventNeeds::SeveralPods,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
 };
 
-pub(super) const UPGRADE: Spec = Spec {
+pub(super) const UPGRADE: EventSpec = EventSpec {
     name: "upgrade",
     help: "The old manifests (`--from`) run and get data. The new ones are applied over them, \
            then rolled back.",
     compose: Some("up with the change"),
-    traits: Traits::NONE,
-    needs: Needs::OldManifests,
+    traits: EventTraits::NONE,
+    needs: EventNeeds::OldManifests,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
 };
 
-pub(super) const POWER_CUT: Spec = Spec {
+pub(super) const POWER_CUT: EventSpec = EventSpec {
     name: "power-cut",
     help: "All nodes of Redis lose their power while clients write, and what was not synced is \
            dropped. Runs only when named.",
     compose: Some("power cut"),
-    traits: Traits { decided_by: power_cut_settings, ..Traits::NONE },
-    needs: Needs::Request,
+    traits: EventTraits { decided_by: power_cut_settings, ..EventTraits::NONE },
+    needs: EventNeeds::Request,
     destroys: Destroys::Memory,
     graceful: false,
     disruptive: true,
@@ -160,13 +164,17 @@ fn power_cut_settings(_set: &ManifestSet, redis: &Redis) -> Value {
     setting_values(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"])
 }
 
-pub(super) const MEMORY_FULL: Spec = Spec {
+pub(super) const MEMORY_FULL: EventSpec = EventSpec {
     name: "memory-full",
     help: "Redis is filled to `maxmemory` or its memory limit, then saves at up to 1,000 writes \
            per second. Runs only when named.",
     compose: Some("memory full"),
-    traits: Traits { fills: Some(Fills::Memory), decided_by: memory_full_settings, ..Traits::NONE },
-    needs: Needs::Request,
+    traits: EventTraits {
+        fills: Some(Fills::Memory),
+        decided_by: memory_full_settings,
+        ..EventTraits::NONE
+    },
+    needs: EventNeeds::Request,
     destroys: Destroys::Container,
     graceful: false,
     disruptive: false,
@@ -179,17 +187,21 @@ fn memory_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
     }
 
     let settings = setting_values(redis, &["maxmemory", "maxmemory-policy"]);
-    let memory_limit = redis.memory_limit(&Index::of(set));
+    let memory_limit = redis.memory_limit(&ObjectIndex::new(set));
     json!([settings, memory_limit])
 }
 
-pub(super) const DISK_FULL: Spec = Spec {
+pub(super) const DISK_FULL: EventSpec = EventSpec {
     name: "disk-full",
     help: "The claim gets a full data set and its rewrite; then the volume is full for a while. \
            Runs only when named.",
     compose: Some("disk full"),
-    traits: Traits { fills: Some(Fills::Volume), decided_by: disk_full_settings, ..Traits::NONE },
-    needs: Needs::Request,
+    traits: EventTraits {
+        fills: Some(Fills::Volume),
+        decided_by: disk_full_settings,
+        ..EventTraits::NONE
+    },
+    needs: EventNeeds::Request,
     destroys: Destroys::Container,
     graceful: false,
     disruptive: false,
@@ -203,21 +215,21 @@ fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
         "stop-writes-on-bgsave-error",
     ];
     let settings = setting_values(redis, &names);
-    let claim_bytes = redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes);
+    let claim_bytes = redis.claim_size(&ObjectIndex::new(set)).map(|(bytes, _)| bytes);
     json!([settings, claim_bytes])
 }
 
-pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
+pub(super) const RESTART_AT_CAPACITY: EventSpec = EventSpec {
     name: "restart-at-capacity",
     help: "The pod is deleted while Redis has as much data as the manifests allow, or \
            `--data-size`. Runs only when named.",
     compose: Some("restart at capacity"),
-    traits: Traits {
+    traits: EventTraits {
         fills: Some(Fills::DataSet),
         decided_by: restart_at_capacity_settings,
-        ..Traits::NONE
+        ..EventTraits::NONE
     },
-    needs: Needs::Request,
+    needs: EventNeeds::Request,
     destroys: Destroys::Pod,
     graceful: true,
     disruptive: false,
@@ -237,19 +249,19 @@ fn restart_at_capacity_settings(set: &ManifestSet, redis: &Redis) -> Value {
     json!([setting_values(redis, &["maxmemory"]), probes, grace_period])
 }
 
-pub(super) const BACKUP_RESTORED: Spec = Spec {
+pub(super) const BACKUP_RESTORED: EventSpec = EventSpec {
     name: "backup-restored",
     help: "A snapshot replaces the data files where an init container or a Job puts its backup, \
            and Redis restarts. Runs only if there is one.",
     compose: Some("backup restored"),
-    traits: Traits::NONE,
-    needs: Needs::Restore,
+    traits: EventTraits::NONE,
+    needs: EventNeeds::Restore,
     destroys: Destroys::Container,
     graceful: false,
     disruptive: false,
 };
 
-/// Returns a JSON array with the values of these Redis settings, for [`Traits::decided_by`]. A
+/// Returns a JSON array with the values of these Redis settings, for [`EventTraits::decided_by`]. A
 /// setting that is not set is `null`.
 fn setting_values(redis: &Redis, names: &[&str]) -> Value {
     let mut values = Vec::new();

@@ -25,7 +25,7 @@ macro_rules! registry {
             /// Every event, in order.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            pub(crate) fn spec(self) -> &'static Spec {
+            pub(crate) fn spec(self) -> &'static EventSpec {
                 match self {
                     $(Self::$variant => &$spec,)+
                 }
@@ -55,15 +55,15 @@ registry! {
 }
 
 /// The static description of an event.
-pub(crate) struct Spec {
+pub(crate) struct EventSpec {
     /// The name on the command line, such as `pod-deleted`.
     name: &'static str,
     help: &'static str,
     /// The name shown to users of Docker Compose. `None` if the event does not run by default
     /// there.
     compose: Option<&'static str>,
-    pub(crate) traits: Traits,
-    pub(crate) needs: Needs,
+    pub(crate) traits: EventTraits,
+    pub(crate) needs: EventNeeds,
     pub(crate) destroys: Destroys,
     /// Whether Redis gets SIGTERM and its grace period.
     pub(crate) graceful: bool,
@@ -72,7 +72,7 @@ pub(crate) struct Spec {
 }
 
 /// Properties that only a few events have.
-pub(crate) struct Traits {
+pub(crate) struct EventTraits {
     /// A second name on the command line, for users of Docker Compose.
     alias: Option<&'static str>,
     /// The name shown to users of Docker Compose if the data is in the container, not on a volume.
@@ -80,8 +80,8 @@ pub(crate) struct Traits {
     /// Whether the event affects only one service. Its Compose commands act on all services unless
     /// they name one.
     pub(crate) hits_one_service: bool,
-    pub(crate) master: Option<Master>,
-    pub(crate) replacement: Option<Replacement>,
+    pub(crate) master: Option<MasterFault>,
+    pub(crate) replacement: Option<PodReplacement>,
     pub(crate) fills: Option<Fills>,
     /// Whether the event drains or stops a node, so that the cluster must keep its spare nodes.
     pub(crate) hits_node: bool,
@@ -90,7 +90,7 @@ pub(crate) struct Traits {
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
-impl Traits {
+impl EventTraits {
     const NONE: Self = Self {
         alias: None,
         compose_without_volume: None,
@@ -105,7 +105,7 @@ impl Traits {
 
 /// How an event makes the master unavailable, so that a replica should take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Master {
+pub(crate) enum MasterFault {
     Down,
     /// Only clients can reach the master.
     Isolated,
@@ -113,7 +113,7 @@ pub(crate) enum Master {
 
 /// How a new pod may start while the old Redis still runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replacement {
+pub(crate) enum PodReplacement {
     /// The workload's update strategy decides.
     ByStrategy,
     /// Nothing waits for the old Redis.
@@ -131,7 +131,7 @@ pub(crate) enum Fills {
 
 /// The kind of deployment that an event applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Needs {
+pub(crate) enum EventNeeds {
     Any,
     SeveralPods,
     Replicas,
@@ -142,7 +142,7 @@ pub(crate) enum Needs {
     Restore,
 }
 
-impl Needs {
+impl EventNeeds {
     pub(crate) fn has_several_pods(self) -> bool {
         matches!(self, Self::SeveralPods | Self::Replicas)
     }
@@ -170,7 +170,7 @@ impl Event {
     /// Whether the event runs only when the user names it. The result of such an event covers every
     /// write, not only the writes made before the event.
     pub(crate) fn is_on_request(self) -> bool {
-        self.spec().needs == Needs::Request
+        self.spec().needs == EventNeeds::Request
     }
 
     /// Returns a short description of the event.
@@ -190,13 +190,13 @@ impl Event {
         self.traits().alias
     }
 
-    pub(crate) fn traits(self) -> &'static Traits {
+    pub(crate) fn traits(self) -> &'static EventTraits {
         &self.spec().traits
     }
 
     /// Whether the event starts with old manifests and applies the new ones over them.
     pub(crate) fn changes_manifests(self) -> bool {
-        self.spec().needs == Needs::OldManifests
+        self.spec().needs == EventNeeds::OldManifests
     }
 
     /// Whether `--data-size` applies to the event.

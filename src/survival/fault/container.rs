@@ -1,7 +1,7 @@
 //! Stops and starts the container of a Compose service. Events, fault steps and runbook procedures
 //! all use these functions.
 
-use super::{FaultError, PROOF, kill_container, terminate_container};
+use super::{FaultError, PROOF_TIMEOUT, kill_container, terminate_container};
 use crate::{
     base::wait::{Look, Until},
     manifest::ObjectKey,
@@ -40,7 +40,8 @@ pub(crate) async fn stop_container(
         result => result?,
     };
 
-    await_container(target, container, "stop", PROOF, |status| !status.is_running()).await?;
+    await_container(target, container, "stop", PROOF_TIMEOUT, |status| !status.is_running())
+        .await?;
     Ok(has_outlived_grace)
 }
 
@@ -52,13 +53,14 @@ pub(crate) async fn start_container(
     order: Order,
 ) -> Result<(), FaultError> {
     let Some(pod) = target.get(&pod_of(container)).await? else { return Ok(()) };
-    let before = ContainerStatus::of(&pod, &container.container);
+    let before = ContainerStatus::for_container(&pod, &container.container);
     if before.is_running() {
         return Ok(());
     }
 
     target.order(container, order).await?;
-    await_container(target, container, "start", 3 * PROOF, |status| status.id != before.id).await
+    await_container(target, container, "start", 3 * PROOF_TIMEOUT, |status| status.id != before.id)
+        .await
 }
 
 /// Waits until `is_done` accepts the status of the container. `verb` names the awaited change in
@@ -72,7 +74,7 @@ pub(crate) async fn await_container(
 ) -> Result<(), FaultError> {
     let poll = || async {
         let pod: Value = target.get(&pod_of(container)).await?.unwrap_or_default();
-        let status = ContainerStatus::of(&pod, &container.container);
+        let status = ContainerStatus::for_container(&pod, &container.container);
         if is_done(&status) {
             return Ok(Look::Ready(()));
         }

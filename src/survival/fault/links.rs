@@ -1,7 +1,7 @@
 //! Cuts and restores network links between pods. The caller supplies a function that sends one
 //! request over the links, and the results of such requests prove that the change took effect.
 
-use super::{FaultError, PROOF};
+use super::{FaultError, PROOF_TIMEOUT};
 use crate::{
     base::wait::{Look, Until},
     targets::{Link, Loss, Target},
@@ -64,7 +64,7 @@ where
             Canary::Heard(answer) => Ok(Look::NotYet(format!("it is answered: {answer}"))),
         }
     };
-    Until::within(PROOF + extra_time).met("a question to be lost on its link", poll).await
+    Until::within(PROOF_TIMEOUT + extra_time).met("a question to be lost on its link", poll).await
 }
 
 /// Restores links that were cut with this `loss`. As proof, a request must be answered again. If
@@ -112,7 +112,7 @@ where
     };
 
     // Allow one more second for each request.
-    let timeout = PROOF + Duration::from_secs(in_a_row.into());
+    let timeout = PROOF_TIMEOUT + Duration::from_secs(in_a_row.into());
     Until::within(timeout).met("a question to be heard at the other end of a link", poll).await
 }
 

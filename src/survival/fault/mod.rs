@@ -54,12 +54,12 @@ pub enum Deletion {
 
 /// How long the effect of a fault may take to show, on top of the pod's grace period. Signals and
 /// status updates take milliseconds locally, but seconds on a cluster.
-const PROOF: Duration = Duration::from_secs(20);
+const PROOF_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the cluster may take to notice a stopped node. By default the controller manager waits
 /// 50 s for a silent node, and checks every 5 s.
-pub(crate) const NODE_MONITOR: Duration = Duration::from_secs(60);
+pub(crate) const NODE_MONITOR_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a drain retries the eviction of a pod that a disruption budget protects.
-pub(crate) const DRAIN: Duration = Duration::from_secs(60);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which `kubectl drain` retries an eviction.
 const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
@@ -77,11 +77,11 @@ pub async fn delete_pod(target: &dyn Target, pod: &Value, how: Deletion) -> Resu
         Deletion::ByForce => Some(Duration::ZERO),
     };
     target.delete(&key_of(pod), grace_override).await?;
-    is_gone(target, pod).await
+    await_pod_gone(target, pod).await
 }
 
 /// Waits until a terminating pod is gone.
-pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
+pub(crate) async fn await_pod_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
     let key = key_of(pod);
     let poll = || async {
         match get_same_pod(target, pod).await? {
@@ -90,7 +90,7 @@ pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), Faul
         }
     };
 
-    let timeout = grace_period(pod) + PROOF;
+    let timeout = grace_period(pod) + PROOF_TIMEOUT;
     Until::within(timeout).on(target.changes()).met(format!("{key} to be gone"), poll).await
 }
 
@@ -117,7 +117,10 @@ pub async fn kill_container(
     let awaited =
         format!("another process in {container} than that of {}", rfc3339(before.started));
     let poll = || poll_restart(target, container, &before);
-    Until::within(DEFAULT_GRACE_PERIOD + PROOF).on(target.changes()).met(awaited, poll).await?;
+    Until::within(DEFAULT_GRACE_PERIOD + PROOF_TIMEOUT)
+        .on(target.changes())
+        .met(awaited, poll)
+        .await?;
     Ok(before)
 }
 
@@ -200,13 +203,13 @@ pub(crate) async fn restart_workload(
 }
 
 /// Fails unless the target can stop a node and has a second node for its pods.
-pub(crate) async fn can_break_nodes(target: &dyn Target) -> Result<(), TargetError> {
+pub(crate) async fn require_node_faults(target: &dyn Target) -> Result<(), TargetError> {
     target.capability(Capability::NodeFaults).await?;
     target.capability(Capability::Nodes(2)).await
 }
 
 /// Returns how long the pod stays bound to an unreachable node.
-pub(crate) fn toleration(pod: &Value) -> Duration {
+pub(crate) fn unreachable_toleration(pod: &Value) -> Duration {
     let seconds = json::list(pod, "/spec/tolerations")
         .iter()
         .filter(|entry| entry["key"] == "node.kubernetes.io/unreachable")
@@ -226,7 +229,7 @@ pub(crate) async fn remove_pods_of_lost_node(
     pods.retain(|pod| pod["spec"]["nodeName"] == node && controller_kind(pod) != Some("DaemonSet"));
 
     for pod in &pods {
-        let timeout = toleration(pod) + slack;
+        let timeout = unreachable_toleration(pod) + slack;
         let awaited = format!("{} to be evicted from its lost node", key_of(pod));
         let poll = || poll_eviction(target, pod);
         match Until::within(timeout).on(target.changes()).met(awaited, poll).await {
@@ -270,7 +273,7 @@ pub async fn freeze(target: &dyn Target, container: &ContainerRef) -> Result<Pro
     target.freeze(container).await?;
 
     let awaited = format!("every process of {container} to be stopped");
-    Until::within(PROOF).met(awaited, || poll_frozen(target, container)).await?;
+    Until::within(PROOF_TIMEOUT).met(awaited, || poll_frozen(target, container)).await?;
     Ok(process)
 }
 
@@ -326,7 +329,7 @@ pub async fn drain_node(
             Some("DaemonSet" | "Node") => {}
             Some(_) => {
                 evict(target, &key_of(pod), limit).await?;
-                is_gone(target, pod).await?;
+                await_pod_gone(target, pod).await?;
             }
             None => {
                 let reason = format!("{} has no controller to recreate it", key_of(pod));
@@ -363,7 +366,7 @@ async fn try_evict(target: &dyn Target, pod: &ObjectKey) -> Result<Look<()>, Fau
 /// [`FaultError`] if the node stays schedulable.
 pub async fn cordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
     target.patch(&node_key(node), &json!({ "spec": { "unschedulable": true } })).await?;
-    await_node(target, node, "unschedulable", PROOF, is_cordoned).await
+    await_node(target, node, "unschedulable", PROOF_TIMEOUT, is_cordoned).await
 }
 
 /// Uncordons the node and waits until it is schedulable.
@@ -372,7 +375,7 @@ pub async fn cordon_node(target: &dyn Target, node: &str) -> Result<(), FaultErr
 /// [`FaultError`] if the node stays unschedulable.
 pub async fn uncordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
     target.patch(&node_key(node), &json!({ "spec": { "unschedulable": null } })).await?;
-    await_node(target, node, "schedulable", PROOF, |node| !is_cordoned(node)).await
+    await_node(target, node, "schedulable", PROOF_TIMEOUT, |node| !is_cordoned(node)).await
 }
 
 fn node_key(node: &str) -> ObjectKey {

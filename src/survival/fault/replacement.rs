@@ -3,11 +3,11 @@
 //! The pod template is given the name of a scheduler that does not exist, so every new pod stays
 //! pending as a placeholder. No node is changed, so other scenarios can run at the same time.
 
-use super::{Deletion, FaultError, PROOF, delete_pod, key_of};
+use super::{Deletion, FaultError, PROOF_TIMEOUT, delete_pod, key_of};
 use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, json},
-    targets::{Target, TargetError, is_of},
+    targets::{Target, TargetError, pod_belongs_to},
 };
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ pub(crate) async fn resume_replacement(
 
     let awaited = format!("{workload} to replace its stopped pods");
     let poll = || delete_next_placeholder(target, workload);
-    Until::within(PROOF).on(target.changes()).met(awaited, poll).await?;
+    Until::within(PROOF_TIMEOUT).on(target.changes()).met(awaited, poll).await?;
 
     // Rollouts resume last. A rollout would delete the placeholders too, and we might then delete
     // their successors.
@@ -102,7 +102,8 @@ async fn delete_next_placeholder(
     workload: &ObjectKey,
 ) -> Result<Look<()>, FaultError> {
     let pods = target.list("Pod", Some(&workload.namespace)).await?;
-    let Some(pod) = pods.iter().find(|pod| is_of(pod, workload) && is_placeholder(pod)) else {
+    let Some(pod) = pods.iter().find(|pod| pod_belongs_to(pod, workload) && is_placeholder(pod))
+    else {
         return Ok(Look::Ready(()));
     };
 
@@ -126,7 +127,7 @@ async fn patch_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Resul
 
     let awaited = format!("the controller of {key} to see its change");
     let poll = || poll_observed_generation(target, key, generation);
-    Until::within(PROOF).on(target.changes()).met(awaited, poll).await
+    Until::within(PROOF_TIMEOUT).on(target.changes()).met(awaited, poll).await
 }
 
 async fn poll_observed_generation(

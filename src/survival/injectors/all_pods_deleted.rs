@@ -2,12 +2,12 @@
 
 use crate::survival::{
     Result,
-    run::{FaultKind, Run},
+    run::{RedisFaultKind, SurvivalRun},
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let before = run.view();
     run.order_removal(&before.members).await?;
-    run.inject_fault(FaultKind::Delete, &before.members).await?;
+    run.inject_fault(RedisFaultKind::Delete, &before.members).await?;
     Box::pin(run.form_again_after_down(&before)).await
 }

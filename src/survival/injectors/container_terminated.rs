@@ -4,11 +4,11 @@ use crate::{
     manifest::Object,
     survival::{
         Result, fault,
-        run::{FaultKind, Run},
+        run::{RedisFaultKind, SurvivalRun},
     },
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is
     // in the container itself, the second one loses more, so that one is tested.
     let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
@@ -17,5 +17,5 @@ pub(super) async fn inject(run: &Run) -> Result {
         return run.delete(&run.victims(), fault::Deletion::InOrder).await;
     }
 
-    run.inject_fault(FaultKind::Terminate, &run.victims()).await
+    run.inject_fault(RedisFaultKind::Terminate, &run.victims()).await
 }

@@ -6,10 +6,10 @@
 use crate::{
     base::{wait, wait::Poll},
     survival::{
-        Error, Result, WhenFull,
+        Result, SurvivalError, WhenFull,
         capacity::scale,
-        persistence::Persistence,
-        run::{Filled, Run, Save},
+        persistence::PersistenceSetup,
+        run::{FillOutcome, SaveKind, SurvivalRun},
         view::Member,
     },
     targets::Volume,
@@ -24,7 +24,7 @@ const COST_PER_BYTE: u64 = 5;
 /// How often the used space is read while Redis writes.
 const SAMPLING_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
@@ -53,9 +53,9 @@ pub(super) async fn inject(run: &Run) -> Result {
 
 /// The volume on which the master keeps its data.
 struct MasterDisk<'r> {
-    run: &'r Run,
+    run: &'r SurvivalRun,
     master: Member,
-    persistence: Persistence,
+    persistence: PersistenceSetup,
     volume: Box<dyn Volume>,
 }
 
@@ -70,7 +70,7 @@ impl MasterDisk<'_> {
     /// Writes and saves a data set, and records the most space that its files took. If the data
     /// budget allows only a sample, the volume shrinks by the same factor.
     async fn measure_peak_usage(&self, data_bytes: u64, claim_bytes: u64) -> Result {
-        let sample_bytes = self.run.reserve(data_bytes, COST_PER_BYTE).await?;
+        let sample_bytes = self.run.reserve_data_budget(data_bytes, COST_PER_BYTE).await?;
         self.volume.resize(scale(claim_bytes, sample_bytes, data_bytes))?;
 
         // The sampling ends only if it fails.
@@ -95,9 +95,9 @@ impl MasterDisk<'_> {
     /// the data, and for each file that replaces an older one.
     async fn holds_data_set(&self, bytes: u64) -> Result<bool> {
         match self.run.fill(&self.master, bytes).await? {
-            Filled::Done | Filled::Evicting => {}
-            Filled::Refused(reply) if !reply.starts_with("MISCONF") => {
-                return Err(Error::Undecided(format!("Redis refused data: {reply}")));
+            FillOutcome::Done | FillOutcome::Evicting => {}
+            FillOutcome::Refused(reply) if !reply.starts_with("MISCONF") => {
+                return Err(SurvivalError::Undecided(format!("Redis refused data: {reply}")));
             }
             filled => {
                 self.run.measure(|capacity| capacity.reply = filled.reply());
@@ -105,18 +105,18 @@ impl MasterDisk<'_> {
             }
         }
 
-        if self.persistence.snapshots && !self.try_save(Save::Snapshot).await? {
+        if self.persistence.snapshots && !self.try_save(SaveKind::Snapshot).await? {
             return Ok(false);
         }
 
         // This save replaces an older file, so the volume must hold both for a while.
         let replacing_save =
-            if self.persistence.append_only { Save::Rewrite } else { Save::Snapshot };
+            if self.persistence.append_only { SaveKind::Rewrite } else { SaveKind::Snapshot };
         self.try_save(replacing_save).await
     }
 
     /// Makes Redis save, and returns whether that succeeded.
-    async fn try_save(&self, save: Save) -> Result<bool> {
+    async fn try_save(&self, save: SaveKind) -> Result<bool> {
         let saved = self.run.save(&self.master, save, false).await?;
         Ok(saved.is_some_and(|saved| saved.succeeded))
     }
@@ -126,8 +126,8 @@ impl MasterDisk<'_> {
     async fn keep_full(&self) -> Result<WhenFull> {
         let run = self.run;
         self.volume.resize(0)?;
-        if !self.persistence.append_only && self.try_save(Save::Snapshot).await? {
-            return Err(Error::Undecided("Redis saved a snapshot on a full volume".into()));
+        if !self.persistence.append_only && self.try_save(SaveKind::Snapshot).await? {
+            return Err(SurvivalError::Undecided("Redis saved a snapshot on a full volume".into()));
         }
 
         let awaited = "Redis to notice that its volume is full";
@@ -175,7 +175,7 @@ impl MasterDisk<'_> {
         if self.persistence.snapshots {
             // Only a snapshot that succeeds ends `MISCONF`, and the next save point may be an hour
             // away.
-            self.try_save(Save::Snapshot).await?;
+            self.try_save(SaveKind::Snapshot).await?;
         }
         Ok(())
     }

@@ -3,11 +3,11 @@
 
 use crate::survival::{
     Result,
-    run::{FaultKind, Run},
-    view::{Member, Topology, View},
+    run::{RedisFaultKind, SurvivalRun},
+    view::{HealthView, Member, RedisTopology},
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     if crash_twice(run).await? && run.recover(0).await? {
         freeze_master(run).await?;
     }
@@ -16,7 +16,7 @@ pub(super) async fn inject(run: &Run) -> Result {
 
 /// Crashes the master, and then its successor. The second crash reveals damage from the first one,
 /// such as dead Sentinels that still count. Returns whether both crashes led to a failover.
-pub(super) async fn crash_twice(run: &Run) -> Result<bool> {
+pub(super) async fn crash_twice(run: &SurvivalRun) -> Result<bool> {
     let has_recovered = crash_master(run).await? && run.recover(0).await?;
     if has_recovered && replace_replica(run).await? {
         return crash_master(run).await;
@@ -27,9 +27,9 @@ pub(super) async fn crash_twice(run: &Run) -> Result<bool> {
 }
 
 /// Freezes the master, and lets it resume after the election.
-pub(super) async fn freeze_master(run: &Run) -> Result {
+pub(super) async fn freeze_master(run: &SurvivalRun) -> Result {
     let master = run.master();
-    run.inject_fault(FaultKind::Freeze, std::slice::from_ref(&master)).await?;
+    run.inject_fault(RedisFaultKind::Freeze, std::slice::from_ref(&master)).await?;
     if run.await_election(&master).await? {
         run.await_clients().await?;
     }
@@ -38,7 +38,7 @@ pub(super) async fn freeze_master(run: &Run) -> Result {
 
 /// Stops the master's pod and lets it be replaced only after the election. Returns whether a
 /// replica took over.
-async fn crash_master(run: &Run) -> Result<bool> {
+async fn crash_master(run: &SurvivalRun) -> Result<bool> {
     let master = run.master();
     run.crash(&master).await?;
 
@@ -62,7 +62,7 @@ async fn crash_master(run: &Run) -> Result<bool> {
 /// The new replica may follow the pod of the crashed master, although another pod is the master
 /// now. The second crash alone would reveal this only if the Sentinels happened not to promote the
 /// first master again.
-async fn replace_replica(run: &Run) -> Result<bool> {
+async fn replace_replica(run: &SurvivalRun) -> Result<bool> {
     let before = run.observation.borrow().before.view.clone();
     let view = run.view();
     let Some((replica, _)) = view.replicas().find(|(member, _)| has_process(&before, member))
@@ -71,25 +71,25 @@ async fn replace_replica(run: &Run) -> Result<bool> {
     };
 
     let applies = has_new_process_been_master(run, &before)
-        && view.topology() == Topology::Sentinel
+        && view.topology() == RedisTopology::Sentinel
         && !run.restarts_in_place(replica)?;
     if !applies {
         return Ok(true);
     }
 
-    let victims = run.in_pods_of(std::slice::from_ref(replica));
-    run.inject_fault(FaultKind::Delete, &victims).await?;
+    let victims = run.members_in_pods_of(std::slice::from_ref(replica));
+    run.inject_fault(RedisFaultKind::Delete, &victims).await?;
     run.recover(0).await
 }
 
 /// Whether a process that started after `before` was a master in any recorded view.
-fn has_new_process_been_master(run: &Run, before: &View) -> bool {
+fn has_new_process_been_master(run: &SurvivalRun, before: &HealthView) -> bool {
     let observation = run.observation.borrow();
-    let mut masters = observation.views.iter().flat_map(View::masters);
+    let mut masters = observation.views.iter().flat_map(HealthView::masters);
     masters.any(|(master, _)| !has_process(before, master))
 }
 
 /// Whether the member's current process already ran in this view.
-fn has_process(view: &View, member: &Member) -> bool {
+fn has_process(view: &HealthView, member: &Member) -> bool {
     view.members.iter().any(|other| other.run_id == member.run_id)
 }

@@ -4,9 +4,9 @@
 use crate::{
     base::wait::Poll,
     survival::{
-        Error, Result,
-        run::Run,
-        view::{Member, Topology, View},
+        Result, SurvivalError,
+        run::SurvivalRun,
+        view::{HealthView, Member, RedisTopology},
     },
     targets::{Capability, Loss},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// off.
 const CUT_OFF_AFTER_IDLE_SECONDS: u64 = 2;
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     run.target().capability(Capability::Partition).await?;
     let master = run.master();
     let before = run.view();
@@ -29,14 +29,14 @@ pub(super) async fn inject(run: &Run) -> Result {
     await_isolation(run, &master, &before).await?;
 
     // An operator still reaches the master, and has no reason to replace it.
-    if run.timeouts.detection > 0 && before.topology() != Topology::Replicated {
+    if run.timeouts.detection > 0 && before.topology() != RedisTopology::Replicated {
         run.await_election(&master).await?;
     }
     run.heal().await
 }
 
 /// Waits until a peer reports that it has lost the master. `before` is the view before the cut.
-async fn await_isolation(run: &Run, master: &Member, before: &View) -> Result {
+async fn await_isolation(run: &SurvivalRun, master: &Member, before: &HealthView) -> Result {
     let until = run.deployment.now_ms() + run.timeouts.election(before) + run.timeouts.replication;
     run.watch(async |view| {
         if is_isolation_noticed(view, master, before) {
@@ -44,14 +44,17 @@ async fn await_isolation(run: &Run, master: &Member, before: &View) -> Result {
         } else if view.at_ms < until {
             Ok(run.awaiting(format!("the peers of {} to lose it", master.pod), until))
         } else {
-            Err(Error::Undecided(format!("nothing shows that {} is cut off: {view}", master.pod)))
+            Err(SurvivalError::Undecided(format!(
+                "nothing shows that {} is cut off: {view}",
+                master.pod
+            )))
         }
     })
     .await
 }
 
 /// Whether a replica, a Sentinel or a cluster node has noticed that the master is cut off.
-fn is_isolation_noticed(view: &View, master: &Member, before: &View) -> bool {
+fn is_isolation_noticed(view: &HealthView, master: &Member, before: &HealthView) -> bool {
     let replica_uids: Vec<&String> =
         before.replicas_of(master).map(|(replica, _)| &replica.uid).collect();
     let by_replica = view

@@ -4,9 +4,9 @@
 //! Redis reacts. If Redis survives, it then has to save while keys are overwritten.
 
 use crate::survival::{
-    Error, Result, WhenFull,
-    capacity::size,
-    run::{Filled, Run, Save},
+    Result, SurvivalError, WhenFull,
+    capacity::format_size,
+    run::{FillOutcome, SaveKind, SurvivalRun},
     view::Member,
 };
 
@@ -15,7 +15,7 @@ const COST_PER_BYTE: u64 = 3;
 /// Filling gives up when the data exceeds the limit by a quarter, plus this margin.
 const OVERFILL_MARGIN_BYTES: u64 = 16 << 20;
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let limits = run.read_limits().await?;
     let lowest_limit =
@@ -33,7 +33,7 @@ pub(super) async fn inject(run: &Run) -> Result {
         run.target().enforce_memory_limits().await?;
     }
     // If the data budget allows only a sample, Redis must be full at the size of the sample.
-    let limit_bytes = run.reserve(full_bytes, COST_PER_BYTE).await?;
+    let limit_bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
     if limit_bytes < full_bytes {
         run.configure(&master, "maxmemory", limit_bytes).await?;
     }
@@ -52,22 +52,22 @@ pub(super) async fn inject(run: &Run) -> Result {
 }
 
 /// Writes until Redis reaches a limit. Records and returns how Redis reacts.
-async fn fill_to_limit(run: &Run, master: &Member, limit_bytes: u64) -> Result<WhenFull> {
+async fn fill_to_limit(run: &SurvivalRun, master: &Member, limit_bytes: u64) -> Result<WhenFull> {
     let max_bytes = limit_bytes + limit_bytes / 4 + OVERFILL_MARGIN_BYTES;
     let filled = run.fill(master, max_bytes).await?;
 
     let when_full = match &filled {
-        Filled::Evicting => WhenFull::Evicts,
-        Filled::Refused(reply) if reply.starts_with("OOM") => WhenFull::Refuses,
-        Filled::Ended => WhenFull::Ends,
-        Filled::Refused(reply) => {
+        FillOutcome::Evicting => WhenFull::Evicts,
+        FillOutcome::Refused(reply) if reply.starts_with("OOM") => WhenFull::Refuses,
+        FillOutcome::Ended => WhenFull::Ends,
+        FillOutcome::Refused(reply) => {
             let message = format!("Redis refused data before it was full: {reply}");
-            return Err(Error::Undecided(message));
+            return Err(SurvivalError::Undecided(message));
         }
-        Filled::Done => {
+        FillOutcome::Done => {
             let message =
-                format!("Redis took more than {} and reached no limit", size(limit_bytes));
-            return Err(Error::Undecided(message));
+                format!("Redis took more than {} and reached no limit", format_size(limit_bytes));
+            return Err(SurvivalError::Undecided(message));
         }
     };
 
@@ -79,7 +79,7 @@ async fn fill_to_limit(run: &Run, master: &Member, limit_bytes: u64) -> Result<W
 }
 
 /// Whether `maxmemory-policy` is one of the `volatile-*` policies, or is not known.
-fn may_have_volatile_policy(run: &Run) -> bool {
+fn may_have_volatile_policy(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let policy = observation.shards[0].config.get("maxmemory-policy");
     policy.is_none_or(|policy| policy.starts_with("volatile"))
@@ -87,14 +87,14 @@ fn may_have_volatile_policy(run: &Run) -> bool {
 
 /// Makes Redis save while keys are overwritten, and records whether the save failed. Does nothing
 /// if this Redis never saves.
-async fn save_under_load(run: &Run, master: &Member) -> Result {
+async fn save_under_load(run: &SurvivalRun, master: &Member) -> Result {
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     // A replica that connects makes its master save too.
     let takes_snapshots = persistence.snapshots || run.view().replicas().next().is_some();
     let save = if persistence.append_only {
-        Save::Rewrite
+        SaveKind::Rewrite
     } else if takes_snapshots {
-        Save::Snapshot
+        SaveKind::Snapshot
     } else {
         return Ok(());
     };

@@ -18,10 +18,10 @@ mod restart_at_capacity;
 mod rollout;
 mod upgrade;
 
-use super::{Event, run::Inject};
+use super::{Event, run::FaultInjector};
 
 /// Returns the function that injects all faults of the event.
-pub(crate) fn whole(event: Event) -> Inject {
+pub(crate) fn all_faults(event: Event) -> FaultInjector {
     match event {
         Event::ContainerKilled => |run| Box::pin(container_killed::inject(run)),
         Event::ContainerTerminated => |run| Box::pin(container_terminated::inject(run)),
@@ -47,12 +47,13 @@ pub(crate) fn whole(event: Event) -> Inject {
 /// fresh deployment. Returns `None` for an event that is not split.
 ///
 /// The first faults replace pods, which may hide a defect that only the original pods have.
-pub(crate) fn parts(event: Event) -> Option<[Inject; 2]> {
+pub(crate) fn split_faults(event: Event) -> Option<[FaultInjector; 2]> {
     if event != Event::Failover {
         return None;
     }
 
-    let first_faults: Inject = |run| Box::pin(async { failover::crash_twice(run).await.map(drop) });
-    let last_fault: Inject = |run| Box::pin(failover::freeze_master(run));
+    let first_faults: FaultInjector =
+        |run| Box::pin(async { failover::crash_twice(run).await.map(drop) });
+    let last_fault: FaultInjector = |run| Box::pin(failover::freeze_master(run));
     Some([first_faults, last_fault])
 }

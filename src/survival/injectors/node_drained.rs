@@ -1,20 +1,20 @@
 //! Injects the event `node-drained`: the node of a Redis pod is cordoned and its pods are evicted.
 
 use crate::survival::{
-    Error, Result,
+    Result, SurvivalError,
     fault::FaultError,
-    run::{FaultKind, Run},
+    run::{RedisFaultKind, SurvivalRun},
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let is_daemon_set = run.plan.redis.server.id.workload.kind == "DaemonSet";
 
-    match run.inject_fault(FaultKind::DrainNode, &run.victims()).await {
+    match run.inject_fault(RedisFaultKind::DrainNode, &run.victims()).await {
         Ok(()) if is_daemon_set => {
             run.skip("a drain leaves the pods of a DaemonSet running".into());
         }
         Ok(()) => run.await_rescheduling().await?,
-        Err(Error::Fault(error)) => match *error {
+        Err(SurvivalError::Fault(error)) => match *error {
             FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
             other => return Err(other.into()),
         },

@@ -3,12 +3,12 @@
 
 use crate::survival::{
     Result, fault,
-    run::{FaultKind, Run},
+    run::{RedisFaultKind, SurvivalRun},
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let victims = run.victims();
-    run.inject_fault(FaultKind::LoseNode, &victims).await?;
+    run.inject_fault(RedisFaultKind::LoseNode, &victims).await?;
 
     let node = &victims[0].node;
     let namespace = &run.plan.redis.server.id.workload.namespace;

@@ -3,7 +3,7 @@
 
 use crate::survival::{
     Result, fault,
-    run::{Run, Victim},
+    run::{SurvivalRun, Victim},
     view::Member,
 };
 use serde_json::json;
@@ -13,12 +13,12 @@ const TOLERATION_SECONDS: i64 = 300;
 /// The assumed duration of a reboot. With a longer failure timeout, no failover is awaited.
 const REBOOT_MS: u64 = 60_000;
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let before = run.view();
-    fault::can_break_nodes(run.target()).await?;
+    fault::require_node_faults(run.target()).await?;
 
-    let victim = run.choose(Victim::Redis).await?.remove(0);
+    let victim = run.choose_victims(Victim::Redis).await?.remove(0);
     let node = victim.node.clone();
     for member in before.members.iter().filter(|member| member.node == node) {
         extend_tolerations(run, member).await?;
@@ -37,7 +37,7 @@ pub(super) async fn inject(run: &Run) -> Result {
 
 /// Raises the pod's timed tolerations to Kubernetes' default, so that the pod is not evicted during
 /// the reboot.
-async fn extend_tolerations(run: &Run, member: &Member) -> Result {
+async fn extend_tolerations(run: &SurvivalRun, member: &Member) -> Result {
     let pod = run.deployment.pod(member);
     let spec = pod.typed.spec.as_ref();
     let mut tolerations = spec.and_then(|spec| spec.tolerations.clone()).unwrap_or_default();

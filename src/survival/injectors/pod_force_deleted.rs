@@ -2,9 +2,9 @@
 
 use crate::survival::{
     Result,
-    run::{FaultKind, Run},
+    run::{RedisFaultKind, SurvivalRun},
 };
 
-pub(super) async fn inject(run: &Run) -> Result {
-    run.inject_fault(FaultKind::ForceDelete, &run.victims()).await
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
+    run.inject_fault(RedisFaultKind::ForceDelete, &run.victims()).await
 }

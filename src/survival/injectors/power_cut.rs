@@ -5,7 +5,10 @@
 
 use crate::{
     base::{wait, wait::Poll},
-    survival::{Error, Result, observation::Shard, run::Run, traffic::Progress, view::Member},
+    survival::{
+        Result, SurvivalError, observation::ShardRecord, run::SurvivalRun, traffic::Progress,
+        view::Member,
+    },
     targets::{Capability, Disk},
 };
 use futures::future::{select_all, try_join_all};
@@ -26,7 +29,7 @@ struct WatchedDisks {
     of_masters: Vec<Receiver<Disk>>,
 }
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let target = run.target();
     let members = run.view().members;
     target.capability(Capability::PowerLoss).await?;
@@ -45,7 +48,7 @@ pub(super) async fn inject(run: &Run) -> Result {
 
     // Without a write to lose, every setting would pass.
     if is_client_idle && dropped_bytes == 0 {
-        return Err(Error::Undecided(
+        return Err(SurvivalError::Undecided(
             "Redis acknowledged no write after its last sync, so a power cut could lose none"
                 .into(),
         ));
@@ -53,7 +56,7 @@ pub(super) async fn inject(run: &Run) -> Result {
     Ok(())
 }
 
-async fn watch_disks(run: &Run, members: &[Member]) -> Result<WatchedDisks> {
+async fn watch_disks(run: &SurvivalRun, members: &[Member]) -> Result<WatchedDisks> {
     let mut disks = WatchedDisks::default();
     for member in members {
         let Some(redis) = member.redis() else { continue };
@@ -68,7 +71,7 @@ async fn watch_disks(run: &Run, members: &[Member]) -> Result<WatchedDisks> {
     Ok(disks)
 }
 
-async fn let_clients_write(run: &Run) -> Result {
+async fn let_clients_write(run: &SurvivalRun) -> Result {
     let until = run.deployment.now_ms() + WRITING_MS;
     run.watch(async |view| {
         if view.at_ms < until {
@@ -85,7 +88,7 @@ async fn let_clients_write(run: &Run) -> Result {
 /// Returns whether the client is idle: Redis should go on acknowledging writes without a sync, but
 /// it has acknowledged none.
 async fn block_syncs(
-    run: &Run,
+    run: &SurvivalRun,
     disks: &[Receiver<Disk>],
     master_disks: Vec<Receiver<Disk>>,
 ) -> Result<bool> {
@@ -110,7 +113,7 @@ async fn block_syncs(
 }
 
 /// Whether Redis acknowledges a write before it syncs the append-only file.
-fn acknowledges_before_sync(shard: &Shard) -> bool {
+fn acknowledges_before_sync(shard: &ShardRecord) -> bool {
     shard.persistence.append_only
         && shard.config.get("appendfsync").is_some_and(|policy| policy != "always")
 }
@@ -141,11 +144,11 @@ async fn writes_again(mut client: Receiver<Progress>, before: &Progress) -> bool
 }
 
 /// Fails if one of the members has restarted since its disk is watched.
-fn ensure_no_restart(run: &Run, members: &[Member]) -> Result {
+fn ensure_no_restart(run: &SurvivalRun, members: &[Member]) -> Result {
     let view = run.view();
     for member in members {
         if view.members.iter().any(|current| current.is_restart_of(member)) {
-            return Err(Error::Undecided(format!(
+            return Err(SurvivalError::Undecided(format!(
                 "{} restarted before the power cut, so its syncs are not known",
                 member.pod
             )));
@@ -156,7 +159,7 @@ fn ensure_no_restart(run: &Run, members: &[Member]) -> Result {
 
 /// Waits until each disk has dropped its unsynced data. Records the dropped bytes and the slowest
 /// sync, and returns the dropped bytes.
-async fn record_dropped_data(run: &Run, disks: &mut [Receiver<Disk>]) -> Result<u64> {
+async fn record_dropped_data(run: &SurvivalRun, disks: &mut [Receiver<Disk>]) -> Result<u64> {
     let mut dropped_bytes = 0;
     let mut slowest_sync = Duration::ZERO;
     for disk in disks {
@@ -164,7 +167,9 @@ async fn record_dropped_data(run: &Run, disks: &mut [Receiver<Disk>]) -> Result<
         match state.dropped.unwrap_or_else(|| Err("a process outlived its node".into())) {
             Ok(bytes) => dropped_bytes += bytes,
             Err(why) => {
-                return Err(Error::Undecided(format!("unsynced data could not be dropped: {why}")));
+                return Err(SurvivalError::Undecided(format!(
+                    "unsynced data could not be dropped: {why}"
+                )));
             }
         }
         slowest_sync = slowest_sync.max(state.slowest_sync);

@@ -6,13 +6,13 @@
 use crate::{
     base::wait::Poll,
     survival::{
-        Error, Result,
+        Result, SurvivalError,
         capacity::scale,
-        deadline::Progress,
+        deadline::WaitProgress,
         fault,
         fault::Deletion,
-        run::{Filled, Run, Save},
-        view::{Member, State, View},
+        run::{FillOutcome, SaveKind, SurvivalRun},
+        view::{HealthView, Member, MemberState},
     },
 };
 
@@ -23,7 +23,7 @@ const TIMED_SNAPSHOT_BYTES: u64 = 64 << 20;
 /// The kubelet waits at least this long after SIGTERM.
 const MIN_GRACE_MS: u64 = 2000;
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let master = run.master();
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     let writes_files = persistence.append_only || persistence.snapshots;
@@ -41,7 +41,7 @@ pub(super) async fn inject(run: &Run) -> Result {
         );
         return Ok(());
     };
-    let bytes = run.reserve(full_bytes, COST_PER_BYTE).await?;
+    let bytes = run.reserve_data_budget(full_bytes, COST_PER_BYTE).await?;
 
     // Fill in two stages, and time a snapshot between them.
     let mut is_running = fill(run, &master, bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
@@ -60,17 +60,19 @@ pub(super) async fn inject(run: &Run) -> Result {
 }
 
 /// Fills the master up to `bytes`. Returns whether Redis still runs.
-async fn fill(run: &Run, master: &Member, bytes: u64) -> Result<bool> {
+async fn fill(run: &SurvivalRun, master: &Member, bytes: u64) -> Result<bool> {
     match run.fill(master, bytes).await? {
-        Filled::Refused(reply) => Err(Error::Undecided(format!("Redis refused data: {reply}"))),
-        Filled::Done | Filled::Evicting => Ok(true),
-        Filled::Ended => Ok(false),
+        FillOutcome::Refused(reply) => {
+            Err(SurvivalError::Undecided(format!("Redis refused data: {reply}")))
+        }
+        FillOutcome::Done | FillOutcome::Evicting => Ok(true),
+        FillOutcome::Ended => Ok(false),
     }
 }
 
 /// Takes a snapshot. Records its CPU time, scaled to `full_bytes`, and the pod's grace period.
-async fn time_snapshot(run: &Run, master: &Member, full_bytes: u64) -> Result {
-    let saved = run.save(master, Save::Snapshot, false).await?;
+async fn time_snapshot(run: &SurvivalRun, master: &Member, full_bytes: u64) -> Result {
+    let saved = run.save(master, SaveKind::Snapshot, false).await?;
     let cpu_ms = saved.filter(|saved| saved.succeeded).map(|saved| saved.cpu_ms);
 
     let grace_period = fault::grace_period(&run.deployment.pod(master).json);
@@ -85,7 +87,7 @@ async fn time_snapshot(run: &Run, master: &Member, full_bytes: u64) -> Result {
 
 /// Deletes one victim's pod, preferably the master's. Then follows its replacement until that has
 /// loaded the data or is restarted.
-async fn delete_and_watch_loading(run: &Run, master: &Member) -> Result {
+async fn delete_and_watch_loading(run: &SurvivalRun, master: &Member) -> Result {
     let victims = run.victims();
     let before = run.view();
     let master_as_victim = victims.iter().find(|victim| victim.uid == master.uid);
@@ -108,18 +110,18 @@ async fn delete_and_watch_loading(run: &Run, master: &Member) -> Result {
 /// Follows the pod that replaces a deleted one. Records the CPU time of loading, and the results of
 /// the pod's probes while Redis loads.
 struct LoadingWatch<'r> {
-    run: &'r Run,
+    run: &'r SurvivalRun,
     deleted: &'r Member,
     /// The view before the deletion.
-    before: &'r View,
+    before: &'r HealthView,
     total_keys: u64,
     /// The number of keys at the last measurement.
     loaded_keys: u64,
-    progress: Progress,
+    progress: WaitProgress,
 }
 
 impl LoadingWatch<'_> {
-    async fn poll(&mut self, view: &View) -> Result<Poll<()>> {
+    async fn poll(&mut self, view: &HealthView) -> Result<Poll<()>> {
         let run = self.run;
         self.progress.record(view);
 
@@ -135,7 +137,7 @@ impl LoadingWatch<'_> {
             return Ok(Poll::Ready(()));
         }
 
-        let is_loading = matches!(&new.state, State::Silent(why) if why.contains("LOADING"));
+        let is_loading = matches!(&new.state, MemberState::Silent(why) if why.contains("LOADING"));
         if is_loading || new.answers() {
             self.record_load_time(new).await?;
             record_probes(run, new).await?;
@@ -175,7 +177,7 @@ impl LoadingWatch<'_> {
 
 /// Runs the member's probes and records their results, unless some are recorded already. A result
 /// counts only if Redis is still loading afterwards.
-async fn record_probes(run: &Run, member: &Member) -> Result {
+async fn record_probes(run: &SurvivalRun, member: &Member) -> Result {
     if run.measure(|capacity| capacity.probes.is_empty()) {
         let probes = run.try_probes(member, async || is_still_loading(run, member).await).await?;
         run.measure(|capacity| capacity.probes = probes);
@@ -183,7 +185,7 @@ async fn record_probes(run: &Run, member: &Member) -> Result {
     Ok(())
 }
 
-async fn is_still_loading(run: &Run, member: &Member) -> Result<bool> {
+async fn is_still_loading(run: &SurvivalRun, member: &Member) -> Result<bool> {
     let info = run.info(member).await?;
     Ok(info.is_some_and(|info| info.number("loading") == 1))
 }

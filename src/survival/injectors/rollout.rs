@@ -3,11 +3,11 @@
 
 use crate::{
     manifest::ObjectKey,
-    survival::{Result, fault, fault::Deletion, run::Run, view::Member},
+    survival::{Result, fault, fault::Deletion, run::SurvivalRun, view::Member},
 };
 use std::collections::BTreeSet;
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let redis = &run.deployment.servers[0];
     let workload = &redis.role.id.workload;
     if !has_rollout(workload) {
@@ -32,7 +32,7 @@ fn has_rollout(workload: &ObjectKey) -> bool {
 }
 
 /// Returns the workloads that run Sentinels but no Redis, and that can be restarted.
-fn sentinel_workloads(run: &Run) -> BTreeSet<&ObjectKey> {
+fn sentinel_workloads(run: &SurvivalRun) -> BTreeSet<&ObjectKey> {
     let mut workloads = BTreeSet::new();
     for server in &run.deployment.servers {
         let workload = &server.role.id.workload;
@@ -44,21 +44,21 @@ fn sentinel_workloads(run: &Run) -> BTreeSet<&ObjectKey> {
     workloads
 }
 
-fn runs_redis(run: &Run, workload: &ObjectKey) -> bool {
+fn runs_redis(run: &SurvivalRun, workload: &ObjectKey) -> bool {
     let servers = &run.deployment.servers;
     servers.iter().any(|server| !server.is_sentinel && server.role.id.workload == *workload)
 }
 
 /// Whether a pod of the workload had a problem before the event.
-fn was_down(run: &Run, workload: &ObjectKey) -> bool {
+fn was_down(run: &SurvivalRun, workload: &ObjectKey) -> bool {
     let name = workload.to_string();
     let observation = run.observation.borrow();
     let problems = &observation.before.problems;
-    problems.iter().any(|problem| problem.kind.is_of_a_pod() && problem.workload == name)
+    problems.iter().any(|problem| problem.kind.is_pod_problem() && problem.workload == name)
 }
 
 /// Restarts the Sentinels' workloads, and adds their pods to the recorded fault.
-async fn restart_sentinels(run: &Run, workloads: &BTreeSet<&ObjectKey>) -> Result {
+async fn restart_sentinels(run: &SurvivalRun, workloads: &BTreeSet<&ObjectKey>) -> Result {
     let names: Vec<String> = workloads.iter().map(ToString::to_string).collect();
     let is_sentinel = |member: &Member| names.contains(&member.workload);
     let old_members: Vec<Member> = run.view().members.into_iter().filter(is_sentinel).collect();
@@ -73,13 +73,13 @@ async fn restart_sentinels(run: &Run, workloads: &BTreeSet<&ObjectKey>) -> Resul
 /// Replaces the old members of these workloads. `is_in_workloads` selects the members of the
 /// workloads, old or new. Returns whether the rollout finished.
 async fn restart(
-    run: &Run,
+    run: &SurvivalRun,
     workloads: &BTreeSet<&ObjectKey>,
     old_members: &[Member],
     is_in_workloads: &dyn Fn(&Member) -> bool,
 ) -> Result<bool> {
     // An operator would revert a change of the template.
-    let has_operator = run.plan.resource().is_some();
+    let has_operator = run.plan.operator_resource().is_some();
     let mut has_on_delete_strategy = false;
     if !has_operator {
         for workload in workloads {
@@ -96,9 +96,9 @@ async fn restart(
     let Some(stuck) = run.await_rollout(old_members, is_in_workloads).await? else {
         return Ok(true);
     };
-    if stuck.all_serve && stuck.lacks_node {
+    if stuck.all_old_pods_serve && stuck.lacks_node {
         run.skip("no node can take the new pod, and the old pods keep serving".into());
-    } else if stuck.all_serve {
+    } else if stuck.all_old_pods_serve {
         run.observation.borrow_mut().old_pods_serve = true;
     }
     run.observation.borrow_mut().stuck_rollout = Some(stuck.reason);
@@ -107,7 +107,7 @@ async fn restart(
 
 /// Deletes the members' pods from the last to the first, and waits for recovery after each. Returns
 /// `false` as soon as the deployment does not recover.
-async fn delete_one_by_one(run: &Run, members: &[Member]) -> Result<bool> {
+async fn delete_one_by_one(run: &SurvivalRun, members: &[Member]) -> Result<bool> {
     for member in members.iter().rev() {
         run.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
         if !run.recover(0).await? {

@@ -1,10 +1,10 @@
 //! Injects the event `upgrade`: the new manifests are applied over the running old ones.
 
-use crate::survival::{Error, Result, run::Run};
+use crate::survival::{Result, SurvivalError, run::SurvivalRun};
 
-pub(super) async fn inject(run: &Run) -> Result {
+pub(super) async fn inject(run: &SurvivalRun) -> Result {
     let plan = run.next.take().ok_or_else(|| {
-        Error::Undecided("this step needs: Given Redis runs with only what it needs".into())
+        SurvivalError::Undecided("this step needs: Given Redis runs with only what it needs".into())
     })?;
     run.add_samples().await?;
 

@@ -55,7 +55,7 @@ async fn read_stdout(
 
 /// Reads these files, and the config, ACL and PEM files in these directories. Returns their
 /// contents by path.
-pub(super) async fn files(
+pub(super) async fn read_container_files(
     target: &dyn Target,
     container: &ContainerRef,
     paths: &[&str],

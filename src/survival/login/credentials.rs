@@ -3,7 +3,7 @@
 use crate::{
     base::{
         products,
-        redact::names::{Kind, holds},
+        redact::names::{SecretKind, holds},
     },
     manifest::roles::Config,
     survival::traffic::{Endpoint, Secret},
@@ -101,7 +101,7 @@ impl Credentials {
             self.add_login(url.username.as_deref(), url.password.as_ref().map(Secret::expose));
         }
         if is_secret {
-            self.add_config(&Config::of_text(value));
+            self.add_config(&Config::from_text(value));
         }
 
         // An empty value, a file or a URL is not itself a user name or a password.
@@ -114,7 +114,7 @@ impl Credentials {
         if upper_name.ends_with("USER") || upper_name.ends_with("USERNAME") {
             self.other_users.push(trimmed.to_owned());
         }
-        if is_secret || holds(name, &[Kind::Password, Kind::Auth]) {
+        if is_secret || holds(name, &[SecretKind::Password, SecretKind::Auth]) {
             // Whether a final newline is part of the password depends on how the start script reads
             // it, so both forms are tried.
             for password in [trimmed, value] {
@@ -229,7 +229,7 @@ mod tests {
         #[case] value: &str,
     ) {
         let mut found = Credentials::default();
-        found.add_config(&Config::of_text(rules));
+        found.add_config(&Config::from_text(rules));
         found.add_value(key, value, true);
         assert!(found.logins().contains(&credential("app", &"pw".into())));
         assert_eq!(found.prefixes(), ["", "app:"]);

@@ -12,7 +12,7 @@ use crate::{
         Container, ManifestSet, ObjectKey, Roles, Workload,
         roles::{Config, ContainerId, Server},
     },
-    survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, Verify},
+    survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, TlsVerification},
     targets::{ContainerRef, Target, TargetError},
 };
 use k8s_openapi::api::core::v1;
@@ -40,7 +40,7 @@ type FileContents = BTreeMap<String, String>;
 
 /// The data from which logins to one server are built.
 #[derive(Clone, Default)]
-pub(super) struct Material {
+pub(super) struct LoginMaterial {
     pub(super) credentials: Credentials,
     /// The new name of each command that `rename-command` changes.
     renamed_commands: BTreeMap<String, Secret>,
@@ -54,7 +54,7 @@ pub(super) struct Material {
     mounts: Vec<String>,
 }
 
-impl Material {
+impl LoginMaterial {
     /// Adds an entry under `clients:` in the config file. The error says which file or variable
     /// cannot be read.
     pub(super) fn add_client(
@@ -134,7 +134,7 @@ impl Material {
     ) -> Result<(), TargetError> {
         let pod_files = self.read_pod_files(target, container, config).await;
         for (path, text) in &pod_files {
-            let file_config = Config::of_text(text);
+            let file_config = Config::from_text(text);
             self.credentials.add_config(&file_config);
             // A password from a file that Redis never reads costs one attempt, but a rename from it
             // would break the command.
@@ -167,14 +167,14 @@ impl Material {
         let mut paths: Vec<&str> = config_files(config).collect();
         paths.extend(named_files(config));
         paths.extend(self.mounts.iter().map(String::as_str));
-        let mut contents = container::files(target, container, &paths).await;
+        let mut contents = container::read_container_files(target, container, &paths).await;
 
         // The files in the container may name further ones.
-        let configs: Vec<Config> = contents.values().map(|text| Config::of_text(text)).collect();
+        let configs: Vec<Config> = contents.values().map(|text| Config::from_text(text)).collect();
         let mut unread: Vec<&str> = configs.iter().flat_map(named_files).collect();
         unread.retain(|path| !contents.contains_key(*path));
         if !unread.is_empty() {
-            contents.extend(container::files(target, container, &unread).await);
+            contents.extend(container::read_container_files(target, container, &unread).await);
         }
         contents
     }
@@ -217,18 +217,22 @@ impl Material {
     }
 
     /// Returns an endpoint without TLS or credentials.
-    pub(super) fn plain(&self, host: &str, port: u16) -> Endpoint {
+    pub(super) fn plain_endpoint(&self, host: &str, port: u16) -> Endpoint {
         Endpoint { renamed: self.renamed_commands.clone(), ..Endpoint::new(host, port) }
     }
 
     /// Returns endpoints with TLS: one for each client certificate, then one without.
-    pub(super) fn over_tls(&self, host: &str, port: u16) -> Vec<Endpoint> {
+    pub(super) fn tls_endpoints(&self, host: &str, port: u16) -> Vec<Endpoint> {
         let trusted = distinct(self.trusted_certificates.iter().map(String::as_str), usize::MAX);
         let without_certificate = Endpoint {
             tls: Some(Tls { authority: trusted.join("\n"), name: None }),
-            verify: if self.is_unverifiable { Verify::Nothing } else { Verify::Ca },
+            verify: if self.is_unverifiable {
+                TlsVerification::Nothing
+            } else {
+                TlsVerification::Ca
+            },
             client_certificate: None,
-            ..self.plain(host, port)
+            ..self.plain_endpoint(host, port)
         };
 
         let mut endpoints = Vec::new();

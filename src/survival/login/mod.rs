@@ -1,7 +1,7 @@
 //! Finds how a client logs in to a Redis or Sentinel: port, TLS, user, password and renamed
 //! commands.
 //!
-//! The manifests often do not state the login outright. So [`Access`] collects candidates from the
+//! The manifests often do not state the login outright. So [`ServerAccess`] collects candidates from the
 //! config file, the manifests, the Secrets and the container, tries them against a running pod, and
 //! remembers the one that works.
 
@@ -21,8 +21,8 @@ use crate::{
 use container::listening_port;
 use credentials::{Credential, Credentials, NOPASS};
 use k8s_openapi::api::core::v1::Pod;
-use material::Material;
-use probe::{Failed, Granted};
+use material::LoginMaterial;
+use probe::{GrantedLogin, LoginFailure};
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,
@@ -36,7 +36,7 @@ const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 
 /// The result of one attempt to log in.
 #[derive(Debug)]
-pub(crate) enum Login {
+pub(crate) enum LoginOutcome {
     /// The login works. The endpoint has the pod's IP address.
     Ready(Box<Endpoint>),
     /// The login has not worked so far, for this reason.
@@ -48,14 +48,14 @@ pub(crate) enum Login {
 }
 
 /// Finds and remembers the login for the pods of one server.
-pub(crate) struct Access {
+pub(crate) struct ServerAccess {
     server: Server,
     is_sentinel: bool,
     redactor: Redactor,
     /// The data that is known before a pod runs, or why the config file's login cannot be read.
-    material: Result<Material, String>,
+    material: Result<LoginMaterial, String>,
     /// The first login that worked at any pod.
-    granted: OnceCell<Granted>,
+    granted: OnceCell<GrantedLogin>,
     earlier: RefCell<Option<EarlierLogin>>,
     /// By pod name, the time since which the pod has refused every attempt.
     refusing_since: RefCell<BTreeMap<String, Instant>>,
@@ -63,7 +63,7 @@ pub(crate) struct Access {
 
 /// The login from before the manifests changed.
 struct EarlierLogin {
-    granted: Granted,
+    granted: GrantedLogin,
     /// The UIDs of the pods that still accept this login, each with its restart count at the time.
     pods: BTreeMap<String, i32>,
 }
@@ -101,7 +101,7 @@ impl RefusalCause {
     }
 }
 
-impl Access {
+impl ServerAccess {
     /// Reads the config file's logins and the manifests.
     pub(crate) fn new(
         set: &Arc<ManifestSet>,
@@ -112,7 +112,7 @@ impl Access {
         redactor: &Redactor,
     ) -> Self {
         let workload = &server.id.workload;
-        let mut material = Material::default();
+        let mut material = LoginMaterial::default();
         let configured = config
             .clients
             .iter()
@@ -132,7 +132,7 @@ impl Access {
     }
 
     /// Keeps the login of the previous manifests for pods that have not been replaced yet.
-    pub(crate) fn succeed(&self, previous: &Self) {
+    pub(crate) fn inherit_login(&self, previous: &Self) {
         let last_granted = match previous.granted.get() {
             Some(granted) => Some(granted.clone()),
             None => previous.earlier.take().map(|earlier| earlier.granted),
@@ -143,7 +143,7 @@ impl Access {
 
     /// Returns the login that worked for the pod with this UID, or else the login of the previous
     /// manifests. The endpoint's host is arbitrary.
-    pub(crate) fn known(&self, uid: &str) -> Option<Endpoint> {
+    pub(crate) fn known_endpoint(&self, uid: &str) -> Option<Endpoint> {
         self.confirmed_endpoint(uid).or_else(|| self.earlier_endpoint())
     }
 
@@ -178,10 +178,10 @@ impl Access {
         target: &dyn Target,
         client: &Client,
         pod: &Pod,
-    ) -> Result<Login, TrafficError> {
+    ) -> Result<LoginOutcome, TrafficError> {
         let pod_ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
         let (Some(pod_name), Some(host)) = (&pod.metadata.name, pod_ip) else {
-            return Ok(Login::NotYet("the pod has no IP address".into()));
+            return Ok(LoginOutcome::NotYet("the pod has no IP address".into()));
         };
 
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
@@ -192,7 +192,7 @@ impl Access {
             return Ok(ready_at(host, &endpoint));
         }
         if let Some(endpoint) = self.try_earlier_login(client, uid, restarts, host).await? {
-            return Ok(Login::Ready(Box::new(endpoint)));
+            return Ok(LoginOutcome::Ready(Box::new(endpoint)));
         }
         self.discover_login(target, client, pod_name, host).await
     }
@@ -237,11 +237,11 @@ impl Access {
         client: &Client,
         pod_name: &str,
         host: &str,
-    ) -> Result<Login, TrafficError> {
+    ) -> Result<LoginOutcome, TrafficError> {
         let material = match &self.material {
             Ok(material) => material.clone(),
             Err(why) => {
-                return Ok(Login::Refused(format!(
+                return Ok(LoginOutcome::Refused(format!(
                     "the login under `clients:` in the config file cannot be used: {why}"
                 )));
             }
@@ -255,16 +255,16 @@ impl Access {
         let started = Instant::now();
         match self.try_candidates(target, client, &container, host, material).await {
             Ok(granted) => Ok(ready_at(host, &self.granted.get_or_init(|| granted).endpoint)),
-            Err(Failed::Broken(error)) => Err(error),
-            Err(Failed::Protected) => Ok(Login::Protected),
-            Err(Failed::NotYet(why)) => {
+            Err(LoginFailure::Broken(error)) => Err(error),
+            Err(LoginFailure::Protected) => Ok(LoginOutcome::Protected),
+            Err(LoginFailure::NotYet(why)) => {
                 self.refusing_since.borrow_mut().remove(pod_name);
-                Ok(Login::NotYet(self.redactor.text(&why)))
+                Ok(LoginOutcome::NotYet(self.redactor.text(&why)))
             }
-            Err(Failed::Transport(why)) => {
+            Err(LoginFailure::Transport(why)) => {
                 Ok(self.record_refusal(pod_name, started, RefusalCause::Tls, &why))
             }
-            Err(Failed::Rejected(why)) => {
+            Err(LoginFailure::Rejected(why)) => {
                 Ok(self.record_refusal(pod_name, started, RefusalCause::Credentials, &why))
             }
         }
@@ -278,18 +278,18 @@ impl Access {
         started: Instant,
         cause: RefusalCause,
         why: &str,
-    ) -> Login {
+    ) -> LoginOutcome {
         let mut refusing_since = self.refusing_since.borrow_mut();
         let first_refusal = *refusing_since.entry(pod_name.to_owned()).or_insert_with(Instant::now);
 
         let why = self.redactor.text(why);
         if started < first_refusal + CONFIRM_AFTER {
-            return Login::NotYet(why);
+            return LoginOutcome::NotYet(why);
         }
 
         let problem = self.describe_refusal(cause, &why);
         let keys = cause.config_keys();
-        Login::Refused(format!("{problem}; set {keys} under `clients:` in the config file"))
+        LoginOutcome::Refused(format!("{problem}; set {keys} under `clients:` in the config file"))
     }
 
     /// Says why the login fails, with the location of the responsible setting.
@@ -318,13 +318,13 @@ impl Access {
         client: &Client,
         container: &ContainerRef,
         host: &str,
-        mut material: Material,
-    ) -> Result<Granted, Failed> {
+        mut material: LoginMaterial,
+    ) -> Result<GrantedLogin, LoginFailure> {
         let port = self.find_port(target, container).await;
 
         // Plain text comes first only where it is expected: a TLS server logs an error for it.
         let is_plain = !port.expects_tls
-            && accepts_transport(client, &material.plain(host, port.number)).await?;
+            && accepts_transport(client, &material.plain_endpoint(host, port.number)).await?;
 
         material
             .add_live(target, container, &self.server.config, &self.redactor)
@@ -332,7 +332,7 @@ impl Access {
             .map_err(TrafficError::from)?;
 
         let endpoint = if is_plain {
-            material.plain(host, port.number)
+            material.plain_endpoint(host, port.number)
         } else {
             find_transport(client, &material, host, port.number).await?
         };
@@ -368,7 +368,7 @@ impl Access {
         client: &Client,
         endpoint: &Endpoint,
         credentials: &Credentials,
-    ) -> Result<Granted, Failed> {
+    ) -> Result<GrantedLogin, LoginFailure> {
         let logins = credentials.logins();
         let prefixes = credentials.prefixes();
         for login in &logins {
@@ -387,19 +387,21 @@ impl Access {
                 Ok(granted) if granted.forbidden.contains(&true) => restricted.push(granted),
                 Ok(granted) => return Ok(granted),
                 // Redis closes the connection if a password is too long.
-                Err(Failed::Rejected(why) | Failed::Transport(why)) => rejections.push(why),
+                Err(LoginFailure::Rejected(why) | LoginFailure::Transport(why)) => {
+                    rejections.push(why)
+                }
                 Err(failure) => return Err(failure),
             }
         }
 
         let least_restricted = restricted.into_iter().min_by(|a, b| a.forbidden.cmp(&b.forbidden));
-        least_restricted.ok_or_else(|| Failed::Rejected(describe_rejections(&rejections)))
+        least_restricted.ok_or_else(|| LoginFailure::Rejected(describe_rejections(&rejections)))
     }
 }
 
 /// Returns this login, addressed to the pod at `host`.
-fn ready_at(host: &str, endpoint: &Endpoint) -> Login {
-    Login::Ready(Box::new(endpoint.at(host, endpoint.port)))
+fn ready_at(host: &str, endpoint: &Endpoint) -> LoginOutcome {
+    LoginOutcome::Ready(Box::new(endpoint.at(host, endpoint.port)))
 }
 
 fn restart_count(pod: &Pod, container: &str) -> i32 {
@@ -409,10 +411,10 @@ fn restart_count(pod: &Pod, container: &str) -> i32 {
 }
 
 /// Whether the server answers in RESP over this endpoint's transport.
-async fn accepts_transport(client: &Client, endpoint: &Endpoint) -> Result<bool, Failed> {
-    match probe::reach(client, endpoint).await {
+async fn accepts_transport(client: &Client, endpoint: &Endpoint) -> Result<bool, LoginFailure> {
+    match probe::check_transport(client, endpoint).await {
         Ok(()) => Ok(true),
-        Err(Failed::Transport(_)) => Ok(false),
+        Err(LoginFailure::Transport(_)) => Ok(false),
         Err(failure) => Err(failure),
     }
 }
@@ -421,24 +423,24 @@ async fn accepts_transport(client: &Client, endpoint: &Endpoint) -> Result<bool,
 /// without one, or plain text after all.
 async fn find_transport(
     client: &Client,
-    material: &Material,
+    material: &LoginMaterial,
     host: &str,
     port: u16,
-) -> Result<Endpoint, Failed> {
-    let mut endpoints = material.over_tls(host, port);
-    endpoints.push(material.plain(host, port));
+) -> Result<Endpoint, LoginFailure> {
+    let mut endpoints = material.tls_endpoints(host, port);
+    endpoints.push(material.plain_endpoint(host, port));
 
     let mut first_error = None;
     for endpoint in endpoints {
-        match probe::reach(client, &endpoint).await {
+        match probe::check_transport(client, &endpoint).await {
             Ok(()) => return Ok(endpoint),
-            Err(Failed::Transport(why)) => first_error = first_error.or(Some(why)),
+            Err(LoginFailure::Transport(why)) => first_error = first_error.or(Some(why)),
             Err(failure) => return Err(failure),
         }
     }
 
     let why = first_error.unwrap_or_default();
-    Err(Failed::Transport(format!(
+    Err(LoginFailure::Transport(format!(
         "TLS fails with the certificates from the config file, the Secrets and the pod: {why}"
     )))
 }

@@ -12,7 +12,7 @@ const REDIS_INSPECTION: &[&[&str]] = &[&["INFO", "server"], &["CONFIG", "GET", "
 const SENTINEL_INSPECTION: &[&[&str]] = &[&["SENTINEL", "MASTERS"], &["INFO", "server"]];
 
 /// Why a connection or a login failed.
-pub(super) enum Failed {
+pub(super) enum LoginFailure {
     /// Waiting may help.
     NotYet(String),
     /// Redis is in protected mode.
@@ -26,7 +26,7 @@ pub(super) enum Failed {
     Broken(TrafficError),
 }
 
-impl From<TrafficError> for Failed {
+impl From<TrafficError> for LoginFailure {
     fn from(error: TrafficError) -> Self {
         Self::Broken(error)
     }
@@ -34,7 +34,7 @@ impl From<TrafficError> for Failed {
 
 /// A login that works.
 #[derive(Clone)]
-pub(super) struct Granted {
+pub(super) struct GrantedLogin {
     pub(super) endpoint: Endpoint,
     /// The prefix of keys that this user may read and write.
     pub(super) prefix: String,
@@ -44,10 +44,13 @@ pub(super) struct Granted {
 }
 
 /// Succeeds if the server answers in RESP, even if only to ask for a password.
-pub(super) async fn reach(client: &Client, endpoint: &Endpoint) -> Result<(), Failed> {
+pub(super) async fn check_transport(
+    client: &Client,
+    endpoint: &Endpoint,
+) -> Result<(), LoginFailure> {
     let reply = client.command_within(endpoint, &["PING"], LIMITS).await?;
     match check_permitted(&reply) {
-        Err(Failed::Rejected(_)) => Ok(()),
+        Err(LoginFailure::Rejected(_)) => Ok(()),
         other => other,
     }
 }
@@ -59,7 +62,7 @@ pub(super) async fn log_in(
     endpoint: Endpoint,
     prefixes: &[&str],
     is_sentinel: bool,
-) -> Result<Granted, Failed> {
+) -> Result<GrantedLogin, LoginFailure> {
     let inspection = if is_sentinel { SENTINEL_INSPECTION } else { REDIS_INSPECTION };
 
     let mut last_rejection = String::new();
@@ -76,14 +79,14 @@ pub(super) async fn log_in(
         match replies.iter().take(required.len()).try_for_each(check_permitted) {
             Ok(()) => {
                 let forbidden = replies.iter().skip(required.len()).map(is_forbidden).collect();
-                return Ok(Granted { endpoint, prefix: prefix.to_owned(), forbidden });
+                return Ok(GrantedLogin { endpoint, prefix: prefix.to_owned(), forbidden });
             }
             // Another prefix may be allowed.
-            Err(Failed::Rejected(why)) if why.starts_with("NOPERM") => last_rejection = why,
+            Err(LoginFailure::Rejected(why)) if why.starts_with("NOPERM") => last_rejection = why,
             Err(failure) => return Err(failure),
         }
     }
-    Err(Failed::Rejected(last_rejection))
+    Err(LoginFailure::Rejected(last_rejection))
 }
 
 fn is_forbidden(reply: &Reply) -> bool {
@@ -91,7 +94,7 @@ fn is_forbidden(reply: &Reply) -> bool {
 }
 
 /// Succeeds if the reply shows that the user may run the command.
-fn check_permitted(reply: &Reply) -> Result<(), Failed> {
+fn check_permitted(reply: &Reply) -> Result<(), LoginFailure> {
     let (Answer::Refused(error) | Answer::Unknown(error)) = &reply.answer else { return Ok(()) };
     let code = error.split(' ').next().unwrap_or_default();
     let is_overloaded =
@@ -99,14 +102,14 @@ fn check_permitted(reply: &Reply) -> Result<(), Failed> {
     let is_about_tls = error.contains("TLS") || error.contains("certificate");
 
     match code {
-        "DENIED" => Err(Failed::Protected),
+        "DENIED" => Err(LoginFailure::Protected),
         // Redis checks the permissions before it gives one of these errors.
         "READONLY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"
         | "MISCONF" | "OOM" => Ok(()),
-        "LOADING" | "BUSY" => Err(Failed::NotYet(error.clone())),
-        _ if is_overloaded => Err(Failed::NotYet(error.clone())),
-        "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Err(Failed::Rejected(error.clone())),
-        _ if was_not_sent(error) && !is_about_tls => Err(Failed::NotYet(error.clone())),
-        _ => Err(Failed::Transport(error.clone())),
+        "LOADING" | "BUSY" => Err(LoginFailure::NotYet(error.clone())),
+        _ if is_overloaded => Err(LoginFailure::NotYet(error.clone())),
+        "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Err(LoginFailure::Rejected(error.clone())),
+        _ if was_not_sent(error) && !is_about_tls => Err(LoginFailure::NotYet(error.clone())),
+        _ => Err(LoginFailure::Transport(error.clone())),
     }
 }

@@ -33,7 +33,7 @@ const ERRORS_AFTER_LOGIN: [&str; 12] = [
 
 /// The access that Redis grants to a client without the right password.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum UnauthenticatedAccess {
     Refused,
     /// The client is logged in but may neither read nor write, like a user meant for probes.
     Restricted,
@@ -43,7 +43,7 @@ pub(crate) enum Admission {
     Unknown(String),
 }
 
-impl Admission {
+impl UnauthenticatedAccess {
     fn from_answer(answer: Answer) -> Self {
         let error = match answer {
             Answer::Value(_) => return Self::UsesKeys,
@@ -66,14 +66,14 @@ impl Admission {
 /// An ACL user that may need no password. The default value stands for a client that does not log
 /// in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stranger {
+pub(crate) struct PasswordlessUser {
     /// `None` for the user `default`.
     pub(crate) user: Option<String>,
     /// A key that the user's first key pattern allows.
     key: Option<String>,
 }
 
-impl Stranger {
+impl PasswordlessUser {
     /// Parses a line of `ACL LIST`. Returns `None` unless the user is `on` and has `nopass`.
     fn from_acl_line(line: &str) -> Option<Self> {
         let words: Vec<&str> = line.split(' ').collect();
@@ -94,7 +94,7 @@ impl Stranger {
         &self,
         client: &Client,
         endpoint: &Endpoint,
-    ) -> Result<Admission, TrafficError> {
+    ) -> Result<UnauthenticatedAccess, TrafficError> {
         // A named user cannot log in without giving some password.
         let password = if self.user.is_some() { Some(WRONG_PASSWORD) } else { None };
         self.try_keys_with(client, endpoint, password).await
@@ -107,7 +107,7 @@ impl Stranger {
         client: &Client,
         endpoint: &Endpoint,
         password: Option<&str>,
-    ) -> Result<Admission, TrafficError> {
+    ) -> Result<UnauthenticatedAccess, TrafficError> {
         let endpoint = Endpoint {
             username: self.user.clone(),
             password: password.map(Secret::from),
@@ -116,16 +116,16 @@ impl Stranger {
         let key = self.key.as_deref().unwrap_or(NOBODYS);
 
         let read = client.command(&endpoint, &["GET", key]).await?;
-        let read_access = Admission::from_answer(read.answer);
+        let read_access = UnauthenticatedAccess::from_answer(read.answer);
         // A pattern without a wildcard names a real key, which must not be overwritten.
         let may_be_real_key = !key.contains(NOBODYS);
-        if read_access != Admission::Restricted || may_be_real_key {
+        if read_access != UnauthenticatedAccess::Restricted || may_be_real_key {
             return Ok(read_access);
         }
 
         // With XX, a write to a missing key changes nothing.
         let write = client.command(&endpoint, &["SET", key, "", "XX"]).await?;
-        Ok(Admission::from_answer(write.answer))
+        Ok(UnauthenticatedAccess::from_answer(write.answer))
     }
 }
 
@@ -140,22 +140,22 @@ fn key_pattern(rule: &str) -> Option<&str> {
 
 /// The passwords and users of one Redis.
 #[derive(Debug)]
-pub(crate) struct Users {
+pub(crate) struct AclUsers {
     pub(crate) has_requirepass: bool,
     /// Whether some user has a password, or may have one.
     pub(crate) has_password: bool,
     /// The users that may need no password. The user `default` comes first.
-    pub(crate) strangers: Vec<Stranger>,
+    pub(crate) passwordless: Vec<PasswordlessUser>,
     /// Whether Redis answered `ACL LIST`. The command may be unknown, disabled or forbidden.
     pub(crate) are_listed: bool,
     /// The reason, if Redis did not answer at all.
-    pub(crate) silence: Option<String>,
+    pub(crate) no_answer: Option<String>,
 }
 
-impl Users {
+impl AclUsers {
     /// Asks Redis for its password and its users. Falls back to its configuration where Redis does
     /// not report them.
-    pub(crate) async fn of(
+    pub(crate) async fn fetch(
         client: &Client,
         endpoint: &Endpoint,
         config: &Config,
@@ -174,11 +174,11 @@ impl Users {
             }
         }
 
-        let mut strangers: Vec<Stranger> =
-            acl_lines.iter().filter_map(|line| Stranger::from_acl_line(line)).collect();
+        let mut strangers: Vec<PasswordlessUser> =
+            acl_lines.iter().filter_map(|line| PasswordlessUser::from_acl_line(line)).collect();
         // Without Redis' own list, the user `default` may be open too.
         if !are_listed && strangers.iter().all(|stranger| stranger.user.is_some()) {
-            strangers.push(Stranger::default());
+            strangers.push(PasswordlessUser::default());
         }
         strangers.sort_by_key(|stranger| stranger.user.is_some());
 
@@ -187,7 +187,13 @@ impl Users {
         let has_acl_password =
             acl_lines.iter().any(|line| line.contains(" #") || line.contains(" >"));
         let has_password = has_requirepass || has_unlisted_password || has_acl_password;
-        Ok(Self { has_requirepass, has_password, strangers, are_listed, silence })
+        Ok(Self {
+            has_requirepass,
+            has_password,
+            passwordless: strangers,
+            are_listed,
+            no_answer: silence,
+        })
     }
 }
 
@@ -220,31 +226,31 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("NOAUTH Authentication required.", Some(Admission::Refused))]
-    #[case("ERR invalid password", Some(Admission::Refused))]
+    #[case("NOAUTH Authentication required.", Some(UnauthenticatedAccess::Refused))]
+    #[case("ERR invalid password", Some(UnauthenticatedAccess::Refused))]
     #[case(
         "NOPERM this user has no permissions to run the 'get' command",
-        Some(Admission::Restricted)
+        Some(UnauthenticatedAccess::Restricted)
     )]
-    #[case("NOPERM No permissions to access a key", Some(Admission::UsesKeys))]
-    #[case("LOADING Redis is loading the dataset in memory", Some(Admission::UsesKeys))]
+    #[case("NOPERM No permissions to access a key", Some(UnauthenticatedAccess::UsesKeys))]
+    #[case("LOADING Redis is loading the dataset in memory", Some(UnauthenticatedAccess::UsesKeys))]
     #[case("ERR max number of clients reached", None)]
     #[case("cannot connect to redis:6379: Connection refused", None)]
     fn only_an_error_about_the_login_is_a_refusal(
         #[case] error: &str,
-        #[case] expected: Option<Admission>,
+        #[case] expected: Option<UnauthenticatedAccess>,
     ) {
         assert_eq!(
-            Admission::from_answer(Answer::Refused(error.into())),
-            expected.unwrap_or_else(|| Admission::Unknown(error.into()))
+            UnauthenticatedAccess::from_answer(Answer::Refused(error.into())),
+            expected.unwrap_or_else(|| UnauthenticatedAccess::Unknown(error.into()))
         );
     }
 
     #[test]
     fn silence_is_no_refusal() {
         assert_eq!(
-            Admission::from_answer(Answer::Unknown("no answer".into())),
-            Admission::Unknown("no answer".into())
+            UnauthenticatedAccess::from_answer(Answer::Unknown("no answer".into())),
+            UnauthenticatedAccess::Unknown("no answer".into())
         );
     }
 }

@@ -3,16 +3,16 @@
 //! This is the first half of an upgrade or a rollback. Throughout the file, `self.plan` holds the
 //! manifests that are running, and `new_plan` holds the ones that replace them.
 
-use super::{Plan, Run, peers};
+use super::{SurvivalPlan, SurvivalRun, peers};
 use crate::{
     base::wait::Poll,
     manifest::{
         Object, ObjectKey, Workload,
-        applications::{Connection, Outdated, changed_configuration, is_reloaded},
+        applications::{AppConnection, Outdated, changed_configuration, is_reloaded},
         json, pointer,
     },
-    survival::{Error, Result, fault, observation::Refused},
-    targets::{Refusal, Target, apply_accepted, strategy_patch},
+    survival::{Result, SurvivalError, fault, observation::RefusedUpdate},
+    targets::{RefusedObject, Target, apply_accepted, strategy_patch},
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +22,9 @@ const JOB_TIMEOUT_MS: u64 = 60_000;
 
 /// The result of applying new manifests.
 #[derive(Default)]
-pub(super) struct Update {
+pub(super) struct ManifestUpdate {
     /// The objects whose change the API server refused.
-    pub(super) refused: Vec<Refused>,
+    pub(super) refused: Vec<RefusedUpdate>,
     /// The Redis and Sentinel workloads whose pods are to be replaced.
     pub(super) replaced: BTreeSet<String>,
     /// The workloads in `replaced` that only the test restarts. In a real upgrade their pods would
@@ -35,7 +35,7 @@ pub(super) struct Update {
     pub(super) with_old_password: Vec<String>,
 }
 
-impl Update {
+impl ManifestUpdate {
     fn has_refused(&self, key: &ObjectKey) -> bool {
         self.refused.iter().any(|refused| refused.object == key.to_string())
     }
@@ -79,10 +79,10 @@ fn upgrade_handling(object: &Object) -> UpgradeHandling {
     }
 }
 
-impl Run {
+impl SurvivalRun {
     /// Applies the new objects, deletes the workloads that the new manifests no longer have, and
     /// restarts the workloads that would miss the change.
-    pub(super) async fn apply(&self, new_plan: &mut Plan) -> Result<Update> {
+    pub(super) async fn apply(&self, new_plan: &mut SurvivalPlan) -> Result<ManifestUpdate> {
         let target = self.target();
         let workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
             .iter()
@@ -98,7 +98,7 @@ impl Run {
 
         let (applied, refusals) = apply_accepted(target, objects).await?;
         new_plan.applied = applied;
-        let mut update = Update::default();
+        let mut update = ManifestUpdate::default();
         for refusal in refusals {
             update.refused.extend(explain_refusal(refusal, &self.plan, new_plan));
         }
@@ -107,7 +107,7 @@ impl Run {
         }
 
         // If an operator runs Redis, it changes the workloads after its custom resource.
-        if let Some(resource) = new_plan.resource() {
+        if let Some(resource) = new_plan.operator_resource() {
             if update.has_refused(&resource) {
                 return Ok(update);
             }
@@ -124,10 +124,10 @@ impl Run {
     /// before. Adds to `update` which workloads get new pods, and why.
     async fn restart_unchanged(
         &self,
-        new_plan: &Plan,
+        new_plan: &SurvivalPlan,
         before: &Templates,
         after: Templates,
-        update: &mut Update,
+        update: &mut ManifestUpdate,
     ) -> Result {
         let redis_workload = &new_plan.redis.server.id.workload;
         let changed_config = changed_configuration(&self.plan.set, &new_plan.set);
@@ -143,7 +143,7 @@ impl Run {
         }
 
         // The pods of an operator are deleted one by one instead.
-        if new_plan.resource().is_some() {
+        if new_plan.operator_resource().is_some() {
             update.restarted = to_restart.iter().map(ToString::to_string).collect();
             return Ok(());
         }
@@ -161,8 +161,9 @@ impl Run {
         if all_keep_running && to_restart.contains(redis_workload) {
             // Before the restart, try the new clients against the Redis with the old settings.
             let is_to_old_redis =
-                |connection: &Connection| connection.outdated == Some(Outdated::Redis);
-            Box::pin(self.try_selected(&new_plan.usage.connections, is_to_old_redis)).await?;
+                |connection: &AppConnection| connection.outdated == Some(Outdated::Redis);
+            Box::pin(self.try_selected_connections(&new_plan.usage.connections, is_to_old_redis))
+                .await?;
         } else {
             update.with_old_password =
                 self.workloads_with_old_password(new_plan, &update.restarted);
@@ -176,7 +177,11 @@ impl Run {
 
     /// If the master's password changes, returns the workloads in `left_running` that have Redis or
     /// Sentinel pods in this deployment.
-    fn workloads_with_old_password(&self, new_plan: &Plan, left_running: &[String]) -> Vec<String> {
+    fn workloads_with_old_password(
+        &self,
+        new_plan: &SurvivalPlan,
+        left_running: &[String],
+    ) -> Vec<String> {
         let old_password = self.plan.redis.password.as_ref().map(|password| &password.value);
         let new_password = new_plan.redis.password.as_ref().map(|password| &password.value);
         let redis_workload = new_plan.redis.server.id.workload.to_string();
@@ -191,7 +196,7 @@ impl Run {
     }
 
     /// Waits until an operator has updated each pod template that differs in the new manifests.
-    async fn await_templates(&self, new_plan: &Plan, before: &Templates) -> Result {
+    async fn await_templates(&self, new_plan: &SurvivalPlan, before: &Templates) -> Result {
         let changed: BTreeSet<ObjectKey> = before
             .keys()
             .filter(|key| pod_spec(&self.plan, key) != pod_spec(new_plan, key))
@@ -207,14 +212,14 @@ impl Run {
             if view.at_ms < until {
                 return Ok(self.awaiting(format!("the operator to update {key}"), until));
             }
-            Err(Error::Untested(format!("the operator did not update {key}")))
+            Err(SurvivalError::Untested(format!("the operator did not update {key}")))
         })
         .await
     }
 
     /// Waits for the Jobs that the update started, because they may change the data. It is called
     /// after the update, so `self.plan` holds the new manifests here.
-    pub(super) async fn await_new_jobs(&self, previous: &Plan) -> Result {
+    pub(super) async fn await_new_jobs(&self, previous: &SurvivalPlan) -> Result {
         self.await_jobs(|job| {
             let is_new = previous.set.get(&job.key()).is_none();
             is_new || upgrade_handling(job) == UpgradeHandling::RunsAgain
@@ -242,7 +247,7 @@ impl Run {
     }
 
     /// Restarts a workload with a rollout. A bare Pod is deleted and created again.
-    async fn restart_for_update(&self, workload: &ObjectKey, new_plan: &Plan) -> Result {
+    async fn restart_for_update(&self, workload: &ObjectKey, new_plan: &SurvivalPlan) -> Result {
         let target = self.target();
         if workload.kind == "Pod"
             && let Some(pod) = new_plan.set.get(workload)
@@ -259,7 +264,7 @@ impl Run {
 }
 
 /// Whether the object is a Job that runs only once, and that the old manifests had too.
-fn has_had_its_only_run(object: &Object, old_plan: &Plan) -> bool {
+fn has_had_its_only_run(object: &Object, old_plan: &SurvivalPlan) -> bool {
     upgrade_handling(object) == UpgradeHandling::RunsOnce
         && old_plan.set.get(&object.key()).is_some()
 }
@@ -276,7 +281,11 @@ async fn delete_earlier_jobs(target: &dyn Target, objects: &[Object]) -> Result 
 
 /// Deletes the quotas and limit ranges that the new manifests no longer have, so that these cannot
 /// refuse the new pods.
-async fn delete_removed_limits(target: &dyn Target, old_plan: &Plan, new_plan: &Plan) -> Result {
+async fn delete_removed_limits(
+    target: &dyn Target,
+    old_plan: &SurvivalPlan,
+    new_plan: &SurvivalPlan,
+) -> Result {
     for object in &old_plan.objects {
         let is_limit = matches!(object.kind(), "ResourceQuota" | "LimitRange");
         if is_limit && new_plan.set.get(&object.key()).is_none() {
@@ -302,7 +311,11 @@ async fn patch_update_strategies(target: &dyn Target, objects: &[Object]) -> Res
 
 /// Deletes the workloads that the new manifests no longer have. An operator's workloads are removed
 /// by deleting their custom resource.
-async fn delete_removed_workloads(target: &dyn Target, old_plan: &Plan, new_plan: &Plan) -> Result {
+async fn delete_removed_workloads(
+    target: &dyn Target,
+    old_plan: &SurvivalPlan,
+    new_plan: &SurvivalPlan,
+) -> Result {
     let resources: BTreeSet<ObjectKey> =
         old_plan.objects.iter().filter_map(Object::made_for).collect();
     for resource in &resources {
@@ -349,7 +362,7 @@ async fn live_templates(target: &dyn Target, workloads: &BTreeSet<ObjectKey>) ->
     Ok(templates)
 }
 
-fn pod_spec<'p>(plan: &'p Plan, workload: &ObjectKey) -> Option<&'p Value> {
+fn pod_spec<'p>(plan: &'p SurvivalPlan, workload: &ObjectKey) -> Option<&'p Value> {
     plan.set.get(workload)?.at("/spec/template/spec")
 }
 
@@ -362,8 +375,12 @@ fn refers_to_any(template: &Value, names: &BTreeSet<String>) -> bool {
 
 /// Describes a refusal of the API server, with the immutable field that changed if there is one.
 /// Returns `None` if the user's change is not the cause.
-fn explain_refusal(refusal: Refusal, old_plan: &Plan, new_plan: &Plan) -> Option<Refused> {
-    let Refusal { key, place, reason } = refusal;
+fn explain_refusal(
+    refusal: RefusedObject,
+    old_plan: &SurvivalPlan,
+    new_plan: &SurvivalPlan,
+) -> Option<RefusedUpdate> {
+    let RefusedObject { key, place, reason } = refusal;
     let old = old_plan.set.get(&key);
     let new = new_plan.set.get(&key)?;
     let is_unchanged = old.is_some_and(|old| old.json == new.json);
@@ -375,11 +392,11 @@ fn explain_refusal(refusal: Refusal, old_plan: &Plan, new_plan: &Plan) -> Option
 
     // The storage classes of the user's cluster may allow what is refused here.
     let may_name_default_class =
-        field.is_some() && old.is_some_and(|old| old.only_gets_a_class(new));
+        field.is_some() && old.is_some_and(|old| old.only_adds_storage_class(new));
     let may_be_resizable =
         reason.contains("must support resize") && !defines_storage_class(new_plan, new);
 
-    Some(Refused {
+    Some(RefusedUpdate {
         object: key.to_string(),
         place: field.as_ref().map_or(place, |field| new.place_of(field)),
         field: field.map(|field| pointer::dotted(&new.json, &field)),
@@ -389,7 +406,7 @@ fn explain_refusal(refusal: Refusal, old_plan: &Plan, new_plan: &Plan) -> Option
 }
 
 /// Whether the user's manifests define the StorageClass that the claim names.
-fn defines_storage_class(plan: &Plan, claim: &Object) -> bool {
+fn defines_storage_class(plan: &SurvivalPlan, claim: &Object) -> bool {
     let name = claim.str_at("/spec/storageClassName");
     let mut classes = plan.set.of_kind("StorageClass");
     classes.any(|class| Some(class.name()) == name && !is_stand_in(class))

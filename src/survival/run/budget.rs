@@ -4,10 +4,10 @@
 //! its share. If its data set exceeds the whole budget, it writes a smaller sample instead, and its
 //! measurements are scaled to the full size.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::survival::{
-    Capacity, Error, Result,
-    capacity::{scale, size},
+    Capacity, Result, SurvivalError,
+    capacity::{format_size, scale},
 };
 use std::sync::OnceLock;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -34,7 +34,7 @@ impl DataBudget {
     /// Waits until `bytes` of the budget are free. They stay reserved until the permit is dropped.
     async fn acquire(&self, bytes: u64) -> Result<SemaphorePermit<'_>> {
         let permit = self.permits.acquire_many(permit_count(bytes)).await;
-        permit.map_err(|error| Error::Undecided(error.to_string()))
+        permit.map_err(|error| SurvivalError::Undecided(error.to_string()))
     }
 }
 
@@ -55,7 +55,7 @@ fn affordable_bytes(full_bytes: u64, cost_per_byte: u64, budget_bytes: u64) -> O
     }
 }
 
-impl Run {
+impl SurvivalRun {
     /// Returns the size of a full data set: `--data-size`, or else 70% of the memory limit, which
     /// leaves room for a fork. It is at most 90% of `maxmemory`, so that no key is evicted. Returns
     /// `None` if none of the three is set.
@@ -70,7 +70,7 @@ impl Run {
 
     /// Waits for a share of the budget, and returns how much to write: `full_bytes`, or a sample.
     /// One byte of data uses `cost_per_byte` of the budget on the master and on each replica.
-    pub(in crate::survival) async fn reserve(
+    pub(in crate::survival) async fn reserve_data_budget(
         &self,
         full_bytes: u64,
         cost_per_byte: u64,
@@ -84,17 +84,17 @@ impl Run {
         let copies = 1 + self.view().replicas_of(&self.master()).count() as u64;
         let total_cost_per_byte = cost_per_byte * copies;
         let Some(bytes) = affordable_bytes(full_bytes, total_cost_per_byte, budget.bytes) else {
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "the data budget of {} is too small for a sample: free memory and disk, or raise \
                  --data-budget",
-                size(budget.bytes)
+                format_size(budget.bytes)
             )));
         };
 
         // Release any earlier share before waiting for the new one.
-        self.share.take();
+        self.budget_share.take();
         let share = self.during(budget.acquire(bytes * total_cost_per_byte)).await?;
-        self.share.replace(Some(share));
+        self.budget_share.replace(Some(share));
 
         let is_sample = bytes < full_bytes;
         self.measure(|capacity| capacity.predicted_for_bytes = is_sample.then_some(full_bytes));

@@ -1,23 +1,23 @@
 //! Runs one client per shard that writes before, during and after the event.
 //!
-//! The clients follow a [`Route`] to the master, such as a Service or the Sentinels. When they
+//! The clients follow a [`LiveRoute`] to the master, such as a Service or the Sentinels. When they
 //! stop, their writes are summarised in the observation, from which outages and losses are
 //! computed.
 
 use super::{
-    Run,
-    route::Route,
-    shards::{Data, LiveShard},
-    writer::Writer,
+    SurvivalRun,
+    route::LiveRoute,
+    shards::{ClientData, LiveShard},
+    writer::ShardWriter,
 };
 use crate::survival::{
-    Error, Result,
-    deadline::Progress,
+    Result, SurvivalError,
+    deadline::WaitProgress,
     deployment::LIMITS,
-    observation::{WriteOutcome, Writes},
+    observation::{WriteOutcome, WriteStreak},
     outage::WAIT_MS,
     traffic::{self, Endpoint, Fate, Ledger, Workload, Write},
-    view::{Member, Problem, ProblemKind, View},
+    view::{HealthProblem, HealthView, Member, ProblemKind},
 };
 use futures::future::try_join_all;
 use std::{
@@ -33,7 +33,7 @@ const EVENT_RATE: f64 = 50.0;
 /// Writes per second of the clients that a scenario starts, over four connections.
 const SCENARIO_RATE: f64 = 200.0;
 
-impl Run {
+impl SurvivalRun {
     /// Starts the clients, unless they run already. If they cannot write the way the application
     /// would, that is recorded and they connect directly to the pods.
     pub(crate) async fn start_clients(&self) -> Result {
@@ -44,30 +44,33 @@ impl Run {
         let preferred = self.choose_route(&self.view()).await?;
         self.observation.borrow_mut().route = preferred.recorded();
 
-        for route in [preferred, Route::Pods] {
+        for route in [preferred, LiveRoute::Pods] {
             // The next poll starts the clients on this route.
             self.route.replace(Some(route));
-            let mut progress = Progress::since(&self.view(), self.deployment.now_ms());
+            let mut progress = WaitProgress::since(&self.view(), self.deployment.now_ms());
             let problems = self.settle(&mut progress, 0, |_| false).await?.problems;
             if problems.is_empty() {
                 return Ok(());
             }
             self.observation.borrow_mut().before.problems.extend(problems);
         }
-        Err(Error::Undecided(format!("clients cannot write before the event: {}", self.view())))
+        Err(SurvivalError::Undecided(format!(
+            "clients cannot write before the event: {}",
+            self.view()
+        )))
     }
 
     /// Replaces the clients with ones that write this kind of data until their writes are read
     /// back.
-    pub(crate) async fn keep_writing(&self, data: Data) -> Result {
+    pub(crate) async fn keep_writing(&self, data: ClientData) -> Result {
         self.stop_clients().await?;
-        self.chosen.set(Some(data));
+        self.scenario_data.set(Some(data));
         self.start_clients().await
     }
 
     /// Whether a step of the scenario has started clients. Those of an event do not count.
     pub(crate) fn has_own_clients(&self) -> bool {
-        self.chosen.get().is_some()
+        self.scenario_data.get().is_some()
     }
 
     /// Returns the live write counts of the first shard's client, or `None` if it is not running.
@@ -80,12 +83,12 @@ impl Run {
     /// Stops the clients, and stores their writes with each shard.
     pub(crate) async fn stop_clients(&self) -> Result {
         self.route.take();
-        let writers: Vec<Writer> =
+        let writers: Vec<ShardWriter> =
             self.shards.borrow_mut().iter_mut().map(|shard| mem::take(&mut shard.writer)).collect();
-        let ledgers = try_join_all(writers.into_iter().map(Writer::stop)).await?;
+        let ledgers = try_join_all(writers.into_iter().map(ShardWriter::stop)).await?;
 
         for (shard, ledger) in self.shards.borrow_mut().iter_mut().zip(ledgers) {
-            shard.during.extend(ledger);
+            shard.writes_during.extend(ledger);
         }
         self.record_writes();
         Ok(())
@@ -96,9 +99,9 @@ impl Run {
     pub(crate) fn ledger(&self, with_clients: bool) -> Ledger {
         let mut merged = Ledger::default();
         for shard in self.shards.borrow().iter() {
-            merged.extend(shard.before.clone());
+            merged.extend(shard.writes_before.clone());
             if with_clients {
-                merged.extend(shard.during.clone());
+                merged.extend(shard.writes_during.clone());
             }
         }
         merged.writes.sort_by_key(|write| write.sent_unix_ns);
@@ -106,7 +109,7 @@ impl Run {
     }
 
     /// Starts a new client for each shard whose route leads to a new address in this view.
-    pub(super) async fn point_clients(&self, view: &View) -> Result {
+    pub(super) async fn redirect_clients(&self, view: &HealthView) -> Result {
         let shard_count = self.shards.borrow().len();
         for index in 0..shard_count {
             note_latest_write(&mut self.shards.borrow_mut()[index].writer, view.at_ms);
@@ -121,11 +124,15 @@ impl Run {
 
     /// Returns the shard's address in this view, or `None` if its client should keep the address
     /// that it has.
-    fn new_client_endpoint(&self, shard_index: usize, view: &View) -> Result<Option<Endpoint>> {
+    fn new_client_endpoint(
+        &self,
+        shard_index: usize,
+        view: &HealthView,
+    ) -> Result<Option<Endpoint>> {
         let shards = self.shards.borrow();
         let shard = &shards[shard_index];
         let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
-        let address = self.address(shard, view)?;
+        let address = self.next_client_endpoint(shard, view)?;
         Ok(address.filter(|endpoint| Some(endpoint) != current))
     }
 
@@ -137,10 +144,10 @@ impl Run {
 
         let shards = self.shards.borrow();
         let shard = &shards[shard_index];
-        match self.chosen.get() {
+        match self.scenario_data.get() {
             Some(data) => data.workload(shard, &infix).per_second(SCENARIO_RATE),
             None => {
-                let keys = Data::KEYS.workload(shard, &infix);
+                let keys = ClientData::KEYS.workload(shard, &infix);
                 Workload { writers: 1, limits: LIMITS, ..keys }.per_second(EVENT_RATE)
             }
         }
@@ -148,14 +155,14 @@ impl Run {
 
     /// Returns a problem for the first client whose latest write since `since_ms` was not
     /// acknowledged by its shard's master.
-    pub(super) fn client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
+    pub(super) fn client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
         let route = self.route.borrow().as_ref()?.recorded();
         let masters = self.masters(view);
 
         for (shard, master) in self.shards.borrow().iter().zip(masters) {
             if let Some(error) = write_error(shard, master.as_ref(), since_ms) {
                 let text = format!("clients cannot write through {route}: {error}");
-                return Some(Problem::of(ProblemKind::ClientsFail, &shard.master, text));
+                return Some(HealthProblem::new(ProblemKind::ClientsFail, &shard.master, text));
             }
         }
         None
@@ -167,7 +174,9 @@ impl Run {
         let shards = self.shards.borrow();
         for (recorded, live) in observation.shards.iter_mut().zip(shards.iter()) {
             recorded.writes =
-                summarise(&live.during.writes, &live.lost, |unix_ns| self.at_ms(unix_ns));
+                summarise(&live.writes_during.writes, &live.lost_unix_ns, |unix_ns| {
+                    self.at_ms(unix_ns)
+                });
         }
     }
 
@@ -180,11 +189,11 @@ impl Run {
 }
 
 /// If the client has made a write since the last poll, stores it with the time of this poll.
-fn note_latest_write(writer: &mut Writer, at_ms: u64) {
+fn note_latest_write(writer: &mut ShardWriter, at_ms: u64) {
     let latest = writer.current.as_ref().and_then(|(_, writing)| writing.last());
-    let noted = writer.seen.as_ref().map(|(_, write)| write);
+    let noted = writer.last_seen.as_ref().map(|(_, write)| write);
     if latest.as_ref() != noted {
-        writer.seen = latest.map(|write| (at_ms, write));
+        writer.last_seen = latest.map(|write| (at_ms, write));
     }
 }
 
@@ -195,7 +204,7 @@ fn write_error<'s>(
     master: Option<&Member>,
     since_ms: u64,
 ) -> Option<&'s str> {
-    let write = match &shard.writer.seen {
+    let write = match &shard.writer.last_seen {
         Some((seen_ms, write)) if *seen_ms >= since_ms => write,
         _ => return Some("no answer"),
     };
@@ -216,14 +225,18 @@ fn may_have_answered(member: &Member, write: &Write) -> bool {
 ///
 /// `lost` holds the answer times of the acknowledged writes that were missing at the end. An answer
 /// such as NOGROUP is neither a write nor a failure: only the wait for it counts.
-fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64) -> Vec<Writes> {
+fn summarise(
+    writes: &[Write],
+    lost: &BTreeSet<u64>,
+    to_ms: impl Fn(u64) -> u64,
+) -> Vec<WriteStreak> {
     let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent.
     writes.sort_by_key(
         |write| if write.is_missed() { write.sent_unix_ns } else { write.answered_unix_ns },
     );
 
-    let mut groups: Vec<Writes> = Vec::new();
+    let mut groups: Vec<WriteStreak> = Vec::new();
     let mut last_acknowledged_ms: u64 = 0;
     // When the first of the directly preceding requests with an answer such as NOGROUP was sent.
     let mut skipped_since_ms: Option<u64> = None;
@@ -258,7 +271,7 @@ fn group_of_one(
     answered_ms: u64,
     waits: Vec<Range<u64>>,
     lost: &BTreeSet<u64>,
-) -> Writes {
+) -> WriteStreak {
     let outcome = match &write.fate {
         Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => WriteOutcome::Lost,
         Fate::Acknowledged => WriteOutcome::Acknowledged,
@@ -266,12 +279,12 @@ fn group_of_one(
     };
     let server =
         if write.is_acknowledged() { write.run_id.as_deref().map(str::to_owned) } else { None };
-    Writes { from_ms: answered_ms, until_ms: answered_ms, count: 1, outcome, server, waits }
+    WriteStreak { from_ms: answered_ms, until_ms: answered_ms, count: 1, outcome, server, waits }
 }
 
 /// Merges `next` into the last group if both have the same server and the same kind of outcome.
 /// Otherwise `next` starts a new group.
-fn append_or_merge(groups: &mut Vec<Writes>, next: Writes) {
+fn append_or_merge(groups: &mut Vec<WriteStreak>, next: WriteStreak) {
     if let Some(last) = groups.last_mut()
         && last.server == next.server
         && mem::discriminant(&last.outcome) == mem::discriminant(&next.outcome)

@@ -5,18 +5,18 @@
 //! `redis-cli --cluster create`. A set-up that gave up before all nodes were up is run again.
 
 use super::{
-    Run,
-    setup::{self, Attempts, FailedSetup},
+    SurvivalRun,
+    setup::{self, FailedSetup, SetupAttempts},
 };
 use crate::{
     base::wait::Poll,
     manifest::{Object, ObjectKey, roles::Volume},
     survival::{
-        Error, Result,
-        observation::{EarlyStart, Log, Settling},
+        Result, SurvivalError,
+        observation::{ContainerLog, EarlyStart, SettledState},
         topology::SLOTS,
         traffic::Answer,
-        view::{Member, Redis, View},
+        view::{HealthView, Member, RedisStatus},
     },
 };
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ const MIN_NODES_WITH_REPLICAS: usize = 6;
 
 /// How a cluster was formed.
 #[derive(Clone, Debug)]
-pub(super) enum Forming {
+pub(super) enum ClusterOrigin {
     /// The manifests formed it. Lists the set-ups that had to run again once the nodes were up.
     ByManifests(Vec<EarlyStart>),
     /// The test formed it. Holds the set-up that failed to do so, if there is one.
@@ -39,7 +39,7 @@ pub(super) enum Forming {
 }
 
 /// Returns the number of slots for which this node knows a master.
-fn known_slots(redis: &Redis) -> usize {
+fn known_slots(redis: &RedisStatus) -> usize {
     let ranges = redis.cluster.iter().flat_map(|node| &node.slots);
     ranges.map(|(first, last)| usize::from(last - first) + 1).sum()
 }
@@ -58,22 +58,22 @@ fn is_formed(nodes: &[Member]) -> bool {
 }
 
 /// Whether the node is a replica, or a master with slots.
-fn has_role(redis: &Redis) -> bool {
+fn has_role(redis: &RedisStatus) -> bool {
     redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty())
 }
 
 /// Whether `member` lists the node with this id in its `CLUSTER NODES`.
-fn knows_node(view: &View, member: &Member, node_id: &str) -> bool {
+fn knows_node(view: &HealthView, member: &Member, node_id: &str) -> bool {
     view.redis()
         .filter(|(current, _)| current.uid == member.uid)
         .flat_map(|(_, redis)| &redis.cluster)
         .any(|node| node.id == node_id)
 }
 
-impl Run {
+impl SurvivalRun {
     /// Makes sure that the cluster is formed, and records how. Returns `false`, and does nothing,
     /// if the Redis under test is not in cluster mode.
-    pub(super) async fn form_cluster(&self, started: &Settling) -> Result<bool> {
+    pub(super) async fn form_cluster(&self, started: &SettledState) -> Result<bool> {
         let nodes = self.cluster_nodes(&started.view);
         if !nodes.iter().any(|node| self.deployment.servers[0].runs(node)) {
             return Ok(false);
@@ -92,8 +92,8 @@ impl Run {
 
         let mut observation = self.observation.borrow_mut();
         match forming {
-            Forming::ByManifests(early_starts) => observation.early_starts = early_starts,
-            Forming::ByRun(failed) => {
+            ClusterOrigin::ByManifests(early_starts) => observation.early_starts = early_starts,
+            ClusterOrigin::ByRun(failed) => {
                 observation.formed_cluster = true;
                 observation.failed_job_exit = failed.as_ref().and_then(|setup| setup.exit_code);
                 observation.failed_job = failed.map(|setup| (setup.name, setup.log));
@@ -104,7 +104,7 @@ impl Run {
 
     /// If `docker compose down` has removed the data of a cluster's nodes, runs the set-up again,
     /// as `docker compose up` does. `before` is the view from before `down`.
-    pub(in crate::survival) async fn form_again_after_down(&self, before: &View) -> Result {
+    pub(in crate::survival) async fn form_again_after_down(&self, before: &HealthView) -> Result {
         let old_nodes = self.cluster_nodes(before);
         let keeps_data = matches!(self.plan.redis.data.volume, Volume::Claim { .. });
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
@@ -141,7 +141,7 @@ impl Run {
     }
 
     /// Returns the members that are in cluster mode and belong to the cluster under test.
-    fn cluster_nodes(&self, view: &View) -> Vec<Member> {
+    fn cluster_nodes(&self, view: &HealthView) -> Vec<Member> {
         // A workload that is too small for a cluster is one part of a cluster of several workloads.
         let (_, _, pod_count) = &self.expected.pods[0];
         let spans_workloads = *pod_count < MIN_MASTERS;
@@ -157,7 +157,7 @@ impl Run {
     }
 
     /// Gives the manifests their chance to form the cluster. If they assign no slot, forms it.
-    async fn await_or_form(&self) -> Result<Forming> {
+    async fn await_or_form(&self) -> Result<ClusterOrigin> {
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
         let pods_may_form = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
         setups.retain(|setup| self.plan.can_run(setup));
@@ -174,7 +174,7 @@ impl Run {
 
         let nodes = self.cluster_nodes(&self.poll().await?);
         if has_slots(&nodes) {
-            return Ok(Forming::ByManifests(early_starts));
+            return Ok(ClusterOrigin::ByManifests(early_starts));
         }
 
         let failed = self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
@@ -188,7 +188,7 @@ impl Run {
             Ok(self.awaiting("the cluster nodes to meet", until))
         })
         .await?;
-        Ok(Forming::ByRun(failed))
+        Ok(ClusterOrigin::ByRun(failed))
     }
 
     /// Waits until the cluster is formed, or until each set-up has failed while all nodes were up.
@@ -214,7 +214,7 @@ impl Run {
         let key = setup.key();
         let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
 
-        self.remove(&key).await?;
+        self.delete_object(&key).await?;
         self.await_no_pods(&key).await?;
         self.target().apply(std::slice::from_ref(setup)).await?;
         Ok(self.early_start(&key, log))
@@ -223,7 +223,7 @@ impl Run {
     /// Returns the failure of the first set-up that has been started, or `None` if none has.
     async fn first_failure(&self, setups: &[&Object]) -> Result<Option<FailedSetup>> {
         for setup in setups {
-            if let Some(attempts) = Attempts::of(self.target(), setup).await? {
+            if let Some(attempts) = SetupAttempts::fetch(self.target(), setup).await? {
                 return Ok(Some(attempts.failure(self.target(), setup).await));
             }
         }
@@ -235,7 +235,11 @@ impl Run {
     fn failure_in_server_pods(&self) -> Option<FailedSetup> {
         let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles)
             .filter(|workload| self.plan.can_run(workload))?;
-        Some(FailedSetup { name: workload.name().to_owned(), log: Log::default(), exit_code: None })
+        Some(FailedSetup {
+            name: workload.name().to_owned(),
+            log: ContainerLog::default(),
+            exit_code: None,
+        })
     }
 
     /// Forms a cluster from these nodes, as `redis-cli --cluster create` does.
@@ -290,7 +294,7 @@ impl Run {
     async fn attach_cluster_replicas(&self, masters: &[Member], replicas: &[Member]) -> Result {
         let until = self.deployment.now_ms() + self.timeouts.slack;
         for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
-            let master_node = master.redis().and_then(Redis::myself);
+            let master_node = master.redis().and_then(RedisStatus::myself);
             let master_id = master_node.map(|node| node.id.clone()).unwrap_or_default();
 
             // Nodes that cannot meet are reported as a split cluster.
@@ -322,7 +326,7 @@ impl Run {
         let reply = self.deployment.client.command(&endpoint, &words).await?;
         match reply.answer {
             Answer::Value(_) => Ok(()),
-            Answer::Refused(why) | Answer::Unknown(why) => Err(Error::Untested(format!(
+            Answer::Refused(why) | Answer::Unknown(why) => Err(SurvivalError::Untested(format!(
                 "the manifests form no cluster, and CLUSTER {name} fails on {}: {why}",
                 node.pod
             ))),
@@ -332,7 +336,7 @@ impl Run {
 
 /// The state of one wait for the set-ups to form the cluster.
 struct SetupWatch<'w, 's> {
-    run: &'w Run,
+    run: &'w SurvivalRun,
     setups: &'w [&'s Object],
     /// Whether the Redis pods may form the cluster themselves, without a set-up.
     pods_may_form: bool,
@@ -346,7 +350,7 @@ struct SetupWatch<'w, 's> {
 impl<'s> SetupWatch<'_, 's> {
     /// Returns `Ready` when nothing works on the cluster any more, or at the deadline. The result
     /// lists the set-ups that gave up too early.
-    async fn poll(&mut self, view: &View) -> Result<Poll<Vec<&'s Object>>> {
+    async fn poll(&mut self, view: &HealthView) -> Result<Poll<Vec<&'s Object>>> {
         let run = self.run;
         let nodes = run.cluster_nodes(view);
         // The replicas follow within seconds, even if the set-up keeps running.
@@ -357,7 +361,7 @@ impl<'s> SetupWatch<'_, 's> {
         let mut is_forming = self.pods_may_form && !is_formed(&nodes);
         let mut too_early = Vec::new();
         for &setup in self.setups {
-            let Some(attempts) = Attempts::of(run.target(), setup).await? else { continue };
+            let Some(attempts) = SetupAttempts::fetch(run.target(), setup).await? else { continue };
             let early_attempts = self.early_attempts.entry(setup.key()).or_insert(attempts.begun);
             if view.at_ms <= self.reachable_from_ms {
                 *early_attempts = attempts.begun;

@@ -1,6 +1,6 @@
 //! Reads how often Redis has run and refused each command, from `INFO commandstats`.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::survival::Result;
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ fn field_value(fields: &str, prefix: &str) -> u64 {
     fields.split(',').find_map(|field| field.strip_prefix(prefix)?.parse::<u64>().ok()).unwrap_or(0)
 }
 
-impl Run {
+impl SurvivalRun {
     /// Reads the current counts. Returns `None` if a fault keeps a Redis down, or if a Redis does
     /// not answer `INFO`.
     pub(crate) async fn command_stats(&self) -> Result<Option<CommandStats>> {

@@ -3,18 +3,18 @@
 //! No application is started. A test client uses the address and the login of each connection
 //! instead. Where network policies apply, that client runs in a pod with the application's labels.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     base::{wait, wait::Poll},
     manifest::{
         ObjectKey,
-        applications::{Connection, Dial, FaultKind, Login, Outdated, Via},
+        applications::{AppConnection, ClientLogin, ConnectionFaultKind, Dial, Outdated, Via},
     },
     survival::{
         Result,
-        observation::{Attempt, Reach},
+        observation::{ConnectionAttempt, ConnectionOutcome},
         traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
-        view::View,
+        view::HealthView,
     },
     targets::{Capability, ContainerRef, TargetError},
 };
@@ -49,7 +49,7 @@ struct LabelledClient {
 struct SelectedConnection<'c> {
     /// The position in the list of all connections.
     index: usize,
-    connection: &'c Connection,
+    connection: &'c AppConnection,
     plan: DialPlan<'c>,
 }
 
@@ -65,61 +65,61 @@ enum DialPlan<'c> {
 
 /// The result of trying a connection.
 struct DialOutcome {
-    reach: Reach,
+    reach: ConnectionOutcome,
     /// The error, or why the connection was not tried.
     reason: Option<String>,
 }
 
 impl DialOutcome {
-    fn new(reach: Reach) -> Self {
+    fn new(reach: ConnectionOutcome) -> Self {
         Self { reach, reason: None }
     }
 
     fn not_tried(reason: &str) -> Self {
-        Self { reach: Reach::NotTried, reason: Some(reason.to_owned()) }
+        Self { reach: ConnectionOutcome::NotTried, reason: Some(reason.to_owned()) }
     }
 
     fn from_answer(answer: &Answer) -> Self {
         let (Answer::Refused(error) | Answer::Unknown(error)) = answer else {
-            return Self::new(Reach::Works);
+            return Self::new(ConnectionOutcome::Works);
         };
         let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
         let is_logged_in = ERRORS_AFTER_LOGIN.iter().any(|code| error.starts_with(code));
         let is_unanswered = was_not_sent(error) || matches!(answer, Answer::Unknown(_));
 
         let reach = if mentions(&["without any password configured", "no password is set"]) {
-            Reach::NeedlessPassword
+            ConnectionOutcome::NeedlessPassword
         } else if mentions(&["NOAUTH", "WRONGPASS", "invalid password"]) {
-            Reach::LoginRefused
+            ConnectionOutcome::LoginRefused
         } else if error.starts_with("READONLY") {
-            Reach::ReadOnly
+            ConnectionOutcome::ReadOnly
         } else if is_logged_in && !error.contains("'select'") {
             // Only the test's own write failed. A refused `SELECT` would affect the application.
-            return Self::new(Reach::Works);
+            return Self::new(ConnectionOutcome::Works);
         } else if is_unresolved(error) {
-            Reach::Unresolved
+            ConnectionOutcome::Unresolved
         } else if is_unanswered || error.starts_with("LOADING") {
-            Reach::Unreachable
+            ConnectionOutcome::Unreachable
         } else {
-            Reach::Refused
+            ConnectionOutcome::Refused
         };
         Self { reach, reason: Some(error.clone()) }
     }
 }
 
-impl Run {
+impl SurvivalRun {
     /// Records an attempt for each connection that has not failed yet. Leaves out the connections
     /// to a Redis with old settings, which exist only during an upgrade.
     pub(crate) async fn try_connections(&self) -> Result {
-        let is_selected = |connection: &Connection| connection.outdated != Some(Outdated::Redis);
-        self.try_selected(&self.plan.usage.connections, is_selected).await
+        let is_selected = |connection: &AppConnection| connection.outdated != Some(Outdated::Redis);
+        self.try_selected_connections(&self.plan.usage.connections, is_selected).await
     }
 
     /// Records an attempt for each selected connection that has not failed yet.
-    pub(super) async fn try_selected(
+    pub(super) async fn try_selected_connections(
         &self,
-        connections: &[Connection],
-        is_selected: fn(&Connection) -> bool,
+        connections: &[AppConnection],
+        is_selected: fn(&AppConnection) -> bool,
     ) -> Result {
         let selected = self.select_connections(connections, is_selected).await?;
 
@@ -135,7 +135,8 @@ impl Run {
             let outcome = self.connection_outcome(selected, &clients, began_ms).await?;
             Result::Ok(self.redacted_attempt(selected, outcome, after_event))
         });
-        let attempts: Vec<Attempt> = attempts.buffered(MAX_CONCURRENT).try_collect().await?;
+        let attempts: Vec<ConnectionAttempt> =
+            attempts.buffered(MAX_CONCURRENT).try_collect().await?;
         self.observation.borrow_mut().connections.extend(attempts);
 
         for client in clients.values() {
@@ -148,8 +149,8 @@ impl Run {
     /// failed before, and those that lead to another deployment.
     async fn select_connections<'c>(
         &self,
-        connections: &'c [Connection],
-        is_selected: fn(&Connection) -> bool,
+        connections: &'c [AppConnection],
+        is_selected: fn(&AppConnection) -> bool,
     ) -> Result<Vec<SelectedConnection<'c>>> {
         let failed_indexes: Vec<usize> = self
             .observation
@@ -219,7 +220,11 @@ impl Run {
     }
 
     /// Returns why the deployment or the target allows no meaningful attempt, if that is so.
-    async fn obstacle_to_dial(&self, dial: &Dial, view: &View) -> Result<Option<&'static str>> {
+    async fn obstacle_to_dial(
+        &self,
+        dial: &Dial,
+        view: &HealthView,
+    ) -> Result<Option<&'static str>> {
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
         if self.has_recorded_problems() || has_blocked_sidecar {
@@ -257,7 +262,7 @@ impl Run {
         selected: &[SelectedConnection<'_>],
     ) -> Result<BTreeMap<PolicyClass, LabelledClient>> {
         // Any connection of a class can supply the labels for its pod.
-        let mut representatives: BTreeMap<PolicyClass, &Connection> = BTreeMap::new();
+        let mut representatives: BTreeMap<PolicyClass, &AppConnection> = BTreeMap::new();
         for SelectedConnection { connection, plan, .. } in selected {
             if let DialPlan::Try { dial, .. } = plan
                 && let Some(class) = &dial.pod
@@ -278,7 +283,7 @@ impl Run {
     /// unique.
     async fn start_labelled_client(
         &self,
-        connection: &Connection,
+        connection: &AppConnection,
         number: usize,
     ) -> Result<LabelledClient> {
         let mut container = ContainerRef::of_client(&connection.workload.namespace);
@@ -307,10 +312,12 @@ impl Run {
                 };
                 self.try_connection(client, connection, dial, endpoints, began_ms).await
             }
-            _ if connection.is_external => Ok(DialOutcome::new(Reach::External)),
+            _ if connection.is_external => Ok(DialOutcome::new(ConnectionOutcome::External)),
             DialPlan::Impossible(reason) => Ok(DialOutcome::not_tried(reason)),
-            DialPlan::NoDial if connection.fault.is_some() => Ok(DialOutcome::new(Reach::Faulty)),
-            DialPlan::NoDial => Ok(DialOutcome::new(Reach::NotTried)),
+            DialPlan::NoDial if connection.fault.is_some() => {
+                Ok(DialOutcome::new(ConnectionOutcome::Faulty))
+            }
+            DialPlan::NoDial => Ok(DialOutcome::new(ConnectionOutcome::NotTried)),
         }
     }
 
@@ -320,16 +327,16 @@ impl Run {
         selected: &SelectedConnection<'_>,
         outcome: DialOutcome,
         after_event: bool,
-    ) -> Attempt {
+    ) -> ConnectionAttempt {
         let connection = selected.connection;
         let redactor = &self.plan.redactor;
         let reason = outcome.reason.or_else(|| connection.unknown.clone());
-        Attempt {
+        ConnectionAttempt {
             connection: selected.index,
             clients: connection.clients.clone(),
             setting: connection.setting.clone(),
             address: redactor.text(&connection.address),
-            is_of_setup: connection.is_of_setup,
+            is_of_setup: connection.is_cluster_setup,
             after_event,
             result: outcome.reach,
             reason: reason.map(|reason| redactor.text(&reason)),
@@ -341,14 +348,17 @@ impl Run {
     async fn try_connection(
         &self,
         client: &Client,
-        connection: &Connection,
+        connection: &AppConnection,
         dial: &Dial,
         endpoints: &[Endpoint],
         began_ms: u64,
     ) -> Result<DialOutcome> {
         // The failure that the manifests predict even without an event.
-        let predicted =
-            connection.fault.as_ref().map(|fault| fault.kind).filter(|kind| !kind.needs_event());
+        let predicted = connection
+            .fault
+            .as_ref()
+            .map(|fault| fault.kind)
+            .filter(|kind| !kind.needs_restart_or_failover());
 
         let outcome = wait::poll(RETRY_INTERVAL, async || {
             let outcome = self.try_endpoints(client, dial, endpoints).await?;
@@ -356,7 +366,7 @@ impl Run {
             if self.deployment.now_ms() >= until {
                 return Result::Ok(Poll::Ready(outcome));
             }
-            Ok(self.awaiting(format!("{} to connect", connection.client()), until))
+            Ok(self.awaiting(format!("{} to connect", connection.describe_clients()), until))
         })
         .await?;
 
@@ -368,13 +378,20 @@ impl Run {
 
     /// Returns for how long after the start of the attempts a connection with this result is
     /// retried.
-    fn retry_window_ms(&self, reach: Reach, predicted: Option<FaultKind>, dial: &Dial) -> u64 {
+    fn retry_window_ms(
+        &self,
+        reach: ConnectionOutcome,
+        predicted: Option<ConnectionFaultKind>,
+        dial: &Dial,
+    ) -> u64 {
         match reach {
-            Reach::Works if predicted == Some(FaultKind::Blocked) => SETTLING_MS,
-            Reach::Works | Reach::NeedlessPassword => 0,
+            ConnectionOutcome::Works if predicted == Some(ConnectionFaultKind::Blocked) => {
+                SETTLING_MS
+            }
+            ConnectionOutcome::Works | ConnectionOutcome::NeedlessPassword => 0,
             _ if predicted.is_some() => 0,
-            Reach::LoginRefused => SETTLING_MS,
-            Reach::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
+            ConnectionOutcome::LoginRefused => SETTLING_MS,
+            ConnectionOutcome::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
             _ => self.timeouts.slack + self.timeouts.probes,
         }
     }
@@ -382,19 +399,21 @@ impl Run {
     /// Returns a reason if the failure may be due to the test, and not to the manifests.
     fn inconclusive_reason(
         &self,
-        reach: Reach,
-        predicted: Option<FaultKind>,
+        reach: ConnectionOutcome,
+        predicted: Option<ConnectionFaultKind>,
         dial: &Dial,
     ) -> Option<&'static str> {
         let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
         match reach {
-            Reach::LoginRefused | Reach::NeedlessPassword if dial.login == Login::Ours => {
+            ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
+                if dial.login == ClientLogin::Ours =>
+            {
                 Some("the login of the test does not work there")
             }
-            Reach::LoginRefused if lacks_job && predicted.is_none() => {
+            ConnectionOutcome::LoginRefused if lacks_job && predicted.is_none() => {
                 Some("a Job that may create its user cannot run here")
             }
-            Reach::Unresolved if dial.pod.is_some() && predicted.is_none() => {
+            ConnectionOutcome::Unresolved if dial.pod.is_some() && predicted.is_none() => {
                 Some("its policies do not let it reach the DNS server of this target")
             }
             _ => None,
@@ -419,13 +438,13 @@ impl Run {
         let mut first_failure = None;
         for endpoint in endpoints {
             let outcome = sample_endpoint(client, endpoint, &key, samples).await?;
-            let is_reader_at_replica = outcome.reach == Reach::ReadOnly && !dial.writes;
-            if outcome.reach == Reach::Works || is_reader_at_replica {
-                return Ok(DialOutcome::new(Reach::Works));
+            let is_reader_at_replica = outcome.reach == ConnectionOutcome::ReadOnly && !dial.writes;
+            if outcome.reach == ConnectionOutcome::Works || is_reader_at_replica {
+                return Ok(DialOutcome::new(ConnectionOutcome::Works));
             }
             first_failure.get_or_insert(outcome);
         }
-        Ok(first_failure.unwrap_or(DialOutcome::new(Reach::NotTried)))
+        Ok(first_failure.unwrap_or(DialOutcome::new(ConnectionOutcome::NotTried)))
     }
 }
 
@@ -440,24 +459,24 @@ async fn sample_endpoint(
         // With XX, a write to a missing key changes nothing.
         let reply = client.command_within(endpoint, &["SET", key, "", "XX"], LIMITS).await?;
         let outcome = DialOutcome::from_answer(&reply.answer);
-        if outcome.reach != Reach::Works {
+        if outcome.reach != ConnectionOutcome::Works {
             return Ok(outcome);
         }
     }
-    Ok(DialOutcome::new(Reach::Works))
+    Ok(DialOutcome::new(ConnectionOutcome::Works))
 }
 
 fn logs_in_as_named_user(plan: &DialPlan<'_>) -> bool {
     let DialPlan::Try { dial, .. } = plan else { return false };
-    matches!(dial.login, Login::Given { user: Some(_), .. })
+    matches!(dial.login, ClientLogin::Given { user: Some(_), .. })
 }
 
 /// Replaces the test's own user and password in the endpoint with those of the application.
-fn with_login(endpoint: Endpoint, login: &Login) -> Endpoint {
+fn with_login(endpoint: Endpoint, login: &ClientLogin) -> Endpoint {
     match login {
-        Login::Ours => endpoint,
-        Login::Anonymous => Endpoint { username: None, password: None, ..endpoint },
-        Login::Given { user, password } => Endpoint {
+        ClientLogin::Ours => endpoint,
+        ClientLogin::Anonymous => Endpoint { username: None, password: None, ..endpoint },
+        ClientLogin::Given { user, password } => Endpoint {
             username: user.clone(),
             password: Some(password.as_str().into()),
             ..endpoint

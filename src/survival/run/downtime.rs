@@ -1,10 +1,10 @@
 //! Two faults that are hard on clients: Redis is down for a while, or restarts without its data.
 
-use super::{FaultKind, Run};
+use super::{RedisFaultKind, SurvivalRun};
 use crate::{
     manifest::ObjectKey,
     survival::{
-        Error, Result, fault,
+        Result, SurvivalError, fault,
         fault::{Deletion, FaultError},
         view::Member,
     },
@@ -21,16 +21,17 @@ const RETENTION_POLICY: &str = "persistentVolumeClaimRetentionPolicy";
 /// A shell script whose arguments are the data directory and the names of the data files.
 const REMOVE_SCRIPT: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
-impl Run {
+impl SurvivalRun {
     /// Removes all Redis and Sentinel pods, and brings them back after `time`. A Service without
     /// pods refuses connections.
     pub(crate) async fn stop_for(&self, time: Duration) -> Result {
         let workloads: BTreeSet<&ObjectKey> =
             self.deployment.servers.iter().map(|server| &server.role.id.workload).collect();
-        let unscalable =
-            workloads.iter().find(|key| key.kind == "DaemonSet" || self.plan.resource().is_some());
+        let unscalable = workloads
+            .iter()
+            .find(|key| key.kind == "DaemonSet" || self.plan.operator_resource().is_some());
         if let Some(key) = unscalable {
-            return Err(Error::Untested(format!("{key} cannot be scaled to zero")));
+            return Err(SurvivalError::Untested(format!("{key} cannot be scaled to zero")));
         }
         let (bare_pods, controllers): (Vec<&ObjectKey>, Vec<&ObjectKey>) =
             workloads.into_iter().partition(|key| key.kind == "Pod");
@@ -50,7 +51,7 @@ impl Run {
         let deletions = pods_by_uid.values().map(|pod| delete_if_present(target, &pod.json));
         self.during(try_join_all(deletions)).await?;
 
-        self.pass(time).await?;
+        self.poll_for(time).await?;
 
         for (key, original_spec) in original_specs {
             target.patch(key, &json!({ "spec": original_spec })).await?;
@@ -80,7 +81,7 @@ impl Run {
             listening.was_emptied = true;
         }
 
-        self.inject_fault(FaultKind::Kill, &members).await?;
+        self.inject_fault(RedisFaultKind::Kill, &members).await?;
         let recovered = self.recover(0).await?;
         if !recovered {
             return Ok(());
@@ -89,7 +90,7 @@ impl Run {
         let endpoint = self.deployment.endpoint(&self.master())?;
         let reply = client.command(&endpoint, &["GET", &marker]).await?;
         if reply.text().is_some() {
-            return Err(Error::Untested(
+            return Err(SurvivalError::Untested(
                 "Redis kept its data, although its files were deleted".into(),
             ));
         }
@@ -105,7 +106,7 @@ impl Run {
             let container = self.deployment.container(member);
             let output = self.target().exec(&container, &command, b"").await?;
             if output.code != 0 {
-                return Err(Error::Untested(format!(
+                return Err(SurvivalError::Untested(format!(
                     "the data files cannot be deleted: {}",
                     String::from_utf8_lossy(&output.stderr).trim()
                 )));

@@ -1,6 +1,6 @@
 //! Finds written keys that have a time to live, although the run's clients set none.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::survival::{
     Result,
     traffic::{Endpoint, Limits},
@@ -13,7 +13,7 @@ use std::{
 /// The most keys that are checked in each database. They are spread evenly over all its keys.
 const SAMPLE_SIZE: usize = 500;
 
-impl Run {
+impl SurvivalRun {
     /// Returns the sampled key that expires first, with its time to live. `None` if none expires.
     pub(crate) async fn first_to_expire(&self) -> Result<Option<(String, Duration)>> {
         let mut expiring = Vec::new();
@@ -52,7 +52,7 @@ impl Run {
     /// Returns the keys of a shard's acknowledged writes, by database.
     fn written_keys(&self, shard_index: usize) -> BTreeMap<u32, BTreeSet<String>> {
         let shard = &self.shards.borrow()[shard_index];
-        let writes = shard.before.writes.iter().chain(&shard.during.writes);
+        let writes = shard.writes_before.writes.iter().chain(&shard.writes_during.writes);
 
         let mut keys = BTreeMap::<u32, BTreeSet<String>>::new();
         for write in writes.filter(|write| write.is_acknowledged()) {

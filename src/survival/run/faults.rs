@@ -1,7 +1,7 @@
 //! The parts that all events share: choosing victims, recording a fault, and waiting for the
 //! deployment to react.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     base::wait::Poll,
     manifest::Object,
@@ -10,8 +10,8 @@ use crate::{
         deadline::Timeouts,
         fault,
         fault::Deletion,
-        observation::{Election, Fault},
-        view::{Member, State, Topology, View},
+        observation::{Election, InjectedFault},
+        view::{HealthView, Member, MemberState, RedisTopology},
     },
     targets::{Kill, Target},
 };
@@ -25,7 +25,7 @@ const LAST_VOTE_MS: u64 = 3000;
 /// How long to wait beyond the failure timeout if no replica can be promoted.
 const NO_ELECTION_MS: u64 = 1000;
 
-impl Run {
+impl SurvivalRun {
     pub(crate) fn target(&self) -> &dyn Target {
         self.deployment.target.as_ref()
     }
@@ -52,7 +52,7 @@ impl Run {
 
         if victims.is_empty() {
             victims.extend(view.redis().map(|(member, _)| member.clone()).find(is_tested));
-        } else if view.topology() == Topology::Cluster {
+        } else if view.topology() == RedisTopology::Cluster {
             victims.truncate(1);
         }
         victims
@@ -68,12 +68,12 @@ impl Run {
             [pod] => format!("{pod} {verb}"),
             _ => format!("each of {} pods {verb}", pods.len()),
         };
-        let fault = Fault {
+        let fault = InjectedFault {
             at_ms: self.deployment.now_ms(),
             what: description,
             pods,
             master: self.master().pod,
-            ..Fault::default()
+            ..InjectedFault::default()
         };
 
         self.tracker.borrow_mut().begin_injected_fault();
@@ -83,7 +83,10 @@ impl Run {
     }
 
     /// Reads or changes the record of the latest fault. Returns the default if there is no fault.
-    pub(crate) fn update_fault<T: Default>(&self, update: impl FnOnce(&mut Fault) -> T) -> T {
+    pub(crate) fn update_fault<T: Default>(
+        &self,
+        update: impl FnOnce(&mut InjectedFault) -> T,
+    ) -> T {
         self.observation.borrow_mut().faults.last_mut().map(update).unwrap_or_default()
     }
 
@@ -121,7 +124,7 @@ impl Run {
             let restarts =
                 workloads.into_iter().map(|workload| fault::restart_workload(target, workload));
             try_join_all(restarts).await?;
-            let removals = pods_by_uid.values().map(|pod| fault::is_gone(target, &pod.json));
+            let removals = pods_by_uid.values().map(|pod| fault::await_pod_gone(target, &pod.json));
             self.during(try_join_all(removals)).await?;
         } else {
             let deletions =
@@ -195,7 +198,7 @@ impl Run {
     }
 
     /// Returns the last view that was recorded before the latest fault began.
-    fn view_at_latest_fault(&self) -> View {
+    fn view_at_latest_fault(&self) -> HealthView {
         let fault_ms = self.update_fault(|fault| fault.at_ms);
         let observation = self.observation.borrow();
         observation.views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default()
@@ -205,8 +208,9 @@ impl Run {
     /// on the old master's return.
     pub(in crate::survival) async fn await_clients(&self) -> Result {
         let began_ms = self.deployment.now_ms();
-        let switch_ms =
-            self.timeouts.or_operator(2 * self.timeouts.slack + self.timeouts.detection);
+        let switch_ms = self
+            .timeouts
+            .at_least_operator_failover(2 * self.timeouts.slack + self.timeouts.detection);
         let until_ms = began_ms + switch_ms + self.timeouts.probes;
 
         let watching = self.watch(async |view| {
@@ -256,7 +260,7 @@ impl Run {
 
     /// Waits until the Redis under test has as many scheduled pods as before the fault, not
     /// counting the pods that the fault hit. Returns whether it has.
-    async fn await_other_nodes(&self, fault: &Fault, before: &View) -> Result<bool> {
+    async fn await_other_nodes(&self, fault: &InjectedFault, before: &HealthView) -> Result<bool> {
         let server = &self.deployment.servers[0];
         let old_members: Vec<&Member> =
             before.members.iter().filter(|member| server.runs(member)).collect();
@@ -307,7 +311,7 @@ struct ElectionDeadline {
 
 impl ElectionDeadline {
     /// Moves the deadline later if the view shows that the election needs more time.
-    fn extend(&mut self, view: &View) {
+    fn extend(&mut self, view: &HealthView) {
         if view.sentinels().any(|(_, sentinel)| sentinel.tilt) {
             self.counted_from_ms = view.at_ms.min(self.began_ms + TILT_MS);
         }
@@ -328,14 +332,14 @@ impl ElectionDeadline {
 }
 
 /// Whether a new process in the old master's pod is master.
-fn has_restarted_as_master(old_master: &Member, view: &View) -> bool {
+fn has_restarted_as_master(old_master: &Member, view: &HealthView) -> bool {
     view.masters()
         .any(|(member, _)| member.pod == old_master.pod && member.run_id != old_master.run_id)
 }
 
 /// Whether every Sentinel sees the master as down, and needs more votes than there are Sentinels
 /// left.
-fn sentinels_lack_votes(old_master: &Member, before: &View, view: &View) -> bool {
+fn sentinels_lack_votes(old_master: &Member, before: &HealthView, view: &HealthView) -> bool {
     let old_pod_votes = view.sentinels().any(|(member, _)| member.uid == old_master.uid);
     let voters = before
         .sentinels()
@@ -353,5 +357,5 @@ fn count_scheduled(members: &[&Member]) -> usize {
 }
 
 fn is_blocked_by_node_affinity(member: &Member) -> bool {
-    matches!(&member.state, State::Unschedulable(reason) if reason.contains("node affinity"))
+    matches!(&member.state, MemberState::Unschedulable(reason) if reason.contains("node affinity"))
 }

@@ -1,23 +1,23 @@
 //! Fills the first master with data and makes it save. Nothing is added while Redis saves, so the
 //! result does not depend on the speed of this machine.
 //!
-//! Keys are written in numbered batches of [`BATCH`] keys. The run remembers only how many batches
+//! Keys are written in numbered batches of [`KEYS_PER_BATCH`] keys. The run remembers only how many batches
 //! Redis holds.
 
-use super::{Run, info::Info};
+use super::{SurvivalRun, info::InfoReply};
 use crate::survival::{
-    Error, Result,
+    Result, SurvivalError,
     capacity::scale,
     traffic::{
         Answer, Endpoint, Load,
-        agent::fill::{BATCH, FIRST_BATCH, VALUE_BYTES, key},
+        agent::fill::{FIRST_BATCH, KEYS_PER_BATCH, VALUE_BYTES, key},
     },
     view::Member,
 };
 use std::ops::Range;
 
 /// The approximate memory that one batch takes in Redis.
-const BATCH_BYTES: u64 = BATCH * 220;
+const BATCH_BYTES: u64 = KEYS_PER_BATCH * 220;
 /// Filling takes at least this many steps, with a poll before each.
 const MIN_STEPS: u64 = 32;
 const MAX_STEP_BYTES: u64 = 16 << 20;
@@ -34,7 +34,7 @@ const EMPTY_RSS: u64 = 8 << 20;
 
 /// Why filling ended.
 #[derive(Debug, PartialEq)]
-pub(in crate::survival) enum Filled {
+pub(in crate::survival) enum FillOutcome {
     /// The data has the requested size.
     Done,
     /// Redis began to evict keys.
@@ -45,7 +45,7 @@ pub(in crate::survival) enum Filled {
     Ended,
 }
 
-impl Filled {
+impl FillOutcome {
     /// Returns the error with which Redis refused a write, if it did.
     pub(in crate::survival) fn reply(&self) -> Option<String> {
         if let Self::Refused(reply) = self { Some(reply.clone()) } else { None }
@@ -54,13 +54,13 @@ impl Filled {
 
 /// The kind of a background save.
 #[derive(Clone, Copy)]
-pub(in crate::survival) enum Save {
+pub(in crate::survival) enum SaveKind {
     Snapshot,
     /// A rewrite of the append-only file.
     Rewrite,
 }
 
-impl Save {
+impl SaveKind {
     fn command(self) -> &'static str {
         match self {
             Self::Snapshot => "BGSAVE",
@@ -86,7 +86,7 @@ impl Save {
 }
 
 /// The result of a background save.
-pub(in crate::survival) struct Saved {
+pub(in crate::survival) struct SaveResult {
     pub(in crate::survival) succeeded: bool,
     /// The CPU time of the child process that saved.
     pub(in crate::survival) cpu_ms: u64,
@@ -122,7 +122,7 @@ fn is_already_saving(reply: &str) -> bool {
     reply.contains("in progress") || reply.contains("is active")
 }
 
-impl Run {
+impl SurvivalRun {
     fn fill_prefix(&self) -> String {
         self.shards.borrow()[0].prefix.clone()
     }
@@ -134,12 +134,13 @@ impl Run {
 
     /// Returns how many keys filling has left in Redis.
     pub(in crate::survival) fn filled_keys(&self) -> u64 {
-        self.batches.get() * BATCH
+        self.batches.get() * KEYS_PER_BATCH
     }
 
     /// Records how many batches Redis holds, and adjusts the count of acknowledged writes.
     fn set_batches(&self, batches: u64) {
-        let keys_in = |batches: u64| usize::try_from(batches * BATCH).unwrap_or(usize::MAX);
+        let keys_in =
+            |batches: u64| usize::try_from(batches * KEYS_PER_BATCH).unwrap_or(usize::MAX);
         let old_batches = self.batches.replace(batches);
 
         let shard = &mut self.observation.borrow_mut().shards[0];
@@ -148,7 +149,7 @@ impl Run {
 
     /// Updates the recorded data size and peak memory. `copied_bytes` is the copy-on-write memory
     /// of a save that has ended.
-    fn record_memory(&self, info: &Info, copied_bytes: u64) {
+    fn record_memory(&self, info: &InfoReply, copied_bytes: u64) {
         let copied_bytes = copied_bytes.max(info.number("current_cow_size"));
         let used_bytes = info.number("used_memory_rss") + copied_bytes;
 
@@ -166,7 +167,11 @@ impl Run {
     }
 
     /// Writes until the data takes `bytes`, or until Redis takes no more.
-    pub(in crate::survival) async fn fill(&self, master: &Member, bytes: u64) -> Result<Filled> {
+    pub(in crate::survival) async fn fill(
+        &self,
+        master: &Member,
+        bytes: u64,
+    ) -> Result<FillOutcome> {
         let endpoint = self.deployment.endpoint(master)?;
         let step_bytes = (bytes / MIN_STEPS).min(MAX_STEP_BYTES);
         let mut evicted_at_start: Option<u64> = None;
@@ -177,13 +182,13 @@ impl Run {
 
             let evicted = info.number("evicted_keys");
             if evicted > *evicted_at_start.get_or_insert(evicted) {
-                return Ok(Some(Filled::Evicting));
+                return Ok(Some(FillOutcome::Evicting));
             }
             if let Some(reply) = oom_reply.take() {
-                return Ok(Some(Filled::Refused(reply)));
+                return Ok(Some(FillOutcome::Refused(reply)));
             }
             if info.data_bytes() >= bytes {
-                return Ok(Some(Filled::Done));
+                return Ok(Some(FillOutcome::Done));
             }
             if self.must_pause_filling(current, info) {
                 return Ok(None);
@@ -192,29 +197,31 @@ impl Run {
             let next_bytes = step_bytes.min(bytes - info.data_bytes());
             match self.write_batches(&endpoint, next_bytes).await? {
                 Some(reply) if is_unavailable(&reply) => {
-                    Err(Error::Untested(format!("Redis cannot be filled: {reply}")))
+                    Err(SurvivalError::Untested(format!("Redis cannot be filled: {reply}")))
                 }
                 // The next poll shows whether Redis has evicted keys first.
                 Some(reply) if reply.starts_with("OOM") => {
                     oom_reply = Some(reply);
                     Ok(None)
                 }
-                Some(reply) if !reply.starts_with("LOADING") => Ok(Some(Filled::Refused(reply))),
+                Some(reply) if !reply.starts_with("LOADING") => {
+                    Ok(Some(FillOutcome::Refused(reply)))
+                }
                 _ => Ok(None),
             }
         });
-        Ok(filling.await?.unwrap_or(Filled::Ended))
+        Ok(filling.await?.unwrap_or(FillOutcome::Ended))
     }
 
     /// Whether the master is saving, or its replicas or its append-only file must catch up.
-    fn must_pause_filling(&self, master: &Member, info: &Info) -> bool {
+    fn must_pause_filling(&self, master: &Member, info: &InfoReply) -> bool {
         let master_offset = info.number("master_repl_offset");
         let replica_lags = self
             .view()
             .replicas_of(master)
             .any(|(_, replica)| replica.offset + MAX_BUFFERED_BYTES < master_offset);
         let file_lags = info.number("aof_buffer_length") > MAX_BUFFERED_BYTES
-            && info.is("aof_last_write_status", "ok");
+            && info.has_value("aof_last_write_status", "ok");
         info.is_saving() || replica_lags || file_lags
     }
 
@@ -224,7 +231,7 @@ impl Run {
         let batches = first..first + bytes.div_ceil(BATCH_BYTES);
         let tally =
             self.deployment.client.fill(endpoint, &self.fill_prefix(), batches, false).await?;
-        self.set_batches(first + tally.acknowledged / BATCH);
+        self.set_batches(first + tally.acknowledged / KEYS_PER_BATCH);
 
         // A broken connection has no error code. The next poll shows why it broke.
         Ok(tally.refused.into_keys().find(|reply| has_error_code(reply)))
@@ -238,7 +245,7 @@ impl Run {
         let kept_batches = batches.saturating_sub(freed_batches);
 
         let mut args = vec!["DEL".to_owned()];
-        args.extend((0..BATCH).map(|index| self.fill_key_template(index)));
+        args.extend((0..KEYS_PER_BATCH).map(|index| self.fill_key_template(index)));
         let deletion = Load {
             args,
             from: FIRST_BATCH + kept_batches,
@@ -248,7 +255,7 @@ impl Run {
         };
         let tally = self.deployment.client.load(&endpoint, deletion).await?;
         if let Some(reply) = tally.refused.keys().find(|reply| is_unavailable(reply)) {
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "Redis is full, and no key can be deleted: {reply}"
             )));
         }
@@ -262,9 +269,9 @@ impl Run {
     pub(in crate::survival) async fn save(
         &self,
         master: &Member,
-        save: Save,
+        save: SaveKind,
         overwrites: bool,
-    ) -> Result<Option<Saved>> {
+    ) -> Result<Option<SaveResult>> {
         let endpoint = self.deployment.endpoint(master)?;
         let mut started: Option<SaveStart> = None;
         let mut overwritten = 0;
@@ -277,7 +284,9 @@ impl Run {
                         let at_ms = self.deployment.now_ms();
                         started = Some(SaveStart { at_ms, children_cpu_ms });
                     }
-                    SaveReply::Failed => return Ok(Some(Saved { succeeded: false, cpu_ms: 0 })),
+                    SaveReply::Failed => {
+                        return Ok(Some(SaveResult { succeeded: false, cpu_ms: 0 }));
+                    }
                     SaveReply::TryAgain => {}
                 }
                 return Ok(None);
@@ -285,8 +294,8 @@ impl Run {
 
             if !info.is_saving() {
                 self.record_memory(info, info.number(save.copied_bytes_field()));
-                return Ok(Some(Saved {
-                    succeeded: info.is(save.status_field(), "ok"),
+                return Ok(Some(SaveResult {
+                    succeeded: info.has_value(save.status_field(), "ok"),
                     cpu_ms: children_cpu_ms.saturating_sub(start.children_cpu_ms),
                 }));
             }
@@ -305,13 +314,13 @@ impl Run {
         .await
     }
 
-    async fn request_save(&self, endpoint: &Endpoint, save: Save) -> Result<SaveReply> {
+    async fn request_save(&self, endpoint: &Endpoint, save: SaveKind) -> Result<SaveReply> {
         let command = save.command();
         let answer = self.deployment.client.command(endpoint, &[command]).await?.answer;
         match answer {
             Answer::Value(_) => Ok(SaveReply::Started),
             Answer::Refused(reply) if is_unavailable(&reply) => {
-                Err(Error::Untested(format!("this event needs {command}: {reply}")))
+                Err(SurvivalError::Untested(format!("this event needs {command}: {reply}")))
             }
             Answer::Refused(reply) if reply.starts_with("ERR") && !is_already_saving(&reply) => {
                 Ok(SaveReply::Failed)
@@ -347,7 +356,7 @@ impl Run {
         let tally = self.deployment.client.fill(&endpoint, &prefix, 0..batches, only_count).await?;
 
         match tally.refused.into_keys().next().or(tally.first_unknown) {
-            Some(reason) => Err(Error::Undecided(format!(
+            Some(reason) => Err(SurvivalError::Undecided(format!(
                 "the data set of {} could not be read back: {reason}",
                 master.pod
             ))),

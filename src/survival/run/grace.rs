@@ -3,9 +3,9 @@
 //! The exit codes of a pod disappear with the pod, so this is decided from the times of the polls
 //! that saw it.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
-    survival::{fault::grace_period, view::View},
+    survival::{fault::grace_period, view::HealthView},
     targets::status::{ContainerKind, ContainerStatus},
 };
 use serde_json::Value;
@@ -15,11 +15,11 @@ use std::{collections::BTreeMap, time::Duration};
 const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The pods of the last poll, by UID.
-pub(super) type Sightings = BTreeMap<String, Sighting>;
+pub(super) type PodSightings = BTreeMap<String, PodSighting>;
 
 /// The times at which polls saw one pod, and in which state.
 #[derive(Default)]
-pub(super) struct Sighting {
+pub(super) struct PodSighting {
     pod: String,
     grace: Duration,
     /// The last poll at which the pod was not terminating.
@@ -34,7 +34,7 @@ pub(super) struct Sighting {
     blocking_ms: u64,
 }
 
-impl Sighting {
+impl PodSighting {
     fn update(&mut self, pod: &Value, is_terminating: bool, at_ms: u64) {
         self.last_seen_ms = at_ms;
         if !is_terminating {
@@ -81,7 +81,7 @@ impl Sighting {
 /// Returns the names of the running main containers, or of the running native sidecars if there are
 /// none. Native sidecars get SIGTERM only after the other containers have ended.
 fn containers_that_delay_termination(pod: &Value) -> Vec<String> {
-    let running = ContainerStatus::lasting(pod).filter(ContainerStatus::is_running);
+    let running = ContainerStatus::long_running(pod).filter(ContainerStatus::is_running);
     let has_main = running.clone().any(|status| status.kind == ContainerKind::Main);
     running
         .filter(|status| !has_main || status.kind == ContainerKind::Main)
@@ -89,23 +89,23 @@ fn containers_that_delay_termination(pod: &Value) -> Vec<String> {
         .collect()
 }
 
-impl Run {
+impl SurvivalRun {
     /// Adds to the latest fault the pods that have gone since the last poll and took their whole
     /// grace period.
-    pub(super) fn record_overdue(&self, view: &View) {
+    pub(super) fn record_overdue(&self, view: &HealthView) {
         let mut sightings = self.sightings.borrow_mut();
         for member in &view.members {
             let pod = self.deployment.pod(member);
-            let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| Sighting {
+            let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| PodSighting {
                 pod: member.pod.clone(),
                 grace: grace_period(&pod.json),
                 serving_ms: view.at_ms,
-                ..Sighting::default()
+                ..PodSighting::default()
             });
             sighting.update(&pod.json, member.terminating, view.at_ms);
         }
 
-        let (present, gone): (Sightings, Sightings) = std::mem::take(&mut *sightings)
+        let (present, gone): (PodSightings, PodSightings) = std::mem::take(&mut *sightings)
             .into_iter()
             .partition(|(_, sighting)| sighting.last_seen_ms == view.at_ms);
         *sightings = present;
@@ -144,7 +144,7 @@ mod tests {
         #[case] gone_s: u64,
         #[case] expected: Option<&str>,
     ) {
-        let mut sighting = Sighting { grace: Duration::from_secs(30), ..Sighting::default() };
+        let mut sighting = PodSighting { grace: Duration::from_secs(30), ..PodSighting::default() };
         for (second, running) in polls {
             let statuses: Vec<Value> = running
                 .split_whitespace()

@@ -5,15 +5,15 @@
 //! therefore starts with every candidate ([`peers`]), and drops the unrelated ones once the pods
 //! are up.
 
-use super::{Plan, Run, probes::field_or};
+use super::{SurvivalPlan, SurvivalRun, probes::field_or};
 use crate::{
     manifest::{Object, Roles, Workload, roles},
     survival::{
-        Error, Event, Result,
+        Event, Result, SurvivalError,
         deadline::Timeouts,
-        deployment::Server,
-        login::Access,
-        view::{Member, Redis, Topology, View},
+        deployment::DeployedServer,
+        login::ServerAccess,
+        view::{HealthView, Member, RedisStatus, RedisTopology},
     },
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
@@ -81,7 +81,7 @@ pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> O
 }
 
 /// Returns the peers that can run on this target.
-pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
+pub(super) fn servers(plan: &SurvivalPlan) -> Vec<Rc<DeployedServer>> {
     let embedded_sentinel = sentinel_in_same_container(plan);
     let mut candidates = plan.operated_servers().unwrap_or_else(|| peers(&plan.roles, &plan.redis));
     if let Some(sentinel) = &embedded_sentinel {
@@ -95,15 +95,15 @@ pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
         .collect()
 }
 
-fn new_server(plan: &Plan, role: &roles::Server, is_sentinel: bool) -> Server {
+fn new_server(plan: &SurvivalPlan, role: &roles::Server, is_sentinel: bool) -> DeployedServer {
     let access =
-        Access::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
+        ServerAccess::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
     let serves_when_unhealthy =
         plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
     let without_image =
         plan.applied.without_program.iter().filter(|missing| missing.owner == role.id.workload);
 
-    Server {
+    DeployedServer {
         role: role.clone(),
         is_sentinel,
         access,
@@ -114,7 +114,7 @@ fn new_server(plan: &Plan, role: &roles::Server, is_sentinel: bool) -> Server {
 
 /// Returns the Sentinel that the command of the Redis container also starts, as in
 /// `redis-server & redis-sentinel`. `None` if the manifests have Sentinel containers.
-fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
+fn sentinel_in_same_container(plan: &SurvivalPlan) -> Option<roles::Server> {
     let redis = &plan.redis.server;
     let container_json = plan.set.get(&redis.id.workload)?.at(&redis.id.pointer)?;
     let container = Container::deserialize(container_json).ok()?;
@@ -122,8 +122,9 @@ fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
     let mut words = container.command.unwrap_or_default();
     words.extend(container.args.unwrap_or_default());
     let script = words.join("\n");
-    let starts_sentinel =
-        roles::server_commands(&script).iter().any(|command| command.runs == roles::Runs::Sentinel);
+    let starts_sentinel = roles::server_commands(&script)
+        .iter()
+        .any(|command| command.runs == roles::StartedProgram::Sentinel);
     if !starts_sentinel || !plan.roles.sentinels.is_empty() {
         return None;
     }
@@ -137,7 +138,7 @@ fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
     })
 }
 
-impl Plan {
+impl SurvivalPlan {
     /// Whether the images of all containers of this workload are available, apart from exporters.
     pub(super) fn can_run(&self, workload: &Object) -> bool {
         let key = workload.key();
@@ -167,7 +168,7 @@ impl Plan {
 }
 
 /// Returns the longest times that the pod templates of the peers allow.
-pub(super) fn timeouts(plan: &Plan) -> Timeouts {
+pub(super) fn timeouts(plan: &SurvivalPlan) -> Timeouts {
     let mut timeouts = Timeouts {
         slack: plan.start_timeout.as_secs() * 1000 / 4,
         operator: plan.operator_failover_ms(),
@@ -211,7 +212,7 @@ fn seconds_until_ready(container: &Container) -> u64 {
     seconds
 }
 
-impl Run {
+impl SurvivalRun {
     /// Reads how many pods each workload asks for, and which workloads follow a replica. The count
     /// comes from the live object, because an earlier step may have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
@@ -230,7 +231,7 @@ impl Run {
 
     /// Returns the workload, container and image of each Sentinel, replica and proxy whose image is
     /// not available.
-    pub(super) fn left_out(&self) -> Vec<(String, String, String)> {
+    pub(super) fn containers_without_image(&self) -> Vec<(String, String, String)> {
         let mut containers = Vec::new();
         for (server, is_sentinel) in peers(&self.plan.roles, &self.plan.redis) {
             if is_sentinel || self.replicates(server) {
@@ -276,7 +277,7 @@ impl Run {
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();
         let servers = &mut self.deployment.servers;
-        if view.topology() != Topology::Cluster || runs_master(&servers[0], &view) {
+        if view.topology() != RedisTopology::Cluster || runs_master(&servers[0], &view) {
             return;
         }
 
@@ -292,7 +293,7 @@ impl Run {
     /// Leaves out the peers that turned out to belong to another Redis.
     pub(super) fn drop_unrelated(&mut self) -> Result {
         // The servers of one resource belong together, also before the operator has linked them.
-        if self.plan.resource().is_some() {
+        if self.plan.operator_resource().is_some() {
             self.expected.masters = Some(1);
             return Ok(());
         }
@@ -300,10 +301,11 @@ impl Run {
         // Begin with the Redis under test, and add every server that is linked to the group.
         let view = self.view();
         let candidates = &self.deployment.servers;
-        let (mut group, mut others): (Vec<Rc<Server>>, Vec<Rc<Server>>) = candidates
-            .iter()
-            .cloned()
-            .partition(|server| server.role.id == self.plan.redis.server.id);
+        let (mut group, mut others): (Vec<Rc<DeployedServer>>, Vec<Rc<DeployedServer>>) =
+            candidates
+                .iter()
+                .cloned()
+                .partition(|server| server.role.id == self.plan.redis.server.id);
         while let Some(index) = others.iter().position(|other| is_linked(other, &group, &view)) {
             group.push(others.remove(index));
         }
@@ -314,7 +316,7 @@ impl Run {
         {
             let workload = &group[0].role.id.workload;
             let host = replica.follows.as_deref().unwrap_or_default();
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "no pod takes writes: {workload} follows {host}, which is not in these manifests"
             )));
         }
@@ -332,7 +334,7 @@ impl Run {
 
     /// Whether the server is a Sentinel or replica that has no master, neither in the manifests nor
     /// outside them.
-    fn is_broken_follower(&self, server: &Server, view: &View) -> bool {
+    fn is_broken_follower(&self, server: &DeployedServer, view: &HealthView) -> bool {
         let is_follower = server.is_sentinel || self.replicates(&server.role);
         if !is_follower || !is_orphan(server, &self.deployment.servers, view) {
             return false;
@@ -352,10 +354,11 @@ impl Run {
     }
 
     /// Restricts the deployment and the latest view to these servers.
-    fn keep_only_servers(&mut self, group: Vec<Rc<Server>>, full_view: &View) {
-        let view = View { members: members_of_group(&group, full_view), at_ms: full_view.at_ms };
+    fn keep_only_servers(&mut self, group: Vec<Rc<DeployedServer>>, full_view: &HealthView) {
+        let view =
+            HealthView { members: members_of_group(&group, full_view), at_ms: full_view.at_ms };
 
-        if view.topology() == Topology::Sentinel {
+        if view.topology() == RedisTopology::Sentinel {
             let master_names: BTreeSet<String> = view
                 .monitors()
                 .filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)))
@@ -365,38 +368,45 @@ impl Run {
         }
 
         self.deployment.servers = group;
-        self.latest.replace(view);
+        self.latest_view.replace(view);
     }
 }
 
-fn members_of<'v>(server: &'v Server, view: &'v View) -> impl Iterator<Item = &'v Member> {
+fn members_of<'v>(
+    server: &'v DeployedServer,
+    view: &'v HealthView,
+) -> impl Iterator<Item = &'v Member> {
     view.members.iter().filter(move |member| server.runs(member))
 }
 
-fn members_of_group(group: &[Rc<Server>], view: &View) -> Vec<Member> {
+fn members_of_group(group: &[Rc<DeployedServer>], view: &HealthView) -> Vec<Member> {
     let is_in_group = |member: &Member| group.iter().any(|server| server.runs(member));
     view.members.iter().filter(|member| is_in_group(member)).cloned().collect()
 }
 
 /// Whether one of the server's pods is a master.
-fn runs_master(server: &Server, view: &View) -> bool {
+fn runs_master(server: &DeployedServer, view: &HealthView) -> bool {
     view.masters().any(|(member, _)| server.runs(member))
 }
 
 /// Whether the server depends on one of the group, or a Redis of the group depends on the server.
-fn is_linked(server: &Server, group: &[Rc<Server>], view: &View) -> bool {
+fn is_linked(server: &DeployedServer, group: &[Rc<DeployedServer>], view: &HealthView) -> bool {
     group.iter().any(|other| {
         depends_on(server, other, view) || (!other.is_sentinel && depends_on(other, server, view))
     })
 }
 
 /// Whether the server depends on none of the candidates.
-fn is_orphan(server: &Server, candidates: &[Rc<Server>], view: &View) -> bool {
+fn is_orphan(
+    server: &DeployedServer,
+    candidates: &[Rc<DeployedServer>],
+    view: &HealthView,
+) -> bool {
     !candidates.iter().any(|other| depends_on(server, other, view))
 }
 
 /// Whether `server` replicates from `other`, monitors it, or shares a cluster with it.
-fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
+fn depends_on(server: &DeployedServer, other: &DeployedServer, view: &HealthView) -> bool {
     if other.is_sentinel {
         return false;
     }
@@ -411,7 +421,7 @@ fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
 
 /// Whether a running Redis of `server` follows `other`, is in sync with it, or knows it as a
 /// cluster node.
-fn replicates_with(server: &Server, other: &Server, view: &View) -> bool {
+fn replicates_with(server: &DeployedServer, other: &DeployedServer, view: &HealthView) -> bool {
     for redis in members_of(server, view).filter_map(Member::redis) {
         let follows = redis.follows.as_ref().is_some_and(|host| is_host_of(host, other, view));
         let mut peers = members_of(other, view).filter_map(Member::redis);
@@ -423,13 +433,13 @@ fn replicates_with(server: &Server, other: &Server, view: &View) -> bool {
 }
 
 /// Whether `CLUSTER NODES` of the Redis lists the peer.
-fn knows_node(redis: &Redis, peer: &Redis) -> bool {
+fn knows_node(redis: &RedisStatus, peer: &RedisStatus) -> bool {
     let Some(peer_node) = peer.myself() else { return false };
     redis.cluster.iter().any(|node| node.id == peer_node.id)
 }
 
 /// Whether a running Sentinel of `server` takes `other` for a master.
-fn monitors(server: &Server, other: &Server, view: &View) -> bool {
+fn monitors(server: &DeployedServer, other: &DeployedServer, view: &HealthView) -> bool {
     view.monitors().filter(|(member, _)| server.runs(member)).any(|(_, monitor)| {
         is_host_of(&monitor.host, other, view)
             || members_of(other, view).any(|member| monitor.names(member))
@@ -437,8 +447,8 @@ fn monitors(server: &Server, other: &Server, view: &View) -> bool {
 }
 
 /// Whether the host name or address leads to the server, or to one of its pods.
-fn is_host_of(host: &str, server: &Server, view: &View) -> bool {
-    server.role.is_behind(host) || members_of(server, view).any(|member| member.is_at(host))
+fn is_host_of(host: &str, server: &DeployedServer, view: &HealthView) -> bool {
+    server.role.is_reached_by(host) || members_of(server, view).any(|member| member.is_at(host))
 }
 
 #[cfg(test)]

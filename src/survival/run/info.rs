@@ -1,12 +1,12 @@
 //! Follows one Redis process through its `INFO`, and records the measurements of the events that
 //! take Redis to a limit, such as `memory-full` and `disk-full`.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     base::wait::Poll,
-    manifest::{Index, Quantity},
+    manifest::{ObjectIndex, Quantity},
     survival::{
-        Capacity, Error, Result, replies,
+        Capacity, Result, SurvivalError, replies,
         traffic::{Answer, Limits},
         view::Member,
     },
@@ -20,16 +20,16 @@ const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 5000 };
 const TIMEOUT_MS: u64 = 600_000;
 
 /// The reply to `INFO`.
-pub(in crate::survival) struct Info(String);
+pub(in crate::survival) struct InfoReply(String);
 
-impl Info {
+impl InfoReply {
     /// Returns a numeric field, or 0 if the field is missing.
     pub(in crate::survival) fn number(&self, name: &str) -> u64 {
         replies::field(&self.0, name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
     /// Whether the field has this value.
-    pub(super) fn is(&self, name: &str, value: &str) -> bool {
+    pub(super) fn has_value(&self, name: &str, value: &str) -> bool {
         replies::field(&self.0, name) == Some(value)
     }
 
@@ -69,17 +69,17 @@ impl Info {
     }
 }
 
-impl Run {
+impl SurvivalRun {
     /// Reads or changes the event's measurements.
     pub(in crate::survival) fn measure<T>(&self, update: impl FnOnce(&mut Capacity) -> T) -> T {
         update(self.observation.borrow_mut().capacity.get_or_insert_default())
     }
 
     /// Returns the member's `INFO`, or `None` if it does not answer.
-    pub(in crate::survival) async fn info(&self, member: &Member) -> Result<Option<Info>> {
+    pub(in crate::survival) async fn info(&self, member: &Member) -> Result<Option<InfoReply>> {
         let endpoint = self.deployment.endpoint(member)?;
         let reply = self.deployment.client.command_within(&endpoint, &["INFO"], LIMITS).await?;
-        Ok(reply.text().map(Info))
+        Ok(reply.text().map(InfoReply))
     }
 
     /// Records and returns the memory limits of the first master. Fails on a target where nothing
@@ -89,7 +89,7 @@ impl Run {
 
         let master = self.master();
         let info = self.info(&master).await?.ok_or_else(|| {
-            Error::Untested("Redis does not answer INFO, which this event needs".into())
+            SurvivalError::Untested("Redis does not answer INFO, which this event needs".into())
         })?;
         let maxmemory = info.number("maxmemory");
 
@@ -112,7 +112,7 @@ impl Run {
     pub(in crate::survival) fn claim_size(&self, member: &Member) -> Option<u64> {
         let id = &self.deployment.server(member).ok()?.role.id;
         let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
-        let (bytes, _location) = redis.claim_size(&Index::of(&self.plan.set))?;
+        let (bytes, _location) = redis.claim_size(&ObjectIndex::new(&self.plan.set))?;
         Some(bytes)
     }
 
@@ -130,7 +130,7 @@ impl Run {
         let reply = self.deployment.client.command(&endpoint, &command).await?;
         match reply.answer {
             Answer::Value(_) => Ok(()),
-            _ => Err(Error::Untested(format!(
+            _ => Err(SurvivalError::Untested(format!(
                 "the data set exceeds --data-budget, and a sample needs CONFIG SET {name}: {reply}"
             ))),
         }
@@ -143,7 +143,7 @@ impl Run {
         &self,
         member: &Member,
         awaited: &str,
-        mut step: impl AsyncFnMut(&Member, &Info) -> Result<Option<T>>,
+        mut step: impl AsyncFnMut(&Member, &InfoReply) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
         let until_ms = self.deployment.now_ms() + TIMEOUT_MS;
 
@@ -166,7 +166,7 @@ impl Run {
             }
 
             if view.at_ms > until_ms {
-                return Err(Error::Undecided(format!(
+                return Err(SurvivalError::Undecided(format!(
                     "waited {} s for {awaited}: {view}",
                     TIMEOUT_MS / 1000
                 )));
@@ -182,6 +182,6 @@ impl Run {
 }
 
 /// Whether the reply has the member's `run_id`. True if the member's is not known.
-fn is_from_process(info: &Info, member: &Member) -> bool {
-    member.run_id.as_ref().is_none_or(|run_id| info.is("run_id", run_id))
+fn is_from_process(info: &InfoReply, member: &Member) -> bool {
+    member.run_id.as_ref().is_none_or(|run_id| info.has_value("run_id", run_id))
 }

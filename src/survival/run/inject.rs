@@ -2,13 +2,13 @@
 //! heal by themselves.
 //!
 //! A killed container or a deleted pod comes back without help. A frozen process, a cut link or a
-//! stopped node does not, so the run keeps each as a [`Lasting`] fault until it is healed.
+//! stopped node does not, so the run keeps each as a [`LastingFault`] fault until it is healed.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     survival::{
-        Error, Event, Result, fault,
-        fault::{Canary, Deletion, FaultError, NODE_MONITOR},
+        Event, Result, SurvivalError, fault,
+        fault::{Canary, Deletion, FaultError, NODE_MONITOR_TIMEOUT},
         traffic::{Answer, Endpoint, Limits},
         view::Member,
     },
@@ -29,7 +29,7 @@ const SINGLE_POD_DRAIN: Duration = Duration::from_secs(10);
 /// The servers that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// The same members that an event hits: see [`Run::victims`].
+    /// The same members that an event hits: see [`SurvivalRun::victims`].
     Redis,
     Master,
     /// The master that an earlier fault hit.
@@ -54,7 +54,7 @@ impl Victim {
 
 /// A fault that can be injected into a Redis or a Sentinel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FaultKind {
+pub(crate) enum RedisFaultKind {
     Kill,
     Terminate,
     Delete,
@@ -70,7 +70,7 @@ pub(crate) enum FaultKind {
     LoseNode,
 }
 
-impl FaultKind {
+impl RedisFaultKind {
     /// Returns the event that is as severe as this fault. It decides which loss the manifests
     /// allow.
     pub(crate) fn event(self) -> Event {
@@ -87,30 +87,30 @@ impl FaultKind {
 }
 
 /// A connection that shows whether links are cut.
-pub(crate) struct Witness {
+pub(crate) struct LinkCheck {
     /// The container that sends `PING`; `None` for the client pod.
     from: Option<ContainerRef>,
     to: Endpoint,
 }
 
 /// A fault that lasts until it is healed.
-pub(super) enum Lasting {
+pub(super) enum LastingFault {
     Frozen(ContainerRef),
     Cut {
         links: Vec<Link>,
         loss: Loss,
-        witness: Option<Box<Witness>>,
+        witness: Option<Box<LinkCheck>>,
     },
     /// The node of this name is cordoned.
     Cordoned(String),
     /// The node of this name is stopped.
     Stopped(String),
     /// Pods are stopped and kept from coming back.
-    Away(Barrier),
+    Away(RestartBarrier),
 }
 
 /// The means by which stopped pods are kept from coming back.
-pub(super) enum Barrier {
+pub(super) enum RestartBarrier {
     /// The pods are deleted, and their workload cannot replace them. `None` if an earlier fault has
     /// already suspended the workload.
     Workload(Option<Box<fault::Suspension>>),
@@ -142,9 +142,9 @@ pub(crate) async fn ping_from(
     })
 }
 
-impl Run {
+impl SurvivalRun {
     /// Returns the members that currently have the victim's role. Fails if there are none.
-    pub(crate) async fn choose(&self, victim: Victim) -> Result<Vec<Member>> {
+    pub(crate) async fn choose_victims(&self, victim: Victim) -> Result<Vec<Member>> {
         let view = self.poll().await?;
         let master = self.master();
         let old_master = self.old_masters().pop();
@@ -176,7 +176,7 @@ impl Run {
 
         match chosen {
             Some(member) => Ok(vec![member.clone()]),
-            None => Err(Error::Untested(format!("there is no {}: {view}", victim.noun()))),
+            None => Err(SurvivalError::Untested(format!("there is no {}: {view}", victim.noun()))),
         }
     }
 
@@ -186,7 +186,7 @@ impl Run {
         let view = self.poll().await?;
         let before_event = !self.has_faults();
         self.logs.follow(&self.deployment, &view, before_event).await;
-        self.observe(&view).await?;
+        self.start_observing(&view).await?;
 
         let mut observation = self.observation.borrow_mut();
         observation.after = None;
@@ -197,48 +197,48 @@ impl Run {
     }
 
     /// Injects the fault, and returns when it has taken effect.
-    pub(crate) async fn inject_fault(&self, kind: FaultKind, victims: &[Member]) -> Result {
+    pub(crate) async fn inject_fault(&self, kind: RedisFaultKind, victims: &[Member]) -> Result {
         let first = victims
             .first()
-            .ok_or_else(|| Error::Undecided(format!("no pod answers: {}", self.view())))?;
+            .ok_or_else(|| SurvivalError::Undecided(format!("no pod answers: {}", self.view())))?;
 
         match kind {
-            FaultKind::Kill => {
+            RedisFaultKind::Kill => {
                 self.begin_fault(victims, "is killed");
                 self.kill(victims).await
             }
-            FaultKind::Terminate => {
+            RedisFaultKind::Terminate => {
                 self.begin_fault(victims, "is terminated");
                 self.terminate(victims).await
             }
-            FaultKind::Delete => {
+            RedisFaultKind::Delete => {
                 self.begin_fault(victims, "is deleted");
                 self.delete(victims, Deletion::InOrder).await
             }
-            FaultKind::ForceDelete => {
+            RedisFaultKind::ForceDelete => {
                 self.begin_fault(victims, "is deleted by force");
                 self.delete(victims, Deletion::ByForce).await
             }
-            FaultKind::Freeze => {
+            RedisFaultKind::Freeze => {
                 self.begin_fault(victims, "is frozen");
                 self.freeze_victims(victims).await
             }
-            FaultKind::Stop => Box::pin(self.stop(victims, first)).await,
-            FaultKind::Isolate => {
+            RedisFaultKind::Stop => Box::pin(self.stop(victims, first)).await,
+            RedisFaultKind::Isolate => {
                 let Some((peer, links)) = self.links_to_peers(first) else {
-                    return Err(Error::Untested(format!("{} has no peer", first.pod)));
+                    return Err(SurvivalError::Untested(format!("{} has no peer", first.pod)));
                 };
                 self.begin_fault(victims, "is isolated");
-                let witness = self.witness(&peer, first)?;
+                let witness = self.link_check(&peer, first)?;
                 self.cut(victims, links, Loss::Every, Some(witness)).await
             }
-            FaultKind::Disconnect => self.disconnect(first).await,
-            FaultKind::DrainNode => {
+            RedisFaultKind::Disconnect => self.disconnect(first).await,
+            RedisFaultKind::DrainNode => {
                 let is_single = self.view().members.len() == 1;
-                let limit = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN };
+                let limit = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN_TIMEOUT };
                 self.drain(first, limit).await
             }
-            FaultKind::LoseNode => self.stop_node(first, "is lost").await,
+            RedisFaultKind::LoseNode => self.stop_node(first, "is lost").await,
         }
     }
 
@@ -249,7 +249,7 @@ impl Run {
             .await?;
 
         for container in containers {
-            self.hold(victims, Lasting::Frozen(container));
+            self.add_lasting_fault(victims, LastingFault::Frozen(container));
         }
         Ok(())
     }
@@ -278,7 +278,7 @@ impl Run {
     /// Drains the victim's node. `limit` is how long a disruption budget may block an eviction.
     pub(crate) async fn drain(&self, victim: &Member, limit: Duration) -> Result {
         let members = self.begin_node_fault(victim, "is drained").await?;
-        self.hold(&members, Lasting::Cordoned(victim.node.clone()));
+        self.add_lasting_fault(&members, LastingFault::Cordoned(victim.node.clone()));
         self.during(fault::drain_node(self.target(), &victim.node, limit)).await
     }
 
@@ -286,15 +286,15 @@ impl Run {
     pub(in crate::survival) async fn stop_node(&self, victim: &Member, verb: &str) -> Result {
         let members = self.begin_node_fault(victim, verb).await?;
         let pods = members.iter().map(|member| member.pod.clone());
-        self.tracker.borrow_mut().on_stopped_nodes.extend(pods);
+        self.tracker.borrow_mut().pods_on_stopped_nodes.extend(pods);
 
-        self.hold(&members, Lasting::Stopped(victim.node.clone()));
-        self.during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR)).await
+        self.add_lasting_fault(&members, LastingFault::Stopped(victim.node.clone()));
+        self.during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR_TIMEOUT)).await
     }
 
     /// Records a fault of the victim's node, and returns the members that run there.
     async fn begin_node_fault(&self, victim: &Member, verb: &str) -> Result<Vec<Member>> {
-        fault::can_break_nodes(self.target()).await?;
+        fault::require_node_faults(self.target()).await?;
 
         let members: Vec<Member> =
             self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
@@ -335,13 +335,13 @@ impl Run {
 
         let victims = std::slice::from_ref(victim);
         self.begin_fault(victims, "is cut off from all other pods");
-        let witness = Witness { from: None, to: self.deployment.endpoint(victim)? };
+        let witness = LinkCheck { from: None, to: self.deployment.endpoint(victim)? };
         self.cut(victims, links, Loss::Every, Some(witness)).await
     }
 
     /// Returns a connection between two members that shows whether their link is cut.
-    pub(crate) fn witness(&self, from: &Member, to: &Member) -> Result<Witness> {
-        Ok(Witness {
+    pub(crate) fn link_check(&self, from: &Member, to: &Member) -> Result<LinkCheck> {
+        Ok(LinkCheck {
             from: Some(self.deployment.container(from)),
             to: self.deployment.endpoint(to)?,
         })
@@ -354,7 +354,7 @@ impl Run {
         victims: &[Member],
         links: Vec<Link>,
         loss: Loss,
-        witness: Option<Witness>,
+        witness: Option<LinkCheck>,
     ) -> Result {
         self.target().capability(Capability::Partition).await?;
 
@@ -368,11 +368,14 @@ impl Run {
             None => self.during(self.target().cut(&links, loss)).await?,
         }
 
-        self.hold(victims, Lasting::Cut { links, loss, witness: witness.map(Box::new) });
+        self.add_lasting_fault(
+            victims,
+            LastingFault::Cut { links, loss, witness: witness.map(Box::new) },
+        );
         Ok(())
     }
 
-    async fn ping(&self, witness: &Witness) -> std::result::Result<Canary, FaultError> {
+    async fn ping(&self, witness: &LinkCheck) -> std::result::Result<Canary, FaultError> {
         if let Some(from) = &witness.from {
             return ping_from(self.target(), from, &witness.to).await;
         }
@@ -389,19 +392,19 @@ impl Run {
     }
 
     /// Remembers a fault that must be healed later.
-    pub(super) fn hold(&self, victims: &[Member], fault: Lasting) {
-        self.lasting.borrow_mut().push((victims.to_vec(), fault));
+    pub(super) fn add_lasting_fault(&self, victims: &[Member], fault: LastingFault) {
+        self.lasting_faults.borrow_mut().push((victims.to_vec(), fault));
     }
 
     pub(crate) fn has_lasting_fault(&self) -> bool {
-        !self.lasting.borrow().is_empty()
+        !self.lasting_faults.borrow().is_empty()
     }
 
     /// Whether a lasting fault still affects this member.
-    pub(crate) fn is_held(&self, member: &Member) -> bool {
-        for (victims, fault) in &*self.lasting.borrow() {
+    pub(crate) fn is_under_lasting_fault(&self, member: &Member) -> bool {
+        for (victims, fault) in &*self.lasting_faults.borrow() {
             // A freeze affects one process. The other faults affect every process of the pod.
-            let affects_whole_pod = !matches!(fault, Lasting::Frozen(_));
+            let affects_whole_pod = !matches!(fault, LastingFault::Frozen(_));
             let is_affected = victims.iter().any(|victim| {
                 victim.uid == member.uid && (affects_whole_pod || victim.run_id == member.run_id)
             });
@@ -413,8 +416,8 @@ impl Run {
     }
 
     /// Returns the names of the pods that lasting faults have hit.
-    pub(crate) fn held_pods(&self) -> Vec<String> {
-        self.lasting
+    pub(crate) fn pods_under_lasting_faults(&self) -> Vec<String> {
+        self.lasting_faults
             .borrow()
             .iter()
             .flat_map(|(victims, _)| victims)
@@ -429,14 +432,17 @@ impl Run {
 
     /// Restores the links that were cut. A frozen process stays frozen, and a node stays down.
     pub(crate) async fn heal_links(&self) -> Result {
-        self.heal_where(|fault| matches!(fault, Lasting::Cut { .. })).await
+        self.heal_where(|fault| matches!(fault, LastingFault::Cut { .. })).await
     }
 
-    async fn heal_where(&self, should_heal: impl Fn(&Lasting) -> bool) -> Result {
-        let faults: Vec<_> =
-            self.lasting.borrow_mut().extract_if(.., |(_, fault)| should_heal(fault)).collect();
+    async fn heal_where(&self, should_heal: impl Fn(&LastingFault) -> bool) -> Result {
+        let faults: Vec<_> = self
+            .lasting_faults
+            .borrow_mut()
+            .extract_if(.., |(_, fault)| should_heal(fault))
+            .collect();
         if faults.is_empty() {
-            return Err(Error::Undecided(
+            return Err(SurvivalError::Undecided(
                 "there is no such fault to heal: only a freeze, a stop, cut links, and a drained \
                  or lost node last"
                     .into(),
@@ -450,24 +456,26 @@ impl Run {
         Ok(())
     }
 
-    async fn heal_one_fault(&self, victims: &[Member], lasting: Lasting) -> Result {
+    async fn heal_one_fault(&self, victims: &[Member], lasting: LastingFault) -> Result {
         let target = self.target();
         match lasting {
             // A liveness probe may have replaced the frozen process.
-            Lasting::Frozen(container) => match target.is_frozen(&container).await {
+            LastingFault::Frozen(container) => match target.is_frozen(&container).await {
                 Ok(true) => target.thaw(&container).await?,
                 Ok(false) | Err(TargetError::Missing(_)) => {}
                 Err(error) => return Err(error.into()),
             },
-            Lasting::Cut { links, loss, witness: Some(witness) } => {
+            LastingFault::Cut { links, loss, witness: Some(witness) } => {
                 self.during(fault::reconnect(target, &links, loss, || self.ping(&witness))).await?;
             }
-            Lasting::Cut { links, witness: None, .. } => self.during(target.heal(&links)).await?,
-            Lasting::Cordoned(node) => fault::uncordon_node(target, &node).await?,
-            Lasting::Stopped(node) => {
-                self.during(fault::return_node(target, &node, NODE_MONITOR)).await?;
+            LastingFault::Cut { links, witness: None, .. } => {
+                self.during(target.heal(&links)).await?
             }
-            Lasting::Away(barrier) => Box::pin(self.lift_barrier(victims, barrier)).await?,
+            LastingFault::Cordoned(node) => fault::uncordon_node(target, &node).await?,
+            LastingFault::Stopped(node) => {
+                self.during(fault::return_node(target, &node, NODE_MONITOR_TIMEOUT)).await?;
+            }
+            LastingFault::Away(barrier) => Box::pin(self.lift_barrier(victims, barrier)).await?,
         }
         Ok(())
     }

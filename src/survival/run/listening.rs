@@ -3,7 +3,7 @@
 //! A workload listens if one of its connections waits for a job or has a subscription. This file
 //! samples `CLIENT LIST`, and assigns each connection to a workload by the address of its pod.
 
-use super::{Run, logs};
+use super::{SurvivalRun, logs};
 use crate::{
     base::{wait, wait::Poll},
     manifest::{Workload, json},
@@ -12,10 +12,13 @@ use crate::{
         check::listening::STEADY_MS,
         deployment::LIMITS,
         fault::key_of,
-        listening::{BLOCKING_POPS, Connection, Level, Listener, Listening, Pods, Sample},
+        listening::{
+            BLOCKING_POPS, ClientListEntry, ListeningLevel, ListeningRecord, ListeningSample,
+            ListeningWorkload, SlowestPodState,
+        },
         traffic::Answer,
     },
-    targets::{ContainerRef, is_of, status::ContainerStatus},
+    targets::{ContainerRef, pod_belongs_to, status::ContainerStatus},
 };
 use serde_json::Value;
 use std::{
@@ -53,10 +56,10 @@ pub(super) enum NoAnswer {
     Silent,
 }
 
-impl Listener {
+impl ListeningWorkload {
     /// Creates the record of a workload, without samples. `obstacle` says why the workload cannot
     /// be watched.
-    pub(crate) fn of(workload: &Workload<'_>, obstacle: Option<String>) -> Self {
+    pub(crate) fn for_workload(workload: &Workload<'_>, obstacle: Option<String>) -> Self {
         let object = workload.object;
         let grace_s = match object.at(&workload.pod_spec()) {
             Some(pod) => number_or(&pod["terminationGracePeriodSeconds"], DEFAULT_GRACE_S),
@@ -76,8 +79,10 @@ impl Listener {
     /// Returns by when the workload must listen for the first time.
     fn start_deadline(&self) -> u64 {
         // The time counts from when the pod was last seen unready, within its startup probe's time.
-        let last_unready =
-            self.before.iter().rfind(|sample| sample.pods == Pods::Running && sample.restarts == 0);
+        let last_unready = self
+            .before
+            .iter()
+            .rfind(|sample| sample.pods == SlowestPodState::Running && sample.restarts == 0);
         let started_ms = last_unready.map_or(0, |sample| sample.at_ms.min(self.startup_ms));
 
         let is_slow = self.before.last().is_some_and(is_still_starting);
@@ -96,7 +101,7 @@ impl Listener {
             .collect();
 
         let is_backing_off =
-            self.after.last().is_some_and(|sample| sample.pods == Pods::BackingOff);
+            self.after.last().is_some_and(|sample| sample.pods == SlowestPodState::BackingOff);
         if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
             return wait_ms + self.liveness_ms + BACK_OFF_MS;
         }
@@ -106,7 +111,7 @@ impl Listener {
     }
 
     /// Returns the samples of a phase, or `None` if the phase needs no more samples.
-    fn unfinished_samples(&mut self, phase: SamplingPhase) -> Option<&mut Vec<Sample>> {
+    fn unfinished_samples(&mut self, phase: SamplingPhase) -> Option<&mut Vec<ListeningSample>> {
         match phase {
             SamplingPhase::BeforeFault => Some(&mut self.before),
             SamplingPhase::AfterFault if self.final_result().is_none() => Some(&mut self.after),
@@ -121,9 +126,9 @@ impl Listener {
         phase: SamplingPhase,
         at_ms: u64,
         pods: &[Value],
-        all_connections: &[Connection<'_>],
-    ) -> Sample {
-        let connections: Vec<&Connection<'_>> =
+        all_connections: &[ClientListEntry<'_>],
+    ) -> ListeningSample {
+        let connections: Vec<&ClientListEntry<'_>> =
             all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
 
         // Asking for jobs counts only in the databases that the workload used before the fault.
@@ -131,7 +136,7 @@ impl Listener {
         if phase == SamplingPhase::BeforeFault {
             self.databases.extend(asking.clone().map(|connection| connection.database));
         }
-        let (consumers, in_wrong_database): (Vec<&Connection<'_>>, Vec<_>) =
+        let (consumers, in_wrong_database): (Vec<&ClientListEntry<'_>>, Vec<_>) =
             asking.partition(|connection| {
                 self.databases.is_empty() || self.databases.contains(&connection.database)
             });
@@ -139,7 +144,7 @@ impl Listener {
             self.wrong_database = Some(connection.database);
         }
 
-        let statuses = || pods.iter().flat_map(ContainerStatus::lasting);
+        let statuses = || pods.iter().flat_map(ContainerStatus::long_running);
         self.last_exit =
             statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
         if let Some(reason) = pods.iter().find_map(why_not_running) {
@@ -149,14 +154,14 @@ impl Listener {
             connections.iter().map(|connection| connection.command.to_uppercase()).collect();
         self.commands = commands.into_iter().collect();
 
-        let level = Level {
+        let level = ListeningLevel {
             blocked: consumers.iter().map(|consumer| consumer.level.blocked).sum(),
             subscriptions: connections
                 .iter()
                 .map(|connection| connection.level.subscriptions)
                 .sum(),
         };
-        Sample {
+        ListeningSample {
             at_ms,
             level,
             connections: connections.len(),
@@ -187,27 +192,27 @@ fn seconds_until_failure(probe: &Value) -> u64 {
 }
 
 /// Whether the workload has begun to listen, or has a pod that is not ready and never restarted.
-fn is_still_starting(sample: &Sample) -> bool {
-    let is_unready = matches!(sample.pods, Pods::Down | Pods::Running);
+fn is_still_starting(sample: &ListeningSample) -> bool {
+    let is_unready = matches!(sample.pods, SlowestPodState::Down | SlowestPodState::Running);
     sample.level.listens() || (is_unready && sample.restarts == 0)
 }
 
-fn pod_state(pod: &Value, connections: &[&Connection<'_>]) -> Pods {
+fn pod_state(pod: &Value, connections: &[&ClientListEntry<'_>]) -> SlowestPodState {
     if pod["status"]["phase"] != "Running" {
-        Pods::Down
-    } else if !ContainerStatus::lasting(pod).all(|status| status.is_running()) {
-        Pods::BackingOff
+        SlowestPodState::Down
+    } else if !ContainerStatus::long_running(pod).all(|status| status.is_running()) {
+        SlowestPodState::BackingOff
     } else if connections.iter().any(|connection| has_ip(pod, connection.ip)) {
-        Pods::Connected
+        SlowestPodState::Connected
     } else if json::holds(pod, "Ready") {
-        Pods::Ready
+        SlowestPodState::Ready
     } else {
-        Pods::Running
+        SlowestPodState::Running
     }
 }
 
 /// Whether the connection comes from one of these pods.
-fn is_from(connection: &Connection<'_>, pods: &[Value]) -> bool {
+fn is_from(connection: &ClientListEntry<'_>, pods: &[Value]) -> bool {
     pods.iter().any(|pod| has_ip(pod, connection.ip))
 }
 
@@ -232,10 +237,10 @@ fn why_not_running(pod: &Value) -> Option<String> {
     Some(text.trim_end().to_owned())
 }
 
-impl Run {
+impl SurvivalRun {
     /// Before the first fault, waits until each workload listens steadily or is past its deadline.
-    pub(crate) async fn await_listeners(&self, workloads: Vec<Listener>) -> Result {
-        let mut listening = Listening { workloads, ..Listening::default() };
+    pub(crate) async fn await_listeners(&self, workloads: Vec<ListeningWorkload>) -> Result {
+        let mut listening = ListeningRecord { workloads, ..ListeningRecord::default() };
         let began_ms = self.deployment.now_ms();
 
         let waited: Result = wait::poll(SAMPLE_INTERVAL, async || {
@@ -271,7 +276,7 @@ impl Run {
         let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
         let wait_ms = if is_node_lost { 2 * LISTEN_MS } else { LISTEN_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
-        let deadline_of = |listener: &Listener| {
+        let deadline_of = |listener: &ListeningWorkload| {
             limit_ms.unwrap_or_else(|| listener.recovery_deadline(wait_ms)) + STEADY_MS
         };
         let errors_at_recovery = self.error_counts().await?;
@@ -297,7 +302,7 @@ impl Run {
         &self,
         goal: &str,
         began_ms: u64,
-        deadlines: impl Iterator<Item = (u64, &'l Listener)>,
+        deadlines: impl Iterator<Item = (u64, &'l ListeningWorkload)>,
     ) -> Poll<()> {
         let Some((deadline_ms, listener)) = deadlines.max_by_key(|(ms, _)| *ms) else {
             return Poll::Ready(());
@@ -314,7 +319,7 @@ impl Run {
     /// listener nor to a Sentinel, if there is one.
     async fn sample_listeners(
         &self,
-        listeners: &mut [Listener],
+        listeners: &mut [ListeningWorkload],
         began_ms: u64,
         phase: SamplingPhase,
     ) -> Result<Option<String>> {
@@ -335,11 +340,13 @@ impl Run {
         let at_ms = self.deployment.now_ms() - began_ms;
 
         // Each listener takes its own pods and connections out of these lists.
-        let mut connections: Vec<_> = client_list.lines().filter_map(Connection::parse).collect();
+        let mut connections: Vec<_> =
+            client_list.lines().filter_map(ClientListEntry::parse).collect();
         let mut pods = self.target().list("Pod", None).await?;
         for listener in listeners {
             let key = listener.key();
-            let own_pods: Vec<Value> = pods.extract_if(.., |pod| is_of(pod, &key)).collect();
+            let own_pods: Vec<Value> =
+                pods.extract_if(.., |pod| pod_belongs_to(pod, &key)).collect();
             if listener.unfinished_samples(phase).is_some() {
                 let sample = listener.take_sample(phase, at_ms, &own_pods, &connections);
                 // Taking the sample may have decided the result, so ask again.
@@ -367,7 +374,7 @@ impl Run {
         let view = self.view();
         let mut text = String::new();
 
-        for (member, _) in view.redis().filter(|(member, _)| !self.is_held(member)) {
+        for (member, _) in view.redis().filter(|(member, _)| !self.is_under_lasting_fault(member)) {
             let endpoint = self.deployment.endpoint(member)?;
             let request = self.deployment.client.command_within(&endpoint, command, LIMITS);
             let reply = wait::watched(drop, request).await?;
@@ -399,11 +406,11 @@ impl Run {
     }
 
     /// Adds the end of each workload's log, and stores the result in the observation.
-    async fn record_listening(&self, mut listening: Listening) -> Result {
+    async fn record_listening(&self, mut listening: ListeningRecord) -> Result {
         let pods = self.target().list("Pod", None).await?;
         for listener in &mut listening.workloads {
             let key = listener.key();
-            let own_pods = pods.iter().filter(|pod| is_of(pod, &key));
+            let own_pods = pods.iter().filter(|pod| pod_belongs_to(pod, &key));
             // `false` sorts first, so a pod that does not run is preferred.
             if let Some(pod) = own_pods.min_by_key(|pod| why_not_running(pod).is_none()) {
                 listener.log = self.redacted_log_tail(pod).await;
@@ -420,7 +427,7 @@ impl Run {
         let first_name = json::text(pod, "/spec/containers/0/name");
         let status = ContainerStatus::all(pod)
             .find(|status| !status.ready)
-            .unwrap_or_else(|| ContainerStatus::of(pod, first_name));
+            .unwrap_or_else(|| ContainerStatus::for_container(pod, first_name));
         let key = key_of(pod);
         let container = ContainerRef {
             namespace: key.namespace,

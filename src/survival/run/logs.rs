@@ -1,13 +1,13 @@
 //! Collects container logs and Kubernetes warnings. Logs are streamed during the run, because the
 //! log of a pod disappears when the pod is deleted.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     survival::{
         Result,
-        deployment::Deployment,
-        observation::{Log, Warning},
-        view::{Member, View},
+        deployment::LiveDeployment,
+        observation::{ContainerLog, Warning},
+        view::{HealthView, Member},
     },
     targets::{
         ContainerRef, Target,
@@ -28,7 +28,7 @@ const HEAD_LINES: usize = 40;
 /// The most lines that are kept of a log, including its head.
 const MAX_LINES: usize = 160;
 
-impl Log {
+impl ContainerLog {
     fn empty_for(container: &ContainerRef) -> Self {
         Self {
             pod: container.pod.clone(),
@@ -48,8 +48,12 @@ impl Log {
 
 /// Returns the log of the current or the previous run of a container; empty if there is no such
 /// run.
-pub(super) async fn read(target: &dyn Target, container: &ContainerRef, previous: bool) -> Log {
-    let mut log = Log::empty_for(container);
+pub(super) async fn read(
+    target: &dyn Target,
+    container: &ContainerRef,
+    previous: bool,
+) -> ContainerLog {
+    let mut log = ContainerLog::empty_for(container);
     match target.logs(container, previous).await {
         Ok(bytes) => {
             for line in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -71,20 +75,25 @@ struct ContainerRunId {
 
 /// The logs that background tasks are streaming.
 #[derive(Default)]
-pub(super) struct Logs {
-    followed: RefCell<Vec<(ContainerRunId, watch::Receiver<Log>)>>,
+pub(super) struct FollowedLogs {
+    followed: RefCell<Vec<(ContainerRunId, watch::Receiver<ContainerLog>)>>,
     /// The tasks that read the streams. They end when this set is dropped.
     readers: RefCell<JoinSet<()>>,
 }
 
-impl Logs {
+impl FollowedLogs {
     /// Moves the logs and their readers into a new value, and leaves this one empty.
     pub(super) fn take(&self) -> Self {
         Self { followed: self.followed.take().into(), readers: self.readers.take().into() }
     }
 
     /// Starts to follow the log of each member that answers and is not followed yet.
-    pub(super) async fn follow(&self, deployment: &Deployment, view: &View, before_event: bool) {
+    pub(super) async fn follow(
+        &self,
+        deployment: &LiveDeployment,
+        view: &HealthView,
+        before_event: bool,
+    ) {
         for member in view.members.iter().filter(|member| member.answers()) {
             let id = ContainerRunId {
                 pod_uid: member.uid.clone(),
@@ -96,7 +105,7 @@ impl Logs {
                 continue;
             }
 
-            let log = Log { before_event, ..Log::empty_for(&container) };
+            let log = ContainerLog { before_event, ..ContainerLog::empty_for(&container) };
             let (sender, receiver) = watch::channel(log);
             match deployment.target.follow_logs(&container).await {
                 Ok(stream) => {
@@ -116,8 +125,12 @@ impl Logs {
 
     /// Returns the followed logs, brought up to date, and the logs of init containers and of
     /// servers that never answered.
-    pub(super) async fn collect(&self, deployment: &Deployment, view: &View) -> Vec<Log> {
-        let mut logs: Vec<Log> =
+    pub(super) async fn collect(
+        &self,
+        deployment: &LiveDeployment,
+        view: &HealthView,
+    ) -> Vec<ContainerLog> {
+        let mut logs: Vec<ContainerLog> =
             self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
         let before_event = logs.is_empty();
 
@@ -126,10 +139,10 @@ impl Logs {
             let container = deployment.container(member);
             if member.restarts > 0 {
                 let previous = read(target, &container, true).await;
-                update_or_add(&mut logs, Log { before_event, ..previous });
+                update_or_add(&mut logs, ContainerLog { before_event, ..previous });
             }
             let current = read(target, &container, false).await;
-            update_or_add(&mut logs, Log { before_event, ..current });
+            update_or_add(&mut logs, ContainerLog { before_event, ..current });
         }
 
         let member_by_pod: BTreeMap<&String, &Member> =
@@ -144,7 +157,7 @@ impl Logs {
 }
 
 /// Replaces the lines of the log that is from the same run of the container, or else adds the log.
-fn update_or_add(logs: &mut Vec<Log>, log: Log) {
+fn update_or_add(logs: &mut Vec<ContainerLog>, log: ContainerLog) {
     match logs.iter().position(|known| is_same_run(known, &log)) {
         Some(index) => logs[index].lines = log.lines,
         None => logs.push(log),
@@ -152,7 +165,7 @@ fn update_or_add(logs: &mut Vec<Log>, log: Log) {
 }
 
 /// Whether `newer` is from the same container as `known` and begins with the same lines.
-fn is_same_run(known: &Log, newer: &Log) -> bool {
+fn is_same_run(known: &ContainerLog, newer: &ContainerLog) -> bool {
     let is_same_container = known.pod == newer.pod && known.container == newer.container;
     // A start script may print the same first lines each time; Redis' own lines have time stamps.
     let head = &known.lines[..known.lines.len().min(HEAD_LINES)];
@@ -160,7 +173,11 @@ fn is_same_run(known: &Log, newer: &Log) -> bool {
 }
 
 /// Returns the logs of the init containers in the member's pod, apart from Redis and Sentinel.
-async fn read_init_logs(deployment: &Deployment, view: &View, member: &Member) -> Vec<Log> {
+async fn read_init_logs(
+    deployment: &LiveDeployment,
+    view: &HealthView,
+    member: &Member,
+) -> Vec<ContainerLog> {
     let pod = deployment.pod(member);
     let is_server = |name: &str| {
         view.members.iter().any(|other| other.uid == member.uid && other.container == name)
@@ -178,7 +195,7 @@ async fn read_init_logs(deployment: &Deployment, view: &View, member: &Member) -
     logs
 }
 
-impl Run {
+impl SurvivalRun {
     /// Returns the Kubernetes events in the namespace of Redis that have the type `Warning` or the
     /// reason `Killing`.
     pub(in crate::survival) async fn warnings(&self) -> Result<Vec<Warning>> {

@@ -1,7 +1,7 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover,
 //! read back.
 //!
-//! This file defines [`Run`], its stages, and the polling loop that every wait is built on. The
+//! This file defines [`SurvivalRun`], its stages, and the polling loop that every wait is built on. The
 //! child modules add the methods for each kind of fault and measurement.
 
 mod apply;
@@ -38,22 +38,24 @@ pub(crate) mod tracker;
 mod upgrade;
 mod writer;
 
-use self::{inject::Lasting, logs::Logs, route::Route, shards::LiveShard, stall::Heartbeat};
+use self::{
+    inject::LastingFault, logs::FollowedLogs, route::LiveRoute, shards::LiveShard, stall::Heartbeat,
+};
 use super::{
-    Error, Event, Result,
+    Event, Result, SurvivalError,
     check::check,
-    deadline::{Progress, Timeouts},
-    deployment::Deployment,
-    events::Needs,
-    observation::{EarlyStart, Observation, Settling},
+    deadline::{Timeouts, WaitProgress},
+    deployment::LiveDeployment,
+    events::EventNeeds,
+    observation::{EarlyStart, EventObservation, SettledState},
     result::{Severity, Symptom, SymptomKind},
-    topology::Expected,
-    view::{Member, Problem, ProblemKind, State, Topology, View},
+    topology::HealthExpectations,
+    view::{HealthProblem, HealthView, Member, MemberState, ProblemKind, RedisTopology},
 };
 use crate::{
     base::{redact::Redactor, wait, wait::Poll},
     config_file::Config,
-    manifest::{ManifestSet, Object, ObjectKey, Roles, applications::Usage, roles},
+    manifest::{ManifestSet, Object, ObjectKey, Roles, applications::RedisUsage, roles},
     survival::{
         traffic,
         traffic::{Client, Comparison, Observing},
@@ -61,12 +63,12 @@ use crate::{
     targets::{Applied, Target},
 };
 pub(crate) use command_stats::CommandStats;
-pub(super) use fill::{Filled, Save};
+pub(super) use fill::{FillOutcome, SaveKind};
 use futures::future::LocalBoxFuture;
 pub(crate) use group::{peers, unmet_need};
-pub(crate) use inject::{FaultKind, Victim, ping_from};
-pub(crate) use scenario::Goal;
-pub(crate) use shards::{Data, WRITES};
+pub(crate) use inject::{RedisFaultKind, Victim, ping_from};
+pub(crate) use scenario::WaitGoal;
+pub(crate) use shards::{ClientData, WRITES_BEFORE_EVENT};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -86,17 +88,17 @@ const POLL_MS_PER_POD: u64 = 20;
 const DETECTION_MARGIN_MS: u64 = 1000;
 
 /// A function that injects the faults of one event.
-pub(crate) type Inject = for<'r> fn(&'r Run) -> LocalBoxFuture<'r, Result>;
+pub(crate) type FaultInjector = for<'r> fn(&'r SurvivalRun) -> LocalBoxFuture<'r, Result>;
 
 /// The input of a run: the applied manifests, and the Redis in them that is tested.
 #[derive(Clone)]
-pub(crate) struct Plan {
+pub(crate) struct SurvivalPlan {
     pub(crate) set: Arc<ManifestSet>,
     /// The objects that are sent to the API server.
     pub(crate) objects: Vec<Object>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) redis: roles::Redis,
-    pub(crate) usage: Arc<Usage>,
+    pub(crate) usage: Arc<RedisUsage>,
     pub(crate) applied: Applied,
     pub(crate) config: Config,
     pub(crate) redactor: Redactor,
@@ -117,76 +119,76 @@ pub(crate) struct Interventions {
     /// The replicas and Sentinels that were restarted.
     restarted: Vec<EarlyStart>,
     /// How each cluster was formed, by the lowest run id of its nodes.
-    clusters: BTreeMap<String, cluster::Forming>,
+    clusters: BTreeMap<String, cluster::ClusterOrigin>,
 }
 
 /// Scenarios that share a deployment intervene one at a time.
 pub(crate) type SharedInterventions = Arc<tokio::sync::Mutex<Interventions>>;
 
 /// A deployment under test. The cells let a poll run beside the injection of a fault.
-pub(crate) struct Run {
-    pub(crate) plan: Plan,
-    pub(crate) deployment: Deployment,
-    pub(crate) observation: RefCell<Observation>,
+pub(crate) struct SurvivalRun {
+    pub(crate) plan: SurvivalPlan,
+    pub(crate) deployment: LiveDeployment,
+    pub(crate) observation: RefCell<EventObservation>,
     /// The manifests that `upgrade` applies; afterwards those that it rolls back to.
-    pub(crate) next: RefCell<Option<Plan>>,
+    pub(crate) next: RefCell<Option<SurvivalPlan>>,
     /// The run that continues after an upgrade.
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
     /// The time that `Deployment::now_ms` counts from.
     pub(crate) began: SystemTime,
-    expected: Expected,
+    expected: HealthExpectations,
     shards: RefCell<Vec<LiveShard>>,
-    route: RefCell<Option<Route>>,
+    route: RefCell<Option<LiveRoute>>,
     /// The data that clients write, if a scenario has started them. If `None`, an event starts its
     /// own clients.
-    chosen: Cell<Option<Data>>,
+    scenario_data: Cell<Option<ClientData>>,
     /// The faults that are not healed, each with its victims.
-    lasting: RefCell<Vec<(Vec<Member>, Lasting)>>,
+    lasting_faults: RefCell<Vec<(Vec<Member>, LastingFault)>>,
     pub(crate) tracker: RefCell<tracker::Tracker>,
     observing: RefCell<Option<Observing>>,
     observed: RefCell<Option<traffic::Observation>>,
     /// The result of the last poll.
-    latest: RefCell<View>,
+    latest_view: RefCell<HealthView>,
     /// Numbers the writers, so that each has keys of its own.
     writers: Cell<usize>,
     /// The batches of keys that filling has left in the first shard.
     batches: Cell<u64>,
     /// This run's share of the data budget.
-    share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
-    logs: Logs,
-    sightings: RefCell<grace::Sightings>,
+    budget_share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
+    logs: FollowedLogs,
+    sightings: RefCell<grace::PodSightings>,
     heartbeat: Heartbeat,
 }
 
-impl Run {
-    fn new(plan: Plan, deployment: Deployment) -> Self {
+impl SurvivalRun {
+    fn new(plan: SurvivalPlan, deployment: LiveDeployment) -> Self {
         Self {
             deployment,
-            observation: RefCell::new(Observation {
+            observation: RefCell::new(EventObservation {
                 workload: plan.redis.server.id.workload.to_string(),
                 pulled: plan.applied.pulled.clone(),
-                operator: plan.resource().map(|key| key.to_string()),
-                ..Observation::default()
+                operator: plan.operator_resource().map(|key| key.to_string()),
+                ..EventObservation::default()
             }),
             timeouts: group::timeouts(&plan),
             plan,
             next: RefCell::default(),
             successor: RefCell::default(),
             began: SystemTime::now(),
-            expected: Expected::default(),
+            expected: HealthExpectations::default(),
             shards: RefCell::default(),
             route: RefCell::default(),
-            chosen: Cell::default(),
-            lasting: RefCell::default(),
+            scenario_data: Cell::default(),
+            lasting_faults: RefCell::default(),
             tracker: RefCell::default(),
             observing: RefCell::default(),
             observed: RefCell::default(),
-            latest: RefCell::default(),
+            latest_view: RefCell::default(),
             writers: Cell::default(),
             batches: Cell::default(),
-            share: RefCell::default(),
-            logs: Logs::default(),
+            budget_share: RefCell::default(),
+            logs: FollowedLogs::default(),
             sightings: RefCell::default(),
             heartbeat: Heartbeat::start(),
         }
@@ -195,24 +197,24 @@ impl Run {
     /// Waits until the deployment is healthy or cannot become so, and finds its topology. If there
     /// is a `limit`, the pods must be ready within it.
     pub(crate) async fn start(
-        plan: Plan,
+        plan: SurvivalPlan,
         target: Arc<dyn Target>,
         client: Arc<Client>,
         limit: Option<Duration>,
     ) -> Result<Self> {
-        let deployment = Deployment::new(target, client, group::servers(&plan));
+        let deployment = LiveDeployment::new(target, client, group::servers(&plan));
         let mut run = Self::new(plan, deployment);
-        let mut progress = Progress::at_start(&run.timeouts).within(limit);
+        let mut progress = WaitProgress::at_start(&run.timeouts).within(limit);
         run.expect_pods().await?;
 
         if progress.limit_ms.is_some() {
             let readiness = run
-                .settle(&mut progress, 0, |problem| run.counts_for(Goal::Ready, problem))
+                .settle(&mut progress, 0, |problem| run.blocks_goal(WaitGoal::Ready, problem))
                 .await?;
             // Some probes pass only on the master, or only once the cluster is formed.
             let missed_limit = !readiness.problems.is_empty()
                 && !readiness.view.has_only_master_ready()
-                && readiness.view.topology() != Topology::Cluster;
+                && readiness.view.topology() != RedisTopology::Cluster;
             if missed_limit {
                 run.record_initial_state(readiness);
                 return Ok(run);
@@ -221,8 +223,8 @@ impl Run {
         }
 
         // Once the pods are up, the servers show which of them belong together.
-        let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
-        if run.plan.resource().is_none() && Box::pin(run.form_cluster(&pods)).await? {
+        let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_pod_problem()).await?;
+        if run.plan.operator_resource().is_none() && Box::pin(run.form_cluster(&pods)).await? {
             progress.advanced_ms = run.deployment.now_ms();
         }
         run.drop_unrelated()?;
@@ -231,9 +233,9 @@ impl Run {
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
 
-        if run.view().topology() == Topology::Sentinel {
+        if run.view().topology() == RedisTopology::Sentinel {
             let is_not_about_discovery =
-                |problem: &Problem| problem.kind != ProblemKind::SentinelWithoutPeers;
+                |problem: &HealthProblem| problem.kind != ProblemKind::SentinelWithoutPeers;
             run.settle(&mut progress, 0, is_not_about_discovery).await?;
             run.hasten_discovery().await?;
         }
@@ -244,12 +246,12 @@ impl Run {
 
         run.observation.get_mut().open_logins =
             Box::pin(open_logins::find(&run, &before.view)).await?;
-        run.observation.get_mut().left_out = run.left_out();
+        run.observation.get_mut().left_out = run.containers_without_image();
         run.record_initial_state(before);
         Ok(run)
     }
 
-    fn record_initial_state(&mut self, before: Settling) {
+    fn record_initial_state(&mut self, before: SettledState) {
         let observation = self.observation.get_mut();
         observation.topology = before.view.topology();
         observation.before = before;
@@ -263,7 +265,12 @@ impl Run {
     /// Injects the event while clients write, and undoes what an administrator would have to undo.
     ///
     /// `is_alone` says that no other step of the scenario injects or measures anything.
-    pub(crate) async fn inject(&self, event: Event, faults: Inject, is_alone: bool) -> Result {
+    pub(crate) async fn inject(
+        &self,
+        event: Event,
+        faults: FaultInjector,
+        is_alone: bool,
+    ) -> Result {
         self.observation.borrow_mut().set_event(event);
         if let Some(reason) = self.reason_to_skip(event) {
             self.skip(reason);
@@ -276,7 +283,7 @@ impl Run {
             Box::pin(self.try_connections()).await?;
         }
         if is_alone {
-            self.target().skip_waits(self.skip_after(event));
+            self.target().skip_waits(self.skippable_waits(event));
         }
 
         faults(self).await
@@ -285,7 +292,10 @@ impl Run {
     /// Returns why the event cannot happen to this deployment, or `None` if it can.
     fn reason_to_skip(&self, event: Event) -> Option<String> {
         let needs = event.spec().needs;
-        if matches!(needs, Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore) {
+        if matches!(
+            needs,
+            EventNeeds::Any | EventNeeds::OldManifests | EventNeeds::Request | EventNeeds::Restore
+        ) {
             return None;
         }
 
@@ -297,17 +307,17 @@ impl Run {
             return Some("the Sentinels' image is not available".into());
         }
 
-        let Observation { topology, before, workload, .. } = &*self.observation.borrow();
+        let EventObservation { topology, before, workload, .. } = &*self.observation.borrow();
         if !before.problems.is_empty() {
             return Some("the deployment is not healthy to begin with".into());
         }
 
         let members = &before.view.members;
         let is_one_pod = members.iter().all(|member| member.uid == members[0].uid);
-        if *topology != Topology::Sentinel && is_one_pod {
+        if *topology != RedisTopology::Sentinel && is_one_pod {
             return Some(format!("{workload} is a single Redis"));
         }
-        if needs == Needs::Replicas && *topology == Topology::Independent {
+        if needs == EventNeeds::Replicas && *topology == RedisTopology::Independent {
             return Some(format!("the pods of {workload} do not replicate"));
         }
         None
@@ -332,7 +342,7 @@ impl Run {
         }
 
         if self.observation.borrow().old_pods_serve {
-            let unchanged = Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 };
+            let unchanged = SettledState { view: self.view(), problems: Vec::new(), waited_ms: 0 };
             self.observation.borrow_mut().after = Some(unchanged);
         } else {
             self.await_recovery().await?;
@@ -358,18 +368,19 @@ impl Run {
         let logs = self.logs.collect(&self.deployment, &view).await;
         let warnings = self.warnings().await?;
 
-        let unscheduled = view.members.iter().find(|member| member.state == State::Unscheduled);
+        let unscheduled =
+            view.members.iter().find(|member| member.state == MemberState::Unscheduled);
         if let Some(member) = unscheduled
             && !warnings.iter().any(|warning| warning.reason.contains("Provision"))
         {
             let remedy = "check its scheduler and its volume provisioner";
-            return Err(Error::Undecided(format!(
+            return Err(SurvivalError::Undecided(format!(
                 "the cluster did not schedule {} and gave no reason: {remedy}",
                 member.pod
             )));
         }
         if let Some(member) = view.members.iter().find(|member| refuses_our_login(member)) {
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "the login of one pod does not work for all: {member}"
             )));
         }
@@ -410,7 +421,8 @@ impl Run {
 
         let latest = self.view();
         let views = observation.views.iter().chain([&latest]);
-        let (member, _) = views.flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt)?;
+        let (member, _) =
+            views.flat_map(HealthView::sentinels).find(|(_, sentinel)| sentinel.tilt)?;
         Some(format!("the Sentinel of {} was in TILT mode", member.pod))
     }
 
@@ -423,7 +435,8 @@ impl Run {
 
         let mut progress = self.progress();
         let steady_ms = steady_ms.min(self.steady_ms());
-        let after = self.settle(&mut progress, steady_ms, |problem| self.is_new(problem)).await?;
+        let after =
+            self.settle(&mut progress, steady_ms, |problem| self.is_new_problem(problem)).await?;
 
         let recovered = after.problems.is_empty();
         if recovered {
@@ -449,12 +462,12 @@ impl Run {
     }
 
     /// Whether the deployment did not have this problem before the event.
-    fn is_new(&self, problem: &Problem) -> bool {
+    fn is_new_problem(&self, problem: &HealthProblem) -> bool {
         let old_problems = &self.observation.borrow().before.problems;
         if !old_problems.iter().any(|old| is_same_problem(old, problem)) {
             return true;
         }
-        if !problem.kind.is_of_a_pod() {
+        if !problem.kind.is_pod_problem() {
             return false;
         }
 
@@ -463,33 +476,33 @@ impl Run {
             shard.master.pod == problem.pod && shard.master.container == problem.container
         });
         let was_down =
-            old_problems.iter().any(|old| old.kind.is_of_a_pod() && old.pod == problem.pod);
+            old_problems.iter().any(|old| old.kind.is_pod_problem() && old.pod == problem.pod);
         is_master && !was_down
     }
 
     /// Starts to track the progress after a fault.
-    pub(super) fn progress(&self) -> Progress {
-        Progress::since(&self.latest.borrow(), self.deployment.now_ms())
+    pub(super) fn progress(&self) -> WaitProgress {
+        WaitProgress::since(&self.latest_view.borrow(), self.deployment.now_ms())
     }
 
     /// Polls until the problems that `counts` selects are gone and the roles have not changed for
     /// `steady_ms`, or until those problems cannot go away any more.
     async fn settle(
         &self,
-        progress: &mut Progress,
+        progress: &mut WaitProgress,
         steady_ms: u64,
-        counts: impl Fn(&Problem) -> bool,
-    ) -> Result<Settling> {
+        counts: impl Fn(&HealthProblem) -> bool,
+    ) -> Result<SettledState> {
         Box::pin(self.settle_dyn(progress, steady_ms, &counts)).await
     }
 
     /// The body of [`Self::settle`]. It is not generic, so it is compiled once for all callers.
     async fn settle_dyn(
         &self,
-        progress: &mut Progress,
+        progress: &mut WaitProgress,
         steady_ms: u64,
-        counts: &dyn Fn(&Problem) -> bool,
-    ) -> Result<Settling> {
+        counts: &dyn Fn(&HealthProblem) -> bool,
+    ) -> Result<SettledState> {
         let began_ms = self.deployment.now_ms();
         let mut polls_past_deadline = 0;
 
@@ -510,11 +523,11 @@ impl Run {
                     return Ok(self.awaiting(awaited, steady_at_ms));
                 }
                 let text = format!("the roles keep changing: {view}");
-                problems.push(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
+                problems.push(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text));
             }
 
             self.find_refused_logins(progress, view).await;
-            if let Some((awaited, until_ms)) = progress.awaited(view, &problems, &self.timeouts) {
+            if let Some((awaited, until_ms)) = progress.next_wait(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
                 return Ok(self.awaiting(awaited, until_ms));
             }
@@ -527,7 +540,7 @@ impl Run {
             }
 
             let waited_ms = view.at_ms - began_ms;
-            Ok(Poll::Ready(Settling { view: view.clone(), problems, waited_ms }))
+            Ok(Poll::Ready(SettledState { view: view.clone(), problems, waited_ms }))
         })
         .await
     }
@@ -535,7 +548,7 @@ impl Run {
     /// Polls the deployment until `decide` has a result.
     pub(super) async fn watch<T>(
         &self,
-        mut decide: impl AsyncFnMut(&View) -> Result<Poll<T>>,
+        mut decide: impl AsyncFnMut(&HealthView) -> Result<Poll<T>>,
     ) -> Result<T> {
         let pod_count: u64 = self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum();
         let shortest_interval = Duration::from_millis(POLL_MS_PER_POD * pod_count);
@@ -550,7 +563,7 @@ impl Run {
     }
 
     /// Keeps polling while `work` runs.
-    pub(crate) async fn during<T, E: Into<Error>>(
+    pub(crate) async fn during<T, E: Into<SurvivalError>>(
         &self,
         work: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
@@ -562,27 +575,27 @@ impl Run {
     }
 
     /// The result of the last poll.
-    pub(crate) fn view(&self) -> View {
-        self.latest.borrow().clone()
+    pub(crate) fn view(&self) -> HealthView {
+        self.latest_view.borrow().clone()
     }
 
     /// Asks every member once.
-    pub(crate) fn poll(&self) -> LocalBoxFuture<'_, Result<View>> {
+    pub(crate) fn poll(&self) -> LocalBoxFuture<'_, Result<HealthView>> {
         // Nearly every step awaits this. Without the box, each of their futures would contain it.
         Box::pin(self.poll_and_record())
     }
 
-    async fn poll_and_record(&self) -> Result<View> {
+    async fn poll_and_record(&self) -> Result<HealthView> {
         let began = Instant::now();
         // The progress display shows what the polls wait for, not each of their commands.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
         if let Some(service) = self.routed_service_key()
-            && self.plan.resource().is_some()
+            && self.plan.operator_resource().is_some()
         {
             self.mark_selected(&service, &mut view).await?;
         }
 
-        let previous = self.latest.replace(view.clone());
+        let previous = self.latest_view.replace(view.clone());
         if self.is_writable() {
             tracker::record_poll(self, &previous, &view, began);
         }
@@ -597,7 +610,7 @@ impl Run {
             self.logs.follow(&self.deployment, &view, before_event).await;
         }
         if self.route.borrow().is_some() {
-            self.point_clients(&view).await?;
+            self.redirect_clients(&view).await?;
         }
         Ok(view)
     }
@@ -605,13 +618,13 @@ impl Run {
     /// Returns the Service that leads clients straight to Redis, or `None` if they use none.
     fn routed_service_key(&self) -> Option<ObjectKey> {
         match &*self.route.borrow() {
-            Some(Route::Service(service)) => Some(service.key.clone()),
+            Some(LiveRoute::Service(service)) => Some(service.key.clone()),
             _ => None,
         }
     }
 
     /// Adds the view to the observation, unless it shows the same roles as the last one there.
-    fn record_view_if_changed(&self, view: &View) {
+    fn record_view_if_changed(&self, view: &HealthView) {
         let views = &mut self.observation.borrow_mut().views;
         if views.last().is_none_or(|last| role_summaries(last) != role_summaries(view)) {
             views.push(view.clone());
@@ -629,7 +642,7 @@ struct RoleSummary {
 }
 
 /// Returns a summary of each member that answers.
-fn role_summaries(view: &View) -> Vec<RoleSummary> {
+fn role_summaries(view: &HealthView) -> Vec<RoleSummary> {
     let any_sentinel_in_tilt = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
     view.members
         .iter()
@@ -644,15 +657,15 @@ fn role_summaries(view: &View) -> Vec<RoleSummary> {
 }
 
 /// Whether both problems are of the same kind and in the same container of the same workload.
-fn is_same_problem(old: &Problem, new: &Problem) -> bool {
+fn is_same_problem(old: &HealthProblem, new: &HealthProblem) -> bool {
     // All pod problems count as one kind: between two crashes a container is merely not ready.
-    let are_pod_problems = old.kind.is_of_a_pod() && new.kind.is_of_a_pod();
+    let are_pod_problems = old.kind.is_pod_problem() && new.kind.is_pod_problem();
     let is_same_kind = old.kind == new.kind || are_pod_problems;
     is_same_kind && old.workload == new.workload && old.container == new.container
 }
 
 /// Whether the member does not answer because of a password or a certificate.
 fn refuses_our_login(member: &Member) -> bool {
-    let State::Silent(reason) = &member.state else { return false };
+    let MemberState::Silent(reason) = &member.state else { return false };
     ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| reason.contains(word))
 }

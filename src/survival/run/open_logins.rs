@@ -1,16 +1,16 @@
 //! Finds open logins: tries to use a key without the password at each Redis that has a password.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::survival::{
     Result,
-    login::stranger::{Admission, Users},
+    login::stranger::{AclUsers, UnauthenticatedAccess},
     observation::OpenLogin,
-    view::{Member, View},
+    view::{HealthView, Member},
 };
 use futures::future::try_join_all;
 
 /// Returns the open logins of every Redis that answers.
-pub(super) async fn find(run: &Run, view: &View) -> Result<Vec<OpenLogin>> {
+pub(super) async fn find(run: &SurvivalRun, view: &HealthView) -> Result<Vec<OpenLogin>> {
     let attempts = view.redis().map(|(member, _)| find_at_member(run, member));
     let logins_by_member = try_join_all(attempts).await?;
     Ok(logins_by_member.into_iter().flatten().collect())
@@ -18,7 +18,7 @@ pub(super) async fn find(run: &Run, view: &View) -> Result<Vec<OpenLogin>> {
 
 /// Returns each login that needs no password at this Redis. One more entry gives the reason if an
 /// attempt had no clear answer.
-async fn find_at_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
+async fn find_at_member(run: &SurvivalRun, member: &Member) -> Result<Vec<OpenLogin>> {
     let client = &run.deployment.client;
     let mut endpoint = run.deployment.endpoint(member)?;
     let config = &run.deployment.server(member)?.role.config;
@@ -29,7 +29,7 @@ async fn find_at_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
         endpoint.client_certificate = None;
     }
 
-    let users = Users::of(client, &endpoint, config).await?;
+    let users = AclUsers::fetch(client, &endpoint, config).await?;
     if !users.has_password {
         return Ok(Vec::new());
     }
@@ -43,17 +43,17 @@ async fn find_at_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
     };
     let mut logins = Vec::new();
     let mut unanswered =
-        users.silence.as_ref().map(|why| format!("Redis did not list its users: {why}"));
-    for stranger in &users.strangers {
+        users.no_answer.as_ref().map(|why| format!("Redis did not list its users: {why}"));
+    for stranger in &users.passwordless {
         match stranger.try_keys(client, &endpoint).await? {
-            Admission::UsesKeys => {
+            UnauthenticatedAccess::UsesKeys => {
                 logins.push(OpenLogin { user: stranger.user.clone(), ..anonymous.clone() });
             }
-            Admission::Unknown(why) => {
+            UnauthenticatedAccess::Unknown(why) => {
                 unanswered =
                     Some(format!("a request without it was neither served nor refused: {why}"));
             }
-            Admission::Refused | Admission::Restricted => {}
+            UnauthenticatedAccess::Refused | UnauthenticatedAccess::Restricted => {}
         }
     }
 

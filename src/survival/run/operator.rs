@@ -1,7 +1,7 @@
 //! The parts of a run that differ for a Redis that an operator manages. The operator links the
 //! servers, moves the master's label, and replaces the pods.
 
-use super::{Plan, Run};
+use super::{SurvivalPlan, SurvivalRun};
 use crate::{
     base::wait::Poll,
     manifest::{
@@ -13,23 +13,23 @@ use crate::{
     },
     survival::{
         Result,
-        view::{Problem, ProblemKind, View},
+        view::{HealthProblem, HealthView, ProblemKind},
     },
 };
 
 /// The assumed failure timeout of an operator, which no server reports.
 pub(super) const DETECTION_MS: u64 = 15_000;
 
-impl Plan {
+impl SurvivalPlan {
     /// Returns the operator's custom resource for the Redis under test, or `None` if no operator
     /// manages it.
-    pub(crate) fn resource(&self) -> Option<ObjectKey> {
+    pub(crate) fn operator_resource(&self) -> Option<ObjectKey> {
         self.resource_of(&self.redis.server)
     }
 
     /// Returns how long the config file lets the operator take to fail over, if it sets a time.
     pub(super) fn operator_failover_ms(&self) -> Option<u64> {
-        let file = &self.set.get(&self.resource()?)?.place.file;
+        let file = &self.set.get(&self.operator_resource()?)?.place.file;
         let timeout = self.config.operator_failover(&[&self.path, file])?;
         Some(u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).into())
     }
@@ -41,7 +41,7 @@ impl Plan {
     /// Returns the servers of the custom resource, and the Sentinels of a resource that names it.
     /// The `bool` is true for a Sentinel. `None` if no operator manages the Redis under test.
     pub(super) fn operated_servers(&self) -> Option<Vec<(&Server, bool)>> {
-        let resource = self.resource()?;
+        let resource = self.operator_resource()?;
 
         let mut servers = vec![(&self.redis.server, false)];
         for redis in &self.roles.redis {
@@ -72,9 +72,9 @@ impl Plan {
     }
 }
 
-impl Run {
+impl SurvivalRun {
     /// Notes in the view which pods the live Service selects.
-    pub(super) async fn mark_selected(&self, service: &ObjectKey, view: &mut View) -> Result {
+    pub(super) async fn mark_selected(&self, service: &ObjectKey, view: &mut HealthView) -> Result {
         let live = self.target().get(service).await?.unwrap_or_default();
         for member in view.members.iter_mut().filter(|member| !member.is_sentinel) {
             let pod = self.deployment.pod(member);
@@ -119,10 +119,10 @@ impl Run {
 
     /// Returns a problem if the master's Service selects a replica or leaves out the master. The
     /// writes alone do not show this, because a client keeps the connection that it has.
-    pub(super) fn selection_problem(&self, view: &View) -> Option<Problem> {
+    pub(super) fn selection_problem(&self, view: &HealthView) -> Option<HealthProblem> {
         let member = view.misselected()?;
         let route = self.observation.borrow().route.clone();
-        let text = format!("{route} {}", member.selection());
-        Some(Problem::of(ProblemKind::ClientsFail, member, text))
+        let text = format!("{route} {}", member.describe_misselection());
+        Some(HealthProblem::new(ProblemKind::ClientsFail, member, text))
     }
 }

@@ -4,18 +4,18 @@
 //! An administrator who applies the manifests in order never sees such a failure. The run records
 //! it as an [`EarlyStart`] and goes on to test the deployment.
 
-use super::{Run, logs};
+use super::{SurvivalRun, logs};
 use crate::{
     base::wait::Poll,
-    manifest::{Index, ObjectKey, Workload, json, roles::Script},
+    manifest::{ObjectIndex, ObjectKey, Workload, json, roles::Script},
     survival::{
-        Error, Result,
-        deadline::Progress,
-        deployment::Server,
-        observation::{EarlyStart, Log},
-        view::{Problem, ProblemKind, State},
+        Result, SurvivalError,
+        deadline::WaitProgress,
+        deployment::DeployedServer,
+        observation::{ContainerLog, EarlyStart},
+        view::{HealthProblem, MemberState, ProblemKind},
     },
-    targets::is_of,
+    targets::pod_belongs_to,
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -34,7 +34,7 @@ enum StartPhase {
     Sentinels,
 }
 
-impl Run {
+impl SurvivalRun {
     /// Restarts the workloads that failed because they started too early, and returns a new run for
     /// the deployment. Returns this run if the order cannot be the cause. If there is a `limit`,
     /// the pods must be ready within it.
@@ -79,7 +79,7 @@ impl Run {
     }
 
     /// Returns the record of a workload that failed because it started before Redis was up.
-    pub(super) fn early_start(&self, workload: &ObjectKey, log: Log) -> EarlyStart {
+    pub(super) fn early_start(&self, workload: &ObjectKey, log: ContainerLog) -> EarlyStart {
         let is_applied_with_redis = self.is_applied_with_redis(workload);
         EarlyStart { workload: workload.to_string(), log, is_applied_with_redis }
     }
@@ -101,7 +101,7 @@ impl Run {
     fn failed_followers(&self) -> Vec<(StartPhase, ObjectKey)> {
         let mut failed = Vec::new();
         // An operator decides the order itself.
-        if self.plan.resource().is_some() {
+        if self.plan.operator_resource().is_some() {
             return failed;
         }
 
@@ -134,13 +134,12 @@ impl Run {
     }
 
     /// Whether the server crash-loops, or is a Sentinel without a master.
-    fn has_failed(&self, server: &Server) -> bool {
+    fn has_failed(&self, server: &DeployedServer) -> bool {
         let before = &self.observation.borrow().before;
-        let crashes = before
-            .view
-            .members
-            .iter()
-            .any(|member| server.runs(member) && matches!(member.state, State::Crashing(_)));
+        let crashes =
+            before.view.members.iter().any(|member| {
+                server.runs(member) && matches!(member.state, MemberState::Crashing(_))
+            });
         let lacks_master = before.problems.iter().any(|problem| {
             problem.is_in(server) && problem.kind == ProblemKind::SentinelWithoutMaster
         });
@@ -148,7 +147,7 @@ impl Run {
     }
 
     /// Whether a script that runs before the server starts depends on another pod being up.
-    fn looks_for_peers(&self, server: &Server) -> bool {
+    fn looks_for_peers(&self, server: &DeployedServer) -> bool {
         let id = &server.role.id;
         let Some(workload) = self.plan.set.get(&id.workload).and_then(Workload::of) else {
             return false;
@@ -158,7 +157,7 @@ impl Run {
             return false;
         };
 
-        let scripts = Script::up_to(&Index::of(&self.plan.set), &container);
+        let scripts = Script::read_up_to(&ObjectIndex::new(&self.plan.set), &container);
         scripts
             .iter()
             .flat_map(Script::at_start)
@@ -172,10 +171,10 @@ impl Run {
         phase: StartPhase,
         limit: Option<Duration>,
     ) -> Result<bool> {
-        let is_earlier = |problem: &Problem| {
-            problem.kind.is_of_a_pod() && self.start_phase(&problem.workload) < phase
+        let is_earlier = |problem: &HealthProblem| {
+            problem.kind.is_pod_problem() && self.start_phase(&problem.workload) < phase
         };
-        let mut progress = Progress::at_start(&self.timeouts).within(limit);
+        let mut progress = WaitProgress::at_start(&self.timeouts).within(limit);
         let earlier = self.settle(&mut progress, 0, is_earlier).await?;
 
         let has_master = earlier.view.masters().any(|(master, _)| master.ready);
@@ -202,7 +201,7 @@ impl Run {
     }
 
     /// Returns the log of a container of the workload that crash-loops; empty if none does.
-    async fn log_of_failure(&self, workload: &ObjectKey) -> Log {
+    async fn log_of_failure(&self, workload: &ObjectKey) -> ContainerLog {
         let members = self.view().members;
         let crashing = members.iter().find(|member| {
             member.workload == workload.to_string() && member.restarts > 0 && !member.answers()
@@ -211,7 +210,7 @@ impl Run {
             Some(member) => {
                 logs::read(self.target(), &self.deployment.container(member), true).await
             }
-            None => Log::default(),
+            None => ContainerLog::default(),
         }
     }
 
@@ -227,7 +226,7 @@ impl Run {
         let has_static_volumes = self.plan.set.of_kind("PersistentVolume").next().is_some();
         if !has_static_volumes {
             for claim in claims_from_templates(workload, &live, replicas) {
-                self.remove(&claim).await?;
+                self.delete_object(&claim).await?;
             }
         }
 
@@ -236,7 +235,7 @@ impl Run {
     }
 
     /// Deletes an object if it exists, and waits until it is gone.
-    pub(super) async fn remove(&self, key: &ObjectKey) -> Result {
+    pub(super) async fn delete_object(&self, key: &ObjectKey) -> Result {
         if self.target().get(key).await?.is_some() {
             self.target().delete(key, None).await?;
         }
@@ -248,7 +247,7 @@ impl Run {
     pub(super) async fn await_no_pods(&self, workload: &ObjectKey) -> Result {
         let has_pods = async || {
             let pods = self.target().list("Pod", Some(&workload.namespace)).await?;
-            Ok(pods.iter().any(|pod| is_of(pod, workload)))
+            Ok(pods.iter().any(|pod| pod_belongs_to(pod, workload)))
         };
         self.await_removal(&format!("the pods of {workload}"), has_pods).await
     }
@@ -266,16 +265,18 @@ impl Run {
             if view.at_ms < until_ms {
                 return Ok(self.awaiting(format!("{name} to be deleted"), until_ms));
             }
-            Err(Error::Undecided(format!("the cluster did not delete {name} for a start in order")))
+            Err(SurvivalError::Undecided(format!(
+                "the cluster did not delete {name} for a start in order"
+            )))
         })
         .await
     }
 }
 
 /// Whether the workload has a pod that is not up, or a Sentinel without a master.
-fn fails_to_start(workload: &str, problems: &[Problem]) -> bool {
+fn fails_to_start(workload: &str, problems: &[HealthProblem]) -> bool {
     problems.iter().filter(|problem| problem.workload == workload).any(|problem| {
-        problem.kind.is_of_a_pod() || problem.kind == ProblemKind::SentinelWithoutMaster
+        problem.kind.is_pod_problem() || problem.kind == ProblemKind::SentinelWithoutMaster
     })
 }
 

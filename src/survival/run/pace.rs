@@ -1,15 +1,15 @@
 //! Shortens a run: skips the waits that cannot change its result, and ends a wait early once the
 //! evidence has decided it.
 
-use super::{Run, logs, route::Route};
+use super::{SurvivalRun, logs, route::LiveRoute};
 use crate::{
     base::wait,
     survival::{
-        Error, Event, Result,
-        deadline::Progress,
-        events::{Needs, Replacement},
+        Event, Result, SurvivalError,
+        deadline::WaitProgress,
+        events::{EventNeeds, PodReplacement},
         traffic::Answer,
-        view::{Member, ProblemKind, Topology, View},
+        view::{HealthView, Member, ProblemKind, RedisTopology},
     },
     targets::Skip,
 };
@@ -24,9 +24,9 @@ const STEADY_MS: u64 = 6000;
 /// Three ticks of a Sentinel's timer, which runs ten times a second.
 const SENTINEL_TICKS: Duration = Duration::from_millis(300);
 
-impl Run {
+impl SurvivalRun {
     /// Returns the waits that the target may skip after the fault.
-    pub(super) fn skip_after(&self, event: Event) -> Skip {
+    pub(super) fn skippable_waits(&self, event: Event) -> Skip {
         if self.plan.config.real_time || event.is_on_request() {
             return Skip::default();
         }
@@ -37,14 +37,14 @@ impl Run {
             object.kind() == "StatefulSet" || object.json["spec"]["strategy"]["type"] == "Recreate"
         });
         let pods_may_overlap =
-            !stops_old_pod_first && event.traits().replacement == Some(Replacement::ByStrategy);
+            !stops_old_pod_first && event.traits().replacement == Some(PodReplacement::ByStrategy);
         let is_alone =
             self.view().members.len() == 1 && self.proxies().is_empty() && !pods_may_overlap;
 
         let clients_bypass_services =
-            matches!(*self.route.borrow(), Some(Route::Sentinels | Route::Cluster));
+            matches!(*self.route.borrow(), Some(LiveRoute::Sentinels | LiveRoute::Cluster));
         Skip {
-            probe_delays: is_alone && event.spec().needs == Needs::Any,
+            probe_delays: is_alone && event.spec().needs == EventNeeds::Any,
             back_offs: false,
             repeated_probes: clients_bypass_services && !self.expected.unready_replicas,
         }
@@ -53,7 +53,7 @@ impl Run {
     /// Returns when clients could have connected again on a real cluster. `None` unless their
     /// Service waits for probes that were skipped.
     pub(super) fn skipped_until_ms(&self) -> Option<u64> {
-        let Some(Route::Service(service)) = &*self.route.borrow() else { return None };
+        let Some(LiveRoute::Service(service)) = &*self.route.borrow() else { return None };
         let service_object = self.plan.set.get(&service.key)?;
         if service_object.json["spec"]["publishNotReadyAddresses"] == true {
             return None;
@@ -68,8 +68,8 @@ impl Run {
 
     /// Returns how long the roles must stay the same, at most `steady_ms`. A Sentinel that has just
     /// heard from every server needs no timeout to learn that none is missing.
-    pub(super) fn steady_window(&self, view: &View, steady_ms: u64) -> u64 {
-        let has_heard_from_all = view.topology() == Topology::Sentinel
+    pub(super) fn steady_window(&self, view: &HealthView, steady_ms: u64) -> u64 {
+        let has_heard_from_all = view.topology() == RedisTopology::Sentinel
             && view.monitors().all(|(_, monitor)| monitor.longest_silence_ms < MAX_SILENCE_MS);
         if has_heard_from_all && !self.plan.config.real_time {
             steady_ms.min(STEADY_MS)
@@ -116,7 +116,7 @@ impl Run {
 
         let restored = set_period_ms("10000").await?;
         if !matches!(restored.answer, Answer::Value(_)) {
-            return Err(Error::Undecided(format!(
+            return Err(SurvivalError::Undecided(format!(
                 "the Sentinel of {} stopped answering ({restored}); try --real-time",
                 sentinel.pod
             )));
@@ -126,7 +126,7 @@ impl Run {
 
     /// Notes in `progress` the replicas whose log ends with a refused login. Reads the logs only
     /// once nothing else has happened for a while.
-    pub(super) async fn find_refused_logins(&self, progress: &mut Progress, view: &View) {
+    pub(super) async fn find_refused_logins(&self, progress: &mut WaitProgress, view: &HealthView) {
         let quiet_since_ms =
             progress.advanced_ms.max(progress.changed_ms).max(progress.logs_read_ms);
         if view.at_ms < quiet_since_ms + LOGIN_MS {
@@ -145,7 +145,7 @@ impl Run {
 
             let log = logs::read(self.target(), &self.deployment.container(replica), false).await;
             if log.ends_with_refused_login() {
-                progress.refused.insert(replica.pod.clone());
+                progress.refused_replicas.insert(replica.pod.clone());
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Runs the probes of a Redis container as the kubelet would, to learn whether they pass while
 //! Redis is in a certain state, such as loading its data.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     base::wait,
     survival::{Probe, Result, view::Member},
@@ -16,7 +16,7 @@ pub(super) fn field_or(value: Option<i32>, default: u64) -> u64 {
     value.map_or(default, |value| u64::from(value.unsigned_abs()))
 }
 
-impl Run {
+impl SurvivalRun {
     /// Runs all probes of the member's container at once. The result of a command counts only if
     /// `is_in_same_state` confirms afterwards that the state of Redis has not changed.
     pub(in crate::survival) async fn try_probes(

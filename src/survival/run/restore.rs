@@ -1,15 +1,15 @@
 //! Tests the restore of a backup, for manifests that have one: replaces the data files of Redis
 //! with a snapshot under the name that the restore uses, and kills Redis.
 
-use super::{FaultKind, Run, Save};
-use crate::survival::{Error, Result, view::Member};
+use super::{RedisFaultKind, SaveKind, SurvivalRun};
+use crate::survival::{Result, SurvivalError, view::Member};
 
 /// A shell script whose arguments are the data directory, the snapshot, the name that the restore
 /// gives the snapshot, and the two names of the append-only files.
 const REPLACE_SCRIPT: &str =
     r#"cd "$0" && mv "$1" .backup && rm -rf "./$3" "./$4" && mv .backup "$2""#;
 
-impl Run {
+impl SurvivalRun {
     /// Restarts Redis with nothing but a snapshot. Skips the event if the manifests have no restore
     /// that can be tested.
     pub(in crate::survival) async fn restore_backup(&self) -> Result {
@@ -32,9 +32,9 @@ impl Run {
         // Writes after the snapshot could not be in any backup.
         self.stop_clients().await?;
         let master = self.master();
-        let snapshot = self.save(&master, Save::Snapshot, false).await?;
+        let snapshot = self.save(&master, SaveKind::Snapshot, false).await?;
         if snapshot.is_none_or(|snapshot| !snapshot.succeeded) {
-            return Err(Error::Untested(
+            return Err(SurvivalError::Untested(
                 "Redis cannot save the snapshot that stands in for the backup".into(),
             ));
         }
@@ -42,7 +42,7 @@ impl Run {
         self.observation.borrow_mut().capacity = None;
 
         self.keep_only_snapshot(&master, &restore.file).await?;
-        self.inject_fault(FaultKind::Kill, &[master]).await
+        self.inject_fault(RedisFaultKind::Kill, &[master]).await
     }
 
     /// Renames the snapshot to `restored_name`, and deletes the append-only files.
@@ -55,7 +55,7 @@ impl Run {
 
         let output = self.target().exec(&self.deployment.container(master), &command, b"").await?;
         if output.code != 0 {
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "the data files cannot be replaced: {}",
                 String::from_utf8_lossy(&output.stderr).trim()
             )));

@@ -1,32 +1,32 @@
 //! Waits for controllers to replace pods, and explains a rollout that does not finish.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::{
     base::wait::Poll,
     survival::{
         Result,
-        deadline::Progress,
-        view::{Member, State, View},
+        deadline::WaitProgress,
+        view::{HealthView, Member, MemberState},
     },
 };
 
 /// A rollout that does not finish.
-pub(in crate::survival) struct Stuck {
+pub(in crate::survival) struct StuckRollout {
     pub(in crate::survival) reason: String,
     /// No old pod was stopped.
-    pub(in crate::survival) all_serve: bool,
+    pub(in crate::survival) all_old_pods_serve: bool,
     /// No node of this cluster can take the new pod.
     pub(in crate::survival) lacks_node: bool,
 }
 
-impl Run {
+impl SurvivalRun {
     /// Waits until the `old` members are gone, and returns `None` if they are. `is_in_rollout`
     /// selects the old and new members of their workloads.
     pub(in crate::survival) async fn await_rollout(
         &self,
         old: &[Member],
         is_in_rollout: impl Fn(&Member) -> bool,
-    ) -> Result<Option<Stuck>> {
+    ) -> Result<Option<StuckRollout>> {
         let mut progress = self.progress();
 
         self.watch(async |view| {
@@ -54,8 +54,12 @@ impl Run {
             }
             if let Some(reason) = reason {
                 let lacks_node =
-                    new.iter().any(|member| matches!(member.state, State::Unschedulable(_)));
-                return Ok(Poll::Ready(Some(Stuck { reason, all_serve, lacks_node })));
+                    new.iter().any(|member| matches!(member.state, MemberState::Unschedulable(_)));
+                return Ok(Poll::Ready(Some(StuckRollout {
+                    reason,
+                    all_old_pods_serve: all_serve,
+                    lacks_node,
+                })));
             }
 
             // Polls slow down while this text stays the same. The counts keep them frequent while
@@ -72,7 +76,7 @@ impl Run {
     /// new member does not answer.
     async fn multi_attach_warning(&self, new: &[&Member]) -> Result<Option<String>> {
         // The warnings are newer than the view, which must already show the pod on its node.
-        let is_unscheduled = new.iter().any(|member| member.state == State::Unscheduled);
+        let is_unscheduled = new.iter().any(|member| member.state == MemberState::Unscheduled);
         if is_unscheduled || new.iter().all(|member| member.answers()) {
             return Ok(None);
         }
@@ -86,8 +90,8 @@ impl Run {
     fn describe_late_member(
         &self,
         new: &[&Member],
-        progress: &Progress,
-        view: &View,
+        progress: &WaitProgress,
+        view: &HealthView,
     ) -> Option<String> {
         let late = new
             .iter()

@@ -1,11 +1,11 @@
 //! Chooses how the run's clients connect to Redis: the same way as the applications in the
 //! manifests. Also checks whether the Services for writers lead to replicas.
 
-use super::{Run, shards::LiveShard};
+use super::{SurvivalRun, shards::LiveShard};
 use crate::{
     base::wait::Poll,
     manifest::{
-        Index,
+        ObjectIndex,
         applications::is_for_readers,
         roles::{Address, Proxy, ServicePort},
     },
@@ -14,9 +14,9 @@ use crate::{
         deployment::LIMITS,
         observation::{ClientRoute, ServiceSample},
         traffic::{Answer, Endpoint, NOBODYS},
-        view::{Member, Topology, View},
+        view::{HealthView, Member, RedisTopology},
     },
-    targets::is_of,
+    targets::pod_belongs_to,
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
@@ -27,7 +27,7 @@ use serde_json::Value;
 const CONNECTIONS: usize = 20;
 
 /// The way in which the run's clients reach the master.
-pub(super) enum Route {
+pub(super) enum LiveRoute {
     Service(ServicePort),
     /// The Service of a proxy in front of Redis.
     Proxy(ServicePort),
@@ -37,7 +37,7 @@ pub(super) enum Route {
     Pods,
 }
 
-impl Route {
+impl LiveRoute {
     /// Returns the route as the observation records it.
     pub(super) fn recorded(&self) -> ClientRoute {
         match self {
@@ -50,17 +50,17 @@ impl Route {
     }
 }
 
-impl Run {
-    pub(super) async fn choose_route(&self, view: &View) -> Result<Route> {
+impl SurvivalRun {
+    pub(super) async fn choose_route(&self, view: &HealthView) -> Result<LiveRoute> {
         let is_healthy = self.observation.borrow().before.problems.is_empty();
         let topology = view.topology();
-        if topology == Topology::Cluster {
-            return Ok(Route::Cluster);
+        if topology == RedisTopology::Cluster {
+            return Ok(LiveRoute::Cluster);
         }
 
-        let has_sentinels = topology == Topology::Sentinel;
+        let has_sentinels = topology == RedisTopology::Sentinel;
         let without_service =
-            if has_sentinels && is_healthy { Route::Sentinels } else { Route::Pods };
+            if has_sentinels && is_healthy { LiveRoute::Sentinels } else { LiveRoute::Pods };
         // A pod with a blocked sidecar is in no Service.
         let has_blocked_sidecar =
             view.members.iter().any(|member| member.blocked_sidecar.is_some());
@@ -68,17 +68,17 @@ impl Run {
             return Ok(without_service);
         }
 
-        if self.plan.resource().is_some()
+        if self.plan.operator_resource().is_some()
             && let Some(service) = self.master_service(self.services_of_master().await?).await?
         {
-            return Ok(Route::Service(service));
+            return Ok(LiveRoute::Service(service));
         }
 
         self.sample_services(view).await?;
         let can_run = |proxy: &Proxy| self.plan.missing_image(&proxy.id).is_none();
         if is_healthy && let Some(proxy) = self.proxies().into_iter().find(can_run) {
             self.await_proxy(&proxy).await?;
-            return Ok(Route::Proxy(proxy.services[0].clone()));
+            return Ok(LiveRoute::Proxy(proxy.services[0].clone()));
         }
 
         let mut services = self.services_of_master().await?;
@@ -88,7 +88,7 @@ impl Run {
             chosen = ServicePort::of_clients(&services);
         }
         match chosen {
-            Some(service) => Ok(Route::Service(service.clone())),
+            Some(service) => Ok(LiveRoute::Service(service.clone())),
             None => Ok(without_service),
         }
     }
@@ -110,7 +110,7 @@ impl Run {
             servers.iter().any(|server| proxy.backends.contains(&server.role.id.workload))
         };
 
-        let mut proxies = self.plan.roles.proxies(&Index::of(&self.plan.set));
+        let mut proxies = self.plan.roles.proxies(&ObjectIndex::new(&self.plan.set));
         proxies.retain(|proxy| is_in_front(proxy) && !proxy.services.is_empty());
         proxies
     }
@@ -123,7 +123,7 @@ impl Run {
         self.watch(async |view| {
             let pods = self.deployment.target.list("Pod", Some(&workload.namespace)).await?;
             let mut has_ready_pod = false;
-            for pod in pods.iter().filter(|pod| is_of(pod, workload)) {
+            for pod in pods.iter().filter(|pod| pod_belongs_to(pod, workload)) {
                 has_ready_pod |= is_ready(pod)?;
             }
 
@@ -137,7 +137,7 @@ impl Run {
 
     /// Returns the address and login of the Service through which applications reach the first
     /// master, or `None` if there is no such Service.
-    pub(crate) async fn service(&self) -> Result<Option<Endpoint>> {
+    pub(crate) async fn service_endpoint(&self) -> Result<Option<Endpoint>> {
         // The masters of a Cluster may listen on different ports, so the login must be that of the
         // master behind the Service.
         let initial_master = self.master_before_event();
@@ -167,7 +167,7 @@ impl Run {
         }
 
         let pod_services = role
-            .pod_services(&Index::of(&self.plan.set))
+            .pod_services(&ObjectIndex::new(&self.plan.set))
             .into_iter()
             .filter(|(pod, _)| *pod == master.pod)
             .map(|(_, service)| service);
@@ -186,7 +186,7 @@ impl Run {
     /// Returns the workload of an application whose only address for writing to this deployment is
     /// the Service.
     fn application_of(&self, service: &ServicePort) -> Option<String> {
-        let proxies = self.plan.roles.proxies(&Index::of(&self.plan.set));
+        let proxies = self.plan.roles.proxies(&ObjectIndex::new(&self.plan.set));
         let servers = &self.deployment.servers;
 
         for client in &self.plan.roles.clients {
@@ -226,17 +226,17 @@ impl Run {
     }
 
     /// Records whether the Services that are meant for writers lead to replicas.
-    pub(super) async fn sample_services(&self, view: &View) -> Result {
+    pub(super) async fn sample_services(&self, view: &HealthView) -> Result {
         let topology = view.topology();
         let after_fault = self.has_faults();
-        if !matches!(topology, Topology::Replicated | Topology::Sentinel) {
+        if !matches!(topology, RedisTopology::Replicated | RedisTopology::Sentinel) {
             return Ok(());
         }
         let Some(master) = view.master(None) else { return Ok(()) };
 
         let key = format!("{}{NOBODYS}", self.deployment.server(master)?.access.key_prefix());
         let services = self.services_of_master().await?;
-        let has_single_entry = topology == Topology::Replicated
+        let has_single_entry = topology == RedisTopology::Replicated
             && self.proxies().is_empty()
             && services.iter().filter(|service| !service.headless).count() == 1;
 
@@ -266,7 +266,7 @@ impl Run {
         &self,
         service: &ServicePort,
         login: &Endpoint,
-        view: &View,
+        view: &HealthView,
     ) -> Vec<Endpoint> {
         let mut endpoints = Vec::new();
 
@@ -305,20 +305,24 @@ impl Run {
 
     /// Returns where the shard's client should connect, or `None` if it should keep its current
     /// endpoint.
-    pub(super) fn address(&self, shard: &LiveShard, view: &View) -> Result<Option<Endpoint>> {
+    pub(super) fn next_client_endpoint(
+        &self,
+        shard: &LiveShard,
+        view: &HealthView,
+    ) -> Result<Option<Endpoint>> {
         let login = self.deployment.endpoint(&shard.master)?;
         let uses_sentinels = match &*self.route.borrow() {
             None => return Ok(None),
-            Some(Route::Pods) => return Ok(Some(login)),
-            Some(Route::Service(service)) => return Ok(Some(via_service(&login, service))),
-            Some(Route::Proxy(service)) => {
+            Some(LiveRoute::Pods) => return Ok(Some(login)),
+            Some(LiveRoute::Service(service)) => return Ok(Some(via_service(&login, service))),
+            Some(LiveRoute::Proxy(service)) => {
                 // Some proxies close the connection at `INFO`, and others answer it themselves.
                 let mut endpoint = via_service(&login, service);
                 endpoint.renamed.insert("INFO".into(), "".into());
                 return Ok(Some(endpoint));
             }
-            Some(Route::Sentinels) => true,
-            Some(Route::Cluster) => false,
+            Some(LiveRoute::Sentinels) => true,
+            Some(LiveRoute::Cluster) => false,
         };
 
         // The client finds the master by asking the Sentinels or the cluster nodes.

@@ -2,7 +2,7 @@
 //! applications commonly use, and one key that expires. After the event, checks that they are still
 //! there.
 
-use super::Run;
+use super::SurvivalRun;
 use crate::survival::{
     Result,
     traffic::{Answer, Endpoint, Limits, Reply},
@@ -55,13 +55,13 @@ const RECIPES: [SampleRecipe; 7] = [
 
 /// A key that was written, with the answer to the command that reads it.
 #[derive(Clone)]
-pub(super) struct Sample {
+pub(super) struct SampleKey {
     name: &'static str,
     read: &'static str,
     answer: Answer,
 }
 
-impl Sample {
+impl SampleKey {
     /// Whether a later reply to the read command shows that the key is intact.
     fn is_confirmed_by(&self, reply: &Reply) -> bool {
         if self.read == READ_TTL {
@@ -78,7 +78,7 @@ fn command_words<'a>(command: &'a str, key: &'a str) -> Vec<&'a str> {
     command.split(' ').map(|word| if word == "KEY" { key } else { word }).collect()
 }
 
-impl Run {
+impl SurvivalRun {
     /// Sends commands for one sample key of a shard.
     async fn send_sample_commands(
         &self,
@@ -113,7 +113,7 @@ impl Run {
             let all_succeeded =
                 replies.iter().all(|reply| matches!(reply.answer, Answer::Value(_)));
             if all_succeeded && let Some(read_reply) = replies.pop() {
-                let sample = Sample { name, read, answer: read_reply.answer };
+                let sample = SampleKey { name, read, answer: read_reply.answer };
                 self.shards.borrow_mut()[shard_index].samples.push(sample);
             }
         }

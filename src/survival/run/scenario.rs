@@ -3,19 +3,19 @@
 //! They wait for the deployment, optionally with the scenario's own time limit, and record the
 //! roles of the servers over time.
 
-use super::{Plan, Run, group};
+use super::{SurvivalPlan, SurvivalRun, group};
 use crate::{
     base::wait::{Poll, pause},
     manifest::roles::ContainerId,
     survival::{
         Result,
         Severity::Error,
-        deadline::Progress,
-        observation::{Election, Settling},
+        deadline::WaitProgress,
+        observation::{Election, SettledState},
         result::{Symptom, SymptomKind},
         traffic,
         traffic::{Client, Observable},
-        view::{Member, Problem, ProblemKind, Topology, View},
+        view::{HealthProblem, HealthView, Member, ProblemKind, RedisTopology},
     },
     targets::{RESTARTS, permanent_obstacle},
 };
@@ -23,7 +23,7 @@ use std::{sync::Arc, time::Duration};
 
 /// The state of the deployment that ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Goal {
+pub(crate) enum WaitGoal {
     /// All Redis pods are ready and answer.
     Ready,
     /// All servers answer, follow one master per shard, and know each other.
@@ -35,12 +35,12 @@ pub(crate) enum Goal {
 /// Clients that have a master write to it again within this time.
 const NEXT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Run {
+impl SurvivalRun {
     /// Updates the run after a scenario has scaled the deployment, applied other manifests, or lost
     /// its client pod.
     pub(crate) async fn reload(
         &mut self,
-        plan: Option<Plan>,
+        plan: Option<SurvivalPlan>,
         client: Option<Arc<Client>>,
     ) -> Result {
         let has_new_servers = plan.is_some();
@@ -61,13 +61,13 @@ impl Run {
 
     /// Replaces the plan. Only the servers that the run already had are kept, each with its earlier
     /// login as a fallback.
-    fn switch_to_plan(&mut self, plan: Plan) {
+    fn switch_to_plan(&mut self, plan: SurvivalPlan) {
         let old_servers = std::mem::take(&mut self.deployment.servers);
         for server in group::servers(&plan) {
             let old_server =
                 old_servers.iter().find(|old| is_same_container(&old.role.id, &server.role.id));
             if let Some(old_server) = old_server {
-                server.access.succeed(&old_server.access);
+                server.access.inherit_login(&old_server.access);
                 self.deployment.servers.push(server);
             }
         }
@@ -75,32 +75,36 @@ impl Run {
     }
 
     /// Whether the problem keeps the deployment from reaching the goal.
-    pub(super) fn counts_for(&self, goal: Goal, problem: &Problem) -> bool {
+    pub(super) fn blocks_goal(&self, goal: WaitGoal, problem: &HealthProblem) -> bool {
         match goal {
-            Goal::Ready => {
+            WaitGoal::Ready => {
                 let mut servers = self.deployment.servers.iter();
                 let is_in_redis =
                     servers.any(|server| !server.is_sentinel && problem.is_in(server));
-                let is_redis_pod_problem = is_in_redis && problem.kind.is_of_a_pod();
+                let is_redis_pod_problem = is_in_redis && problem.kind.is_pod_problem();
                 is_redis_pod_problem
                     || matches!(problem.kind, ProblemKind::Crash | ProblemKind::Protected)
             }
-            Goal::Agreed => problem.kind != ProblemKind::RefusesWrites,
-            Goal::Recovered => self.is_new(problem),
+            WaitGoal::Agreed => problem.kind != ProblemKind::RefusesWrites,
+            WaitGoal::Recovered => self.is_new_problem(problem),
         }
     }
 
     /// Waits for the goal. With a limit, the wait lasts up to that long, unless a container cannot
     /// start. Without a limit, it lasts as long as the timeouts of the manifests allow.
-    pub(crate) async fn await_goal(&self, goal: Goal, limit: Option<Duration>) -> Result<Settling> {
+    pub(crate) async fn await_goal(
+        &self,
+        goal: WaitGoal,
+        limit: Option<Duration>,
+    ) -> Result<SettledState> {
         let mut progress = self.progress().within(limit);
-        self.settle(&mut progress, 0, |problem| self.counts_for(goal, problem)).await
+        self.settle(&mut progress, 0, |problem| self.blocks_goal(goal, problem)).await
     }
 
     /// Waits before the first fault until all servers agree. Startup problems that are gone by then
     /// do not count.
-    pub(crate) async fn await_steady_state(&self) -> Result<Settling> {
-        let settling = self.await_goal(Goal::Agreed, None).await?;
+    pub(crate) async fn await_steady_state(&self) -> Result<SettledState> {
+        let settling = self.await_goal(WaitGoal::Agreed, None).await?;
         if settling.problems.is_empty() {
             self.observation.borrow_mut().before = settling.clone();
         }
@@ -124,7 +128,7 @@ impl Run {
         }
 
         if self.has_faults() && !self.has_failed_to_recover() {
-            let after = self.await_goal(Goal::Recovered, None).await?;
+            let after = self.await_goal(WaitGoal::Recovered, None).await?;
             self.observation.borrow_mut().after = Some(after);
         }
 
@@ -168,7 +172,7 @@ impl Run {
 
     /// Records how a wait ended, and returns the symptoms for the rules. A server that is down
     /// because of a lasting fault is not a symptom.
-    pub(crate) fn record_problems(&self, mut settling: Settling) -> Vec<Symptom> {
+    pub(crate) fn record_problems(&self, mut settling: SettledState) -> Vec<Symptom> {
         let mut problems = settling.view.problems(&self.expected);
         let client_problems =
             settling.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
@@ -210,8 +214,8 @@ impl Run {
         }
 
         // A cluster still has the masters of its other shards.
-        let has_master = view.masters().any(|(master, _)| !self.is_held(master));
-        if has_master && view.topology() != Topology::Cluster {
+        let has_master = view.masters().any(|(master, _)| !self.is_under_lasting_fault(master));
+        if has_master && view.topology() != RedisTopology::Cluster {
             return None;
         }
 
@@ -224,15 +228,17 @@ impl Run {
     }
 
     /// Whether this master accepts writes and is not under a lasting fault.
-    pub(super) fn serves(&self, master: &Member) -> bool {
-        !self.is_held(master) && master.redis().is_some_and(|redis| redis.refuses.is_none())
+    pub(super) fn is_serving_master(&self, master: &Member) -> bool {
+        !self.is_under_lasting_fault(master)
+            && master.redis().is_some_and(|redis| redis.refuses.is_none())
     }
 
     /// Returns the time since a poll first saw the master of the first shard in that role.
-    pub(crate) fn promoted_ago(&self) -> Duration {
+    pub(crate) fn time_since_promotion(&self) -> Duration {
         let observation = self.observation.borrow();
         let master = self.master();
-        let is_master = |view: &&View| view.masters().any(|(member, _)| member.uid == master.uid);
+        let is_master =
+            |view: &&HealthView| view.masters().any(|(member, _)| member.uid == master.uid);
         let first_view = observation.views.iter().rev().take_while(is_master).last();
         Duration::from_millis(first_view.map_or(0, |view| self.deployment.now_ms() - view.at_ms))
     }
@@ -241,14 +247,14 @@ impl Run {
     /// part in a failover.
     pub(crate) fn saw_tilt(&self) -> bool {
         let observation = self.observation.borrow();
-        observation.views.iter().flat_map(View::sentinels).any(|(_, sentinel)| sentinel.tilt)
+        observation.views.iter().flat_map(HealthView::sentinels).any(|(_, sentinel)| sentinel.tilt)
     }
 
     /// Waits until each shard has a master that is not under a fault, and the clients write to it.
     /// If the time runs out, the result holds the remaining problem.
-    pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<Settling> {
+    pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<SettledState> {
         let began = self.deployment.now_ms();
-        let limit_ms = Progress::since(&self.view(), began).within(limit).limit_ms;
+        let limit_ms = WaitProgress::since(&self.view(), began).within(limit).limit_ms;
 
         self.watch(async |view| {
             let default_limit_ms = began + self.timeouts.election(view) + self.timeouts.start();
@@ -258,7 +264,7 @@ impl Run {
                 return Ok(self.awaiting("a master that clients write to", until));
             }
 
-            Ok(Poll::Ready(Settling {
+            Ok(Poll::Ready(SettledState {
                 view: view.clone(),
                 problems: Vec::from_iter(problem),
                 waited_ms: view.at_ms - began,
@@ -268,17 +274,19 @@ impl Run {
     }
 
     /// Returns a problem if a shard has no writable master, or if the clients cannot write.
-    fn master_or_client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
+    fn master_or_client_problem(&self, view: &HealthView, since_ms: u64) -> Option<HealthProblem> {
         if self.all_masters_serve(&self.masters(view)) {
             return self.client_problem(view, since_ms);
         }
         let text = format!("no master has taken over: {view}");
-        Some(Problem::of(ProblemKind::NoMaster, &Member::default(), text))
+        Some(HealthProblem::new(ProblemKind::NoMaster, &Member::default(), text))
     }
 
     /// Whether each shard has a master that accepts writes and is not under a lasting fault.
     pub(super) fn all_masters_serve(&self, masters: &[Option<Member>]) -> bool {
-        masters.iter().all(|master| master.as_ref().is_some_and(|master| self.serves(master)))
+        masters
+            .iter()
+            .all(|master| master.as_ref().is_some_and(|master| self.is_serving_master(master)))
     }
 
     /// Waits for sidecars that crashed at their start, as many do until Redis is up. Returns when
@@ -308,7 +316,7 @@ impl Run {
     }
 
     /// Keeps polling for this long.
-    pub(crate) async fn pass(&self, time: Duration) -> Result {
+    pub(crate) async fn poll_for(&self, time: Duration) -> Result {
         self.during(async {
             pause(time).await;
             Result::Ok(())
@@ -318,9 +326,9 @@ impl Run {
 
     /// Starts to record roles: the client pod asks each server for its role twenty times a second.
     /// This happens at most once per run, and only for a deployment with Sentinels.
-    pub(super) async fn observe(&self, view: &View) -> Result {
+    pub(super) async fn start_observing(&self, view: &HealthView) -> Result {
         let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
-        if view.topology() != Topology::Sentinel || was_started {
+        if view.topology() != RedisTopology::Sentinel || was_started {
             return Ok(());
         }
 
@@ -359,7 +367,7 @@ fn is_same_container(left: &ContainerId, right: &ContainerId) -> bool {
 }
 
 /// Whether the problem is a symptom even while a fault lasts.
-fn counts_during_lasting_fault(problem: &Problem) -> bool {
+fn counts_during_lasting_fault(problem: &HealthProblem) -> bool {
     matches!(
         problem.kind,
         ProblemKind::Crash | ProblemKind::Unschedulable | ProblemKind::ClientsFail

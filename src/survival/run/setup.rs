@@ -5,10 +5,10 @@
 
 use super::logs;
 use crate::{
-    manifest::{Index, ManifestSet, Object, Roles, Workload, json, roles::Command},
-    survival::{Result, observation::Log},
+    manifest::{ManifestSet, Object, ObjectIndex, Roles, Workload, json, roles::ScriptCommand},
+    survival::{Result, observation::ContainerLog},
     targets::{
-        ContainerRef, Target, is_of,
+        ContainerRef, Target, pod_belongs_to,
         status::{ContainerKind, ContainerStatus},
     },
 };
@@ -30,13 +30,13 @@ fn forms_cluster(object: &Object) -> bool {
     mentions_cluster_creation(&texts.join(" "))
 }
 
-fn is_setup_command(command: &Command) -> bool {
+fn is_setup_command(command: &ScriptCommand) -> bool {
     !command.is_followed && mentions_cluster_creation(&command.words.join(" "))
 }
 
 /// Returns the workloads that form a cluster and run no server themselves.
 pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
-    let index = Index::of(set);
+    let index = ObjectIndex::new(set);
     let mut setups = Vec::new();
     for workload in set.workloads() {
         let object = workload.object;
@@ -79,7 +79,7 @@ fn has_used_script(object: &Object, workloads_json: &str) -> bool {
 /// Returns the workload whose pods run a cluster node and also create the cluster, in a script or
 /// a hook.
 pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<&'s Object> {
-    let index = Index::of(set);
+    let index = ObjectIndex::new(set);
     for workload in set.workloads() {
         let runs_cluster_node = roles
             .redis
@@ -99,18 +99,18 @@ pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<
 
 /// Whether the manifests would form the cluster without replicas.
 pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
-    let index = Index::of(set);
-    let commands: Vec<Command> =
+    let index = ObjectIndex::new(set);
+    let commands: Vec<ScriptCommand> =
         set.workloads().flat_map(|workload| index.commands(&workload)).collect();
-    commands.iter().any(Command::creates_only_masters)
-        && !commands.iter().any(Command::adds_replicas)
+    commands.iter().any(ScriptCommand::creates_only_masters)
+        && !commands.iter().any(ScriptCommand::adds_replicas)
 }
 
 /// A set-up workload that did not form the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct FailedSetup {
     pub(super) name: String,
-    pub(super) log: Log,
+    pub(super) log: ContainerLog,
     /// `None` if it still runs.
     pub(super) exit_code: Option<i32>,
 }
@@ -118,7 +118,7 @@ pub(super) struct FailedSetup {
 /// The attempts of a set-up workload so far. Each run of its container, in any of its pods, is one
 /// attempt.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(super) struct SetupAttempts {
     pub(super) begun: u64,
     pub(super) ended: u64,
     /// Whether no further attempt will begin.
@@ -137,9 +137,9 @@ struct AttemptLog {
     is_previous: bool,
 }
 
-impl Attempts {
+impl SetupAttempts {
     /// Reads the attempts from the target. Returns `None` if the workload was not started.
-    pub(super) async fn of(target: &dyn Target, setup: &Object) -> Result<Option<Self>> {
+    pub(super) async fn fetch(target: &dyn Target, setup: &Object) -> Result<Option<Self>> {
         let key = setup.key();
         let Some(live) = target.get(&key).await? else { return Ok(None) };
         if live["spec"]["replicas"] == 0 || live["spec"]["suspend"] == true {
@@ -147,7 +147,7 @@ impl Attempts {
         }
 
         let mut pods = target.list("Pod", Some(&key.namespace)).await?;
-        pods.retain(|pod| is_of(pod, &key));
+        pods.retain(|pod| pod_belongs_to(pod, &key));
         pods.sort_by_key(|pod| json::text(pod, "/metadata/creationTimestamp").to_owned());
         Ok(Some(Self::count(&live, &pods)))
     }
@@ -192,7 +192,7 @@ impl Attempts {
     /// Whether the restart policy leads to another attempt, and the last attempt may have failed
     /// only because it ran too early.
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
-        if !setup.restart().follows(self.exit_code.unwrap_or(1)) {
+        if !setup.restart().restarts_after(self.exit_code.unwrap_or(1)) {
             return false;
         }
         let failure = self.failure(target, setup).await;
@@ -203,7 +203,7 @@ impl Attempts {
     pub(super) async fn failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
         let log = match &self.log {
             Some(log) => logs::read(target, &log.container, log.is_previous).await,
-            None => Log::default(),
+            None => ContainerLog::default(),
         };
         FailedSetup { name: setup.name().to_owned(), log, exit_code: self.exit_code }
     }
@@ -254,7 +254,7 @@ mod tests {
             statuses.push(json!({"state": {"waiting": {"reason": "ContainerCreating"}}}));
             let pods: Vec<Value> = statuses.iter().map(|status| json!({"status": {"containerStatuses": [status]}})).collect();
 
-            let attempts = Attempts::count(&Value::Null, &pods);
+            let attempts = SetupAttempts::count(&Value::Null, &pods);
             prop_assert_eq!(attempts.begun, earlier_pods + restarts + 1);
             prop_assert_eq!(attempts.begun - attempts.ended, u64::from(state == 0));
             prop_assert_eq!(attempts.exit_code.is_some(), attempts.ended > 0);

@@ -3,7 +3,7 @@
 //! A shard is one master with its replicas. For each shard, the run records the settings and data
 //! files of the master, the writes before the event, and how many of them are left afterwards.
 
-use super::{Run, operator, samples::Sample, writer::Writer};
+use super::{SurvivalRun, operator, samples::SampleKey, writer::ShardWriter};
 use crate::{
     base::{
         redact::names::{CREDENTIALS, holds},
@@ -11,20 +11,21 @@ use crate::{
     },
     manifest::{Object, ObjectKey},
     survival::{
-        Error, Result,
-        observation::{ReadBack, Shard},
-        persistence::Persistence,
+        Result, SurvivalError,
+        observation::{ReadBack, ShardRecord},
+        persistence::PersistenceSetup,
         replies,
         traffic::{
-            Comparison, Endpoint, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of,
+            Comparison, Endpoint, Fate, Ledger, Limits, Place, Workload, WorkloadKind, Write,
+            slot_of,
         },
-        view::{Member, Problem, ProblemKind, Redis, View},
+        view::{HealthProblem, HealthView, Member, ProblemKind, RedisStatus},
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of writes that each master acknowledges before the event.
-pub(crate) const WRITES: u64 = 300;
+pub(crate) const WRITES_BEFORE_EVENT: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
 const TIMING_SETTINGS: [&str; 5] = [
     "appendfsync",
@@ -41,15 +42,15 @@ const MAX_LISTED_FILES: usize = 100;
 
 /// The type and the keys of the data that clients write.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Data {
-    pub(crate) kind: Kind,
+pub(crate) struct ClientData {
+    pub(crate) kind: WorkloadKind,
     /// Pairs of database and key prefix. If there are none, the run chooses keys in database 0.
     pub(crate) keys: &'static [(u32, &'static str)],
 }
 
-impl Data {
-    pub(crate) const KEYS: Self = Self { kind: Kind::Strings, keys: &[] };
-    pub(crate) const MIXED: Self = Self { kind: Kind::Mixed, keys: &[] };
+impl ClientData {
+    pub(crate) const KEYS: Self = Self { kind: WorkloadKind::Strings, keys: &[] };
+    pub(crate) const MIXED: Self = Self { kind: WorkloadKind::Mixed, keys: &[] };
 
     /// Returns a workload that writes this data to the shard. `infix` keeps the keys of several
     /// clients apart.
@@ -78,18 +79,18 @@ pub(super) struct LiveShard {
     /// Whether an ACL or the slots of a cluster allow only keys with that prefix.
     pub(super) is_restricted: bool,
     /// The writes made before the event.
-    pub(super) before: Ledger,
+    pub(super) writes_before: Ledger,
     /// The writes made during the event, by the clients that have stopped.
-    pub(super) during: Ledger,
+    pub(super) writes_during: Ledger,
     /// The acknowledgement times of the writes in `during` that the last read-back did not find.
-    pub(super) lost: BTreeSet<u64>,
-    pub(super) samples: Vec<Sample>,
-    pub(super) writer: Writer,
+    pub(super) lost_unix_ns: BTreeSet<u64>,
+    pub(super) samples: Vec<SampleKey>,
+    pub(super) writer: ShardWriter,
 }
 
-impl Run {
+impl SurvivalRun {
     /// Adds a shard for each ready and writable master.
-    pub(super) async fn find_shards(&mut self, view: &View) -> Result {
+    pub(super) async fn find_shards(&mut self, view: &HealthView) -> Result {
         let mut masters: Vec<_> = view
             .masters()
             .filter(|(member, redis)| member.ready && redis.refuses.is_none())
@@ -117,19 +118,27 @@ impl Run {
     }
 
     /// Whether the master or one of its replicas is a pod of the Redis under test.
-    fn is_shard_under_test(&self, view: &View, master: &Member) -> bool {
+    fn is_shard_under_test(&self, view: &HealthView, master: &Member) -> bool {
         let tested = &self.deployment.servers[0];
         tested.runs(master) || view.replicas_of(master).any(|(replica, _)| tested.runs(replica))
     }
 
     /// Returns the shard of this master, with a key prefix that its ACL and its slots allow.
-    fn new_live_shard(&self, view: &View, master: &Member, redis: &Redis) -> Result<LiveShard> {
+    fn new_live_shard(
+        &self,
+        view: &HealthView,
+        master: &Member,
+        redis: &RedisStatus,
+    ) -> Result<LiveShard> {
         let acl_prefix = self.deployment.server(master)?.access.key_prefix();
         let mut prefix = format!("{acl_prefix}redis-conformance:");
         let mut slot = None;
         if !redis.cluster.is_empty() {
             prefix = with_owned_hash_tag(&prefix, redis).ok_or_else(|| {
-                Error::Untested(format!("the ACL allows no key in the slots of {}", master.pod))
+                SurvivalError::Untested(format!(
+                    "the ACL allows no key in the slots of {}",
+                    master.pod
+                ))
             })?;
             slot = Some(slot_of(&prefix));
         }
@@ -144,23 +153,23 @@ impl Run {
             slot,
             prefix,
             is_restricted: slot.is_some() || !acl_prefix.is_empty(),
-            before: Ledger::default(),
-            during: Ledger::default(),
-            lost: BTreeSet::new(),
+            writes_before: Ledger::default(),
+            writes_during: Ledger::default(),
+            lost_unix_ns: BTreeSet::new(),
             samples: Vec::new(),
-            writer: Writer::default(),
+            writer: ShardWriter::default(),
         })
     }
 
     /// Returns how long Sentinels or an operator take to notice that a master is down, or 0 if
     /// nothing would replace the master.
-    fn master_down_after_ms(&self, view: &View) -> u64 {
+    fn master_down_after_ms(&self, view: &HealthView) -> u64 {
         let longest = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
         if let Some(down_after_ms) = longest {
             return down_after_ms;
         }
 
-        let has_operator = self.plan.resource().is_some();
+        let has_operator = self.plan.operator_resource().is_some();
         let has_replica = view.replicas().next().is_some();
         if has_operator && has_replica { operator::DETECTION_MS } else { 0 }
     }
@@ -180,7 +189,7 @@ impl Run {
     }
 
     /// Reads the settings, the persistence and the version of a master.
-    async fn describe_shard(&self, master: &Member) -> Result<Shard> {
+    async fn describe_shard(&self, master: &Member) -> Result<ShardRecord> {
         let endpoint = self.deployment.endpoint(master)?;
         let config = self.read_redacted_config(master, &endpoint).await?;
 
@@ -189,20 +198,20 @@ impl Run {
             None => self.declared_setting(master, name).unwrap_or_default(),
         };
         let pod = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
-        let mut persistence = Persistence::of(&pod, &master.container, setting);
+        let mut persistence = PersistenceSetup::from_pod(&pod, &master.container, setting);
         if let Some(claim) = persistence.claim().map(str::to_owned) {
             persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
         }
 
         let reply = self.deployment.client.command(&endpoint, &["INFO", "server"]).await?;
         let info = reply.text().unwrap_or_default();
-        Ok(Shard {
+        Ok(ShardRecord {
             pod: master.pod.clone(),
             persistence,
             config,
             config_file: replies::field(&info, "config_file").map(str::to_owned),
             version: product_and_version(&info),
-            ..Shard::default()
+            ..ShardRecord::default()
         })
     }
 
@@ -286,7 +295,7 @@ impl Run {
 
     /// Returns the current master of each shard, or `None` for a shard without one. Each shard
     /// remembers its master as the last known one.
-    pub(super) fn masters(&self, view: &View) -> Vec<Option<Member>> {
+    pub(super) fn masters(&self, view: &HealthView) -> Vec<Option<Member>> {
         let mut shards = self.shards.borrow_mut();
         let observation = self.observation.borrow();
         let mut known_pods: Vec<String> =
@@ -309,7 +318,7 @@ impl Run {
     /// is gone.
     fn find_shard_master<'v>(
         &self,
-        view: &'v View,
+        view: &'v HealthView,
         shard: &LiveShard,
         known_pods: &[String],
     ) -> Option<&'v Member> {
@@ -342,7 +351,12 @@ impl Run {
     ///
     /// With `like_applications`, some of the writes have other types, a time to live, or another
     /// database that an application names.
-    pub(crate) async fn write(&self, data: Data, count: u64, like_applications: bool) -> Result {
+    pub(crate) async fn write(
+        &self,
+        data: ClientData,
+        count: u64,
+        like_applications: bool,
+    ) -> Result {
         let masters = self.masters(&self.poll().await?);
         for (index, master) in masters.into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
@@ -363,7 +377,7 @@ impl Run {
             let ledger = writing.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
-                return Err(Error::Untested(format!(
+                return Err(SurvivalError::Untested(format!(
                     "{failed} of {count} writes failed before anything was broken: {}",
                     outage.reason
                 )));
@@ -374,21 +388,22 @@ impl Run {
             let shard = &mut self.observation.borrow_mut().shards[index];
             shard.acknowledged += samples + ledger.acknowledged();
             shard.files_before = files;
-            self.shards.borrow_mut()[index].before.extend(ledger);
+            self.shards.borrow_mut()[index].writes_before.extend(ledger);
         }
         Ok(())
     }
 
     /// Returns a workload that leaves the keys of earlier writes alone. Writes to the same keys
     /// would hide the loss of the earlier ones.
-    fn workload_with_unused_keys(&self, index: usize, data: Data) -> Workload {
+    fn workload_with_unused_keys(&self, index: usize, data: ClientData) -> Workload {
         let earlier_writes = self.observation.borrow().shards[index].acknowledged;
         let shards = self.shards.borrow();
         let shard = &shards[index];
 
         let mut workload = data.workload(shard, "");
-        let is_used =
-            |place: &Place| shard.before.writes.iter().any(|write| place.makes(&write.key));
+        let is_used = |place: &Place| {
+            shard.writes_before.writes.iter().any(|write| place.matches_key(&write.key))
+        };
         if earlier_writes > 0 && workload.places.iter().any(is_used) {
             workload = data.workload(shard, &format!("{earlier_writes}+"));
         }
@@ -416,7 +431,7 @@ impl Run {
             }
 
             if view.at_ms >= until {
-                return Err(Error::Undecided(format!(
+                return Err(SurvivalError::Undecided(format!(
                     "{} did not pass the writes on to its disk and replicas: {view}",
                     master.pod
                 )));
@@ -427,9 +442,10 @@ impl Run {
     }
 
     /// Whether each replica of the master has reached the offset or is under a lasting fault.
-    fn replicas_have_offset(&self, view: &View, master: &Member, offset: u64) -> bool {
-        view.replicas_of(master)
-            .all(|(member, replica)| replica.offset >= offset || self.is_held(member))
+    fn replicas_have_offset(&self, view: &HealthView, master: &Member, offset: u64) -> bool {
+        view.replicas_of(master).all(|(member, replica)| {
+            replica.offset >= offset || self.is_under_lasting_fault(member)
+        })
     }
 
     /// Compares the ledger with the data of this master.
@@ -450,12 +466,12 @@ impl Run {
     ///
     /// The comparison covers only the ledger. The [`ReadBack`] also counts the samples and the keys
     /// that filled Redis.
-    pub(super) async fn read_earlier(
+    pub(super) async fn read_back_earlier_writes(
         &self,
         index: usize,
         master: &Member,
     ) -> Result<(ReadBack, Comparison)> {
-        let ledger = self.shards.borrow()[index].before.clone();
+        let ledger = self.shards.borrow()[index].writes_before.clone();
         let comparison = self.compare_on(master, ledger).await?;
 
         let missing_samples = self.missing_samples(index, master).await?;
@@ -508,7 +524,7 @@ impl Run {
         master: &Member,
         during: &Ledger,
     ) -> Result<(Comparison, Comparison)> {
-        let (read_back, earlier) = self.read_earlier(index, master).await?;
+        let (read_back, earlier) = self.read_back_earlier_writes(index, master).await?;
         let in_flight = self.compare_on(master, during.clone()).await?;
         let files = self.list_data_files(index, master).await;
 
@@ -525,12 +541,12 @@ impl Run {
             return Ok(false);
         }
         let Some(info) = self.info(master).await? else { return Ok(true) };
-        Ok(master.run_id.as_ref().is_some_and(|run_id| !info.is("run_id", run_id)))
+        Ok(master.run_id.as_ref().is_some_and(|run_id| !info.has_value("run_id", run_id)))
     }
 
     fn record_crash_during_read(&self, master: &Member) {
         let text = format!("{} stops again while its data is read", master.pod);
-        let problem = Problem::of(ProblemKind::Crash, master, text);
+        let problem = HealthProblem::new(ProblemKind::Crash, master, text);
         self.observation.borrow_mut().after.get_or_insert_default().problems.push(problem);
     }
 
@@ -542,7 +558,7 @@ impl Run {
         let mut all_earlier = Comparison::default();
         let mut all_in_flight = Comparison::default();
         for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
-            let during = self.shards.borrow()[index].during.clone();
+            let during = self.shards.borrow()[index].writes_during.clone();
             self.observation.borrow_mut().shards[index].read_back = None;
 
             let mut missed_unix_ns = Vec::new();
@@ -562,7 +578,7 @@ impl Run {
                 }
             }
 
-            self.shards.borrow_mut()[index].lost = missed_unix_ns.into_iter().collect();
+            self.shards.borrow_mut()[index].lost_unix_ns = missed_unix_ns.into_iter().collect();
             if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
                 capacity.loading_replies +=
                     during.writes.iter().filter(|write| got_loading_error(write)).count();
@@ -576,11 +592,11 @@ impl Run {
 
 /// Appends a hash tag to the prefix, so that its keys fall into a slot of this cluster node.
 /// Returns `None` if no tag does that.
-fn with_owned_hash_tag(prefix: &str, node: &Redis) -> Option<String> {
+fn with_owned_hash_tag(prefix: &str, node: &RedisStatus) -> Option<String> {
     (0..MAX_HASH_TAGS).map(|tag| format!("{prefix}{{{tag}}}:")).find(|key| node.owns(slot_of(key)))
 }
 
-fn numeric_setting(shard: &Shard, name: &str) -> Option<u64> {
+fn numeric_setting(shard: &ShardRecord, name: &str) -> Option<u64> {
     shard.config.get(name)?.parse().ok()
 }
 
@@ -595,7 +611,7 @@ fn product_and_version(info: &str) -> Option<String> {
 
 /// Returns the master that Sentinels report under this name. If they disagree, it is the master
 /// with the most votes.
-fn master_named_by_sentinels<'v>(view: &'v View, name: &str) -> Option<&'v Member> {
+fn master_named_by_sentinels<'v>(view: &'v HealthView, name: &str) -> Option<&'v Member> {
     let is_named = |member: &&Member| {
         view.monitors().any(|(_, monitor)| monitor.name == name && monitor.names(member))
     };

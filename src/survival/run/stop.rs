@@ -1,21 +1,21 @@
 //! Injects the fault `stopped`: a pod ends and stays away until the fault is healed. The event
 //! `failover` uses it too.
 //!
-//! Kubernetes would replace the pod at once, so the run first raises a [`Barrier`] that prevents
+//! Kubernetes would replace the pod at once, so the run first raises a [`RestartBarrier`] that prevents
 //! that. A Compose container is simply stopped. This file also reports where Docker may behave
 //! differently from the run once containers were stopped.
 
 use super::{
-    Run,
-    inject::{Barrier, FaultKind, Lasting},
+    SurvivalRun,
+    inject::{LastingFault, RedisFaultKind, RestartBarrier},
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{Object, ObjectKey, json, roles},
     survival::{
-        Error, Result, fault,
+        Result, SurvivalError, fault,
         fault::{Deletion, FaultError},
-        view::{Member, View},
+        view::{HealthView, Member},
     },
     targets::{Capability, ContainerRef, Order, TargetError, status::ContainerStatus},
 };
@@ -34,7 +34,7 @@ enum StopMode {
     Terminate,
 }
 
-impl Run {
+impl SurvivalRun {
     /// Stops the pods of the victims, which belong to one workload. They crash if the target can
     /// freeze them, and otherwise end gracefully.
     pub(super) async fn stop(&self, victims: &[Member], first: &Member) -> Result {
@@ -43,15 +43,15 @@ impl Run {
         }
 
         let barrier = self.raise_barrier(first).await?;
-        let stays_frozen = matches!(barrier, Barrier::Frozen);
+        let stays_frozen = matches!(barrier, RestartBarrier::Frozen);
         if stays_frozen && has_liveness_probe(&self.deployment.pod(first).json) {
-            return Err(Error::Untested(format!(
+            return Err(SurvivalError::Untested(format!(
                 "{} cannot be kept away: its liveness probe would restart it",
                 first.pod
             )));
         }
 
-        let members = self.in_pods_of(victims);
+        let members = self.members_in_pods_of(victims);
         self.begin_fault(&members, "is stopped");
         let deletion = match self.freeze_all(&members).await {
             Ok(()) => Deletion::ByForce,
@@ -72,7 +72,7 @@ impl Run {
         }
 
         let barrier = self.raise_barrier(victim).await?;
-        let members = self.in_pods_of(victims);
+        let members = self.members_in_pods_of(victims);
         self.begin_fault(&members, "crashes");
         self.freeze_all(&members).await?;
         self.keep_away(&members, barrier, Deletion::ByForce).await
@@ -97,7 +97,7 @@ impl Run {
             }
         }
 
-        self.begin_fault(&self.in_pods_of(victims), verb);
+        self.begin_fault(&self.members_in_pods_of(victims), verb);
         for victim in victims {
             let container = self.deployment.container(victim);
             let grace = match mode {
@@ -116,12 +116,12 @@ impl Run {
     /// server can take over. Returns `false` and does nothing in any other case.
     pub(crate) async fn end_without_restart(
         &self,
-        kind: FaultKind,
+        kind: RedisFaultKind,
         victims: &[Member],
     ) -> Result<bool> {
         let (verb, mode) = match kind {
-            FaultKind::Kill => ("is killed", StopMode::Kill),
-            FaultKind::Terminate => ("is terminated", StopMode::Terminate),
+            RedisFaultKind::Kill => ("is killed", StopMode::Kill),
+            RedisFaultKind::Terminate => ("is terminated", StopMode::Terminate),
             _ => return Ok(false),
         };
         if !self.can_fail_over() || !victims.iter().all(|victim| self.stays_stopped(victim, mode)) {
@@ -137,8 +137,8 @@ impl Run {
             StopMode::Terminate => 0,
         };
         self.compose_service_of(member)
-            .and_then(Object::life)
-            .is_some_and(|life| !life.restart.follows(exit_code))
+            .and_then(Object::compose_lifecycle)
+            .is_some_and(|life| !life.restart.restarts_after(exit_code))
     }
 
     /// Has the Compose containers among the members started again: an event that ends a container
@@ -152,17 +152,17 @@ impl Run {
 
     /// Counts each Compose container that has exited and stays stopped as under the fault
     /// `stopped`, if another server can take over.
-    pub(super) fn hold_exited_containers(&self, view: &View) {
+    pub(super) fn hold_exited_containers(&self, view: &HealthView) {
         if !self.has_faults() || !self.can_fail_over() {
             return;
         }
 
         for member in &view.members {
-            if member.terminating || self.is_held(member) {
+            if member.terminating || self.is_under_lasting_fault(member) {
                 continue;
             }
             let pod = self.deployment.pod(member);
-            if ContainerStatus::of(&pod.json, &member.container).is_left_stopped() {
+            if ContainerStatus::for_container(&pod.json, &member.container).is_left_stopped() {
                 self.hold_container(&self.deployment.container(member));
             }
         }
@@ -170,7 +170,7 @@ impl Run {
 
     /// Returns the assumption that the DNS lookup of a stopped Redis fails fast. Returns `None`
     /// unless a Redis container was stopped and Sentinels monitor a Redis by name.
-    pub(crate) fn lookup_of_stopped_name(&self) -> Option<Assumption> {
+    pub(crate) fn dns_lookup_assumption(&self) -> Option<Assumption> {
         if !self.tracker.borrow().has_stopped_a_redis {
             return None;
         }
@@ -183,8 +183,8 @@ impl Run {
              monitor a fixed address"
         );
         Some(Assumption::new(
-            Kind::Interpreted,
-            Effect::Helps,
+            AssumptionKind::Interpreted,
+            VerdictEffect::Helps,
             "that a failed DNS lookup is fast",
             text,
         ))
@@ -207,14 +207,14 @@ impl Run {
 
     /// Returns the assumption that Compose containers keep their addresses over a reboot. Returns
     /// `None` unless their host was stopped, and Sentinels or Cluster nodes store the addresses.
-    pub(crate) fn addresses_after_reboot(&self) -> Option<Assumption> {
-        if self.tracker.borrow().on_stopped_nodes.is_empty() {
+    pub(crate) fn reboot_address_assumption(&self) -> Option<Assumption> {
+        if self.tracker.borrow().pods_on_stopped_nodes.is_empty() {
             return None;
         }
         let text = self.address_change_warning("a reboot")?;
         Some(Assumption::new(
-            Kind::Interpreted,
-            Effect::Helps,
+            AssumptionKind::Interpreted,
+            VerdictEffect::Helps,
             "the same addresses after a reboot",
             text,
         ))
@@ -222,16 +222,16 @@ impl Run {
 
     /// Returns the assumption about the addresses of Compose containers after `down` and `up`. On a
     /// Kubernetes cluster all addresses change, whereas Docker may keep them.
-    pub(crate) fn addresses_after_down(&self) -> Option<Assumption> {
+    pub(crate) fn down_address_assumption(&self) -> Option<Assumption> {
         let are_kept = self.tracker.borrow().kept_addresses?;
         let text = self.address_change_warning("`down` and `up`")?;
         let (effect, subject) = if are_kept {
-            (Effect::Helps, "the same addresses")
+            (VerdictEffect::Helps, "the same addresses")
         } else {
-            (Effect::Hinders, "new addresses")
+            (VerdictEffect::Hinders, "new addresses")
         };
         Some(Assumption::new(
-            Kind::Interpreted,
+            AssumptionKind::Interpreted,
             effect,
             format!("{subject} after `down` and `up`"),
             text,
@@ -275,7 +275,7 @@ impl Run {
     /// Whether the settings of this server use `name` for the Docker host.
     fn names_docker_host(&self, server: &roles::Server, name: &str) -> bool {
         self.compose_service_of_role(server)
-            .and_then(Object::life)
+            .and_then(Object::compose_lifecycle)
             .is_some_and(|life| life.wiring.uses.as_deref() == Some(name))
     }
 
@@ -299,35 +299,40 @@ impl Run {
         if members.iter().any(|member| !member.is_sentinel) {
             self.tracker.borrow_mut().has_stopped_a_redis = true;
         }
-        self.hold(&members, Lasting::Away(Barrier::Container(container.clone())));
+        self.add_lasting_fault(
+            &members,
+            LastingFault::Away(RestartBarrier::Container(container.clone())),
+        );
         true
     }
 
     /// Lets the stopped pods come back.
-    pub(super) async fn lift_barrier(&self, members: &[Member], barrier: Barrier) -> Result {
+    pub(super) async fn lift_barrier(&self, members: &[Member], barrier: RestartBarrier) -> Result {
         let target = self.target();
         match barrier {
-            Barrier::Container(container) => {
+            RestartBarrier::Container(container) => {
                 self.during(fault::start_container(target, &container, Order::Start)).await
             }
-            Barrier::Workload(None) => Ok(()),
-            Barrier::Workload(Some(suspension)) => {
+            RestartBarrier::Workload(None) => Ok(()),
+            RestartBarrier::Workload(Some(suspension)) => {
                 self.during(fault::resume_replacement(target, &suspension)).await
             }
-            Barrier::Nodes(nodes) => {
+            RestartBarrier::Nodes(nodes) => {
                 let uncordons = nodes.iter().map(|node| fault::uncordon_node(target, node));
                 self.during(try_join_all(uncordons)).await?;
                 Ok(())
             }
-            Barrier::Frozen if self.restarts_in_place(&members[0])? => self.kill(members).await,
-            Barrier::Frozen => self.delete(members, Deletion::ByForce).await,
+            RestartBarrier::Frozen if self.restarts_in_place(&members[0])? => {
+                self.kill(members).await
+            }
+            RestartBarrier::Frozen => self.delete(members, Deletion::ByForce).await,
         }
     }
 
     /// Records that a procedure has stopped or started a container. In between, its servers count
     /// as under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
-        self.lasting.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
+        self.lasting_faults.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
         if is_stopped && self.hold_container(container) {
             self.update_fault(|fault| fault.stops.push(container.pod.clone()));
         }
@@ -335,11 +340,11 @@ impl Run {
 
     /// Whether any pod is still under the fault `stopped`.
     pub(crate) fn has_stopped_pods(&self) -> bool {
-        self.lasting.borrow().iter().any(|(_, fault)| matches!(fault, Lasting::Away(_)))
+        self.lasting_faults.borrow().iter().any(|(_, fault)| matches!(fault, LastingFault::Away(_)))
     }
 
     /// Returns all Redis and Sentinel containers in the pods of the victims.
-    pub(in crate::survival) fn in_pods_of(&self, victims: &[Member]) -> Vec<Member> {
+    pub(in crate::survival) fn members_in_pods_of(&self, victims: &[Member]) -> Vec<Member> {
         let mut members = self.view().members;
         members.retain(|member| victims.iter().any(|victim| victim.uid == member.uid));
         members
@@ -357,8 +362,8 @@ impl Run {
     }
 
     /// Keeps Kubernetes from replacing the victim's pod once it is deleted. Returns
-    /// [`Barrier::Frozen`] if that is not possible: the pod then stays, frozen.
-    async fn raise_barrier(&self, victim: &Member) -> Result<Barrier> {
+    /// [`RestartBarrier::Frozen`] if that is not possible: the pod then stays, frozen.
+    async fn raise_barrier(&self, victim: &Member) -> Result<RestartBarrier> {
         let target = self.target();
         let workload = self.workload_of(victim)?;
 
@@ -367,18 +372,18 @@ impl Run {
         let is_pinned =
             manifest.is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
         if is_pinned || self.restarts_in_place(victim)? || workload.kind == "DaemonSet" {
-            return Ok(Barrier::Frozen);
+            return Ok(RestartBarrier::Frozen);
         }
 
         // An operator would undo a change of its workload.
-        if self.plan.resource().is_none() && fault::can_suspend(workload) {
+        if self.plan.operator_resource().is_none() && fault::can_suspend(workload) {
             let pod = self.deployment.pod(victim);
             let suspension = fault::suspend_replacement(target, workload, &pod.json).await?;
-            return Ok(Barrier::Workload(suspension.map(Box::new)));
+            return Ok(RestartBarrier::Workload(suspension.map(Box::new)));
         }
 
         match target.capability(Capability::NodeFaults).await {
-            Err(TargetError::Unsupported(_)) => return Ok(Barrier::Frozen),
+            Err(TargetError::Unsupported(_)) => return Ok(RestartBarrier::Frozen),
             result => result?,
         }
         let nodes = target.list("Node", None).await?;
@@ -388,7 +393,7 @@ impl Run {
             .map(|node| fault::key_of(node).name)
             .collect();
         try_join_all(schedulable_nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
-        Ok(Barrier::Nodes(schedulable_nodes))
+        Ok(RestartBarrier::Nodes(schedulable_nodes))
     }
 
     /// Freezes the members. Like crashed servers, they then cannot hand over in a preStop hook or
@@ -402,9 +407,14 @@ impl Run {
     }
 
     /// Records the lasting fault and deletes the pods, unless they have to stay frozen.
-    async fn keep_away(&self, members: &[Member], barrier: Barrier, deletion: Deletion) -> Result {
-        let stays_frozen = matches!(barrier, Barrier::Frozen);
-        self.hold(members, Lasting::Away(barrier));
+    async fn keep_away(
+        &self,
+        members: &[Member],
+        barrier: RestartBarrier,
+        deletion: Deletion,
+    ) -> Result {
+        let stays_frozen = matches!(barrier, RestartBarrier::Frozen);
+        self.add_lasting_fault(members, LastingFault::Away(barrier));
         if stays_frozen { Ok(()) } else { self.delete(members, deletion).await }
     }
 }
@@ -417,10 +427,10 @@ fn has_liveness_probe(pod: &Value) -> bool {
 
 /// Whether Docker chooses the address of this Compose service.
 fn has_dynamic_address(service: &Object) -> bool {
-    service.life().is_some_and(|life| life.wiring.address.is_none())
+    service.compose_lifecycle().is_some_and(|life| life.wiring.address.is_none())
 }
 
 /// Whether the fault keeps this Compose container stopped.
-fn keeps_stopped(fault: &Lasting, container: &ContainerRef) -> bool {
-    matches!(fault, Lasting::Away(Barrier::Container(stopped)) if stopped == container)
+fn keeps_stopped(fault: &LastingFault, container: &ContainerRef) -> bool {
+    matches!(fault, LastingFault::Away(RestartBarrier::Container(stopped)) if stopped == container)
 }

@@ -4,14 +4,14 @@
 //! advance. The tracker watches the latest action. If the polls show that it has hit Redis, the
 //! action is recorded as a fault.
 
-use super::{Goal, Run};
+use super::{SurvivalRun, WaitGoal};
 use crate::{
     base::wait::Poll,
     survival::{
         Result,
-        effect::{Effect, EffectWatch, Recovery, has_ended},
-        observation::{Fault, Observation},
-        view::{Member, View},
+        effect::{ActionEffect, EffectWatch, Recovery, has_ended},
+        observation::{EventObservation, InjectedFault},
+        view::{HealthView, Member},
     },
 };
 use std::time::{Duration, Instant};
@@ -22,9 +22,9 @@ const MAX_EFFECT_DELAY: Duration = Duration::from_secs(2);
 /// When the deployment recovered, by several measures, since the last fault or healing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
-    /// The deployment meets [`Goal::Ready`].
+    /// The deployment meets [`WaitGoal::Ready`].
     pub(crate) ready: Recovery,
-    /// The deployment meets [`Goal::Recovered`].
+    /// The deployment meets [`WaitGoal::Recovered`].
     pub(crate) recovered: Recovery,
     /// Each shard has a master that accepts writes and is not under a lasting fault.
     pub(crate) writable: Recovery,
@@ -72,7 +72,7 @@ pub(crate) struct Tracker {
     pub(crate) injected: Option<Instant>,
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
-    pub(crate) on_stopped_nodes: Vec<String>,
+    pub(crate) pods_on_stopped_nodes: Vec<String>,
     /// Whether a Redis container of a Compose project was stopped, so that its name did not
     /// resolve.
     pub(super) has_stopped_a_redis: bool,
@@ -112,7 +112,7 @@ impl Tracker {
     }
 
     /// Returns the step and the effect of the watched action, if the action counts as a fault.
-    pub(crate) fn watched_fault(&self) -> Option<(usize, Effect)> {
+    pub(crate) fn watched_fault(&self) -> Option<(usize, ActionEffect)> {
         let action = self.action.as_ref().filter(|action| action.fault_index.is_some())?;
         Some((action.step, action.watch.effect.clone()))
     }
@@ -120,7 +120,12 @@ impl Tracker {
 
 /// Starts to watch a step: later polls are compared with the latest poll. If the effect of an
 /// earlier action is still under way, that action stays the watched one.
-pub(crate) fn watch_action(run: &Run, step: usize, description: &str, may_intend_restart: bool) {
+pub(crate) fn watch_action(
+    run: &SurvivalRun,
+    step: usize,
+    description: &str,
+    may_intend_restart: bool,
+) {
     let mut tracker = run.tracker.borrow_mut();
     let has_recovered = tracker.health.recovered.held_since.is_some();
     let has_lasting_fault = run.has_lasting_fault();
@@ -147,7 +152,7 @@ pub(crate) fn watch_action(run: &Run, step: usize, description: &str, may_intend
 
 /// Waits for a late effect of the watched action, and counts the action as a fault if it has
 /// disturbed Redis.
-pub(crate) async fn await_effect(run: &Run) -> Result {
+pub(crate) async fn await_effect(run: &SurvivalRun) -> Result {
     let (may_intend_restart, ended_at) = match &run.tracker.borrow().action {
         Some(action) => (action.may_intend_restart, action.ended_at),
         None => return Ok(()),
@@ -176,7 +181,7 @@ pub(crate) async fn await_effect(run: &Run) -> Result {
 
 /// Adds the watched action to the faults of the observation, or updates its victims if it is
 /// already there.
-pub(crate) fn count_as_fault(run: &Run) {
+pub(crate) fn count_as_fault(run: &SurvivalRun) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
     let mut observation = run.observation.borrow_mut();
@@ -197,7 +202,7 @@ pub(crate) fn count_as_fault(run: &Run) {
 
 /// Adds the action to the observation as a new fault, with the last poll before its effect. Until
 /// polls show its victims, the fault counts as aimed at the master.
-fn push_fault(run: &Run, action: &WatchedAction, observation: &mut Observation) {
+fn push_fault(run: &SurvivalRun, action: &WatchedAction, observation: &mut EventObservation) {
     let EffectWatch { effect, before, .. } = &action.watch;
     let slot = run.shards.borrow()[0].slot;
     let master = match before.master(slot) {
@@ -209,21 +214,26 @@ fn push_fault(run: &Run, action: &WatchedAction, observation: &mut Observation) 
     let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
     observation.views.insert(position, before.clone());
     observation.after = None;
-    observation.faults.push(Fault {
+    observation.faults.push(InjectedFault {
         at_ms: before.at_ms + 1,
         what: action.description.clone(),
         pods,
         master,
-        ..Fault::default()
+        ..InjectedFault::default()
     });
 }
 
 /// Updates the watched action and the health from `view`, the result of a poll that began at `at`.
-pub(super) fn record_poll(run: &Run, previous: &View, view: &View, at: Instant) {
+pub(super) fn record_poll(
+    run: &SurvivalRun,
+    previous: &HealthView,
+    view: &HealthView,
+    at: Instant,
+) {
     let problems = view.problems(&run.expected);
-    let meets = |goal| !problems.iter().any(|problem| run.counts_for(goal, problem));
+    let meets = |goal| !problems.iter().any(|problem| run.blocks_goal(goal, problem));
     // A deployment with cut links looks healthy at first.
-    let is_healthy = meets(Goal::Recovered) && !run.has_lasting_fault();
+    let is_healthy = meets(WaitGoal::Recovered) && !run.has_lasting_fault();
     record_effect(run, view, at, is_healthy);
 
     let masters = run.masters(view);
@@ -232,17 +242,17 @@ pub(super) fn record_poll(run: &Run, previous: &View, view: &View, at: Instant) 
     let is_writable = run.all_masters_serve(&masters);
     let has_any_ended = previous.members.iter().any(|old| has_ended(old, view));
     let has_master_ended =
-        previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_held(old));
+        previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_under_lasting_fault(old));
 
     let health = &mut run.tracker.borrow_mut().health;
-    health.ready.record(at, meets(Goal::Ready), has_any_ended);
-    health.recovered.record(at, meets(Goal::Recovered), has_any_ended);
+    health.ready.record(at, meets(WaitGoal::Ready), has_any_ended);
+    health.recovered.record(at, meets(WaitGoal::Recovered), has_any_ended);
     health.writable.record(at, is_writable, has_master_ended);
     health.reachable.record(at, is_reachable, has_master_ended);
 }
 
 /// Updates the effect of the watched action from one poll.
-fn record_effect(run: &Run, view: &View, at: Instant, is_healthy: bool) {
+fn record_effect(run: &SurvivalRun, view: &HealthView, at: Instant, is_healthy: bool) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
     if action.has_proved_harmless(at) {
@@ -251,7 +261,7 @@ fn record_effect(run: &Run, view: &View, at: Instant, is_healthy: bool) {
     }
 
     let was_disturbed = action.watch.effect.began.is_some();
-    action.watch.record(view, at, is_healthy, |member| run.is_held(member));
+    action.watch.record(view, at, is_healthy, |member| run.is_under_lasting_fault(member));
     if !action.may_intend_restart {
         return;
     }

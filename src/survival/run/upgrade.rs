@@ -1,28 +1,28 @@
 //! Upgrades a running deployment to other manifests, and rolls it back.
 //!
-//! Each version of the manifests has a [`Run`] of its own. The shards, with their data and their
+//! Each version of the manifests has a [`SurvivalRun`] of its own. The shards, with their data and their
 //! clients, pass from one run to the next.
 
-use super::{Plan, Run, apply::Update, group, open_logins};
+use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{
     base::wait::Poll,
-    manifest::{ImageRef, Readable},
+    manifest::{FileCompatibility, ImageRef},
     survival::{
-        Error, Result,
-        deadline::Progress,
+        Result, SurvivalError,
+        deadline::WaitProgress,
         fault::Deletion,
-        observation::{Observation, OpenLogin, Settling, Upgrade},
+        observation::{EventObservation, OpenLogin, SettledState, Upgrade},
         result::Rollback,
-        view::{Member, Problem, ProblemKind, View},
+        view::{HealthProblem, HealthView, Member, ProblemKind},
     },
 };
 use serde_json::json;
 use std::{collections::BTreeSet, slice};
 
-impl Run {
+impl SurvivalRun {
     /// Rolls the plan out while clients write. Afterwards [`Self::successor`] holds the run of the
     /// new manifests, unless the API server refused the update.
-    pub(in crate::survival) async fn upgrade(&self, mut plan: Plan) -> Result {
+    pub(in crate::survival) async fn upgrade(&self, mut plan: SurvivalPlan) -> Result {
         let update = self.apply(&mut plan).await?;
         let mut upgrade = Upgrade {
             refused: update.refused.clone(),
@@ -53,7 +53,7 @@ impl Run {
 
     /// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
     /// and waits until it is as healthy as the `previous` one was.
-    async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<Settling> {
+    async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<SettledState> {
         let rollout = self.observation.get_mut().before.clone();
         let is_rolled_out = rollout.problems.is_empty();
         if is_rolled_out {
@@ -69,14 +69,15 @@ impl Run {
 
         let route = self.choose_route(&rollout.view).await?;
         self.route.replace(Some(route));
-        self.settle(&mut self.progress(), self.steady_ms(), |problem| self.is_new(problem)).await
+        self.settle(&mut self.progress(), self.steady_ms(), |problem| self.is_new_problem(problem))
+            .await
     }
 
     /// Returns the open logins of this run, without those that the `previous` run had too.
     async fn open_logins_added_since(
         &self,
         previous: &Self,
-        view: &View,
+        view: &HealthView,
     ) -> Result<Vec<OpenLogin>> {
         let mut logins = Box::pin(open_logins::find(self, view)).await?;
         for old in &previous.observation.borrow().open_logins {
@@ -89,12 +90,12 @@ impl Run {
 
     /// Takes over the observation of the `previous` run, and completes it with the outcome of the
     /// upgrade.
-    fn inherit_observation(&self, previous: &Self, mut upgrade: Upgrade, after: Settling) {
+    fn inherit_observation(&self, previous: &Self, mut upgrade: Upgrade, after: SettledState) {
         let old_image = previous.plan.image();
         let new_image = self.plan.image();
         let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
             || self.plan.applied.stand_ins.contains(&new_image);
-        let left_out = self.left_out();
+        let left_out = self.containers_without_image();
         let new = self.observation.take();
         let old = previous.observation.take();
 
@@ -105,7 +106,7 @@ impl Run {
         upgrade.images = [old_image, new_image];
         upgrade.shards = new.shards;
 
-        self.observation.replace(Observation {
+        self.observation.replace(EventObservation {
             after: Some(after),
             upgrade: Some(upgrade),
             crashes: Vec::new(),
@@ -168,7 +169,7 @@ impl Run {
                 rollback.failure = Some(format!("a master is missing: {}", settled.view));
                 continue;
             };
-            let (read_back, _) = self.read_earlier(index, &master).await?;
+            let (read_back, _) = self.read_back_earlier_writes(index, &master).await?;
             rollback.lost += read_back.lost;
         }
         Ok(rollback)
@@ -176,9 +177,9 @@ impl Run {
 
     /// Waits for the pods of the applied plan, and returns the plan's run with this run's shards.
     /// In the observation of that run, `before` says how the new pods settled.
-    async fn replace_pods(&self, plan: Plan, update: &Update) -> Result<Self> {
+    async fn replace_pods(&self, plan: SurvivalPlan, update: &ManifestUpdate) -> Result<Self> {
         if let Some(image) = plan.missing_image(&plan.redis.server.id) {
-            return Err(Error::Untested(format!("the image {image} is not available")));
+            return Err(SurvivalError::Untested(format!("the image {image} is not available")));
         }
 
         let mut old_members = self.view().members;
@@ -196,7 +197,7 @@ impl Run {
         // replacement.
         next.masters(&settled.view);
         next.writers.set(self.writers.get());
-        next.chosen.set(self.chosen.get());
+        next.scenario_data.set(self.scenario_data.get());
         next.observation.get_mut().before = settled;
         Ok(next)
     }
@@ -215,7 +216,7 @@ impl Run {
     }
 
     /// Creates the run of another plan, with the clock and the timeouts of this run.
-    fn new_successor(&self, plan: Plan, old_members: &[Member]) -> Self {
+    fn new_successor(&self, plan: SurvivalPlan, old_members: &[Member]) -> Self {
         let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
         let deployment = self.deployment.successor(group::servers(&plan), outdated);
         let mut next = Self {
@@ -246,8 +247,8 @@ impl Run {
         &mut self,
         previous: &Self,
         old_members: &[Member],
-        update: &Update,
-    ) -> Result<Settling> {
+        update: &ManifestUpdate,
+    ) -> Result<SettledState> {
         self.expect_pods().await?;
         let began = self.deployment.now_ms();
         if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
@@ -267,9 +268,9 @@ impl Run {
                 if problems.is_empty()
                     && let Some(member) = remaining.first()
                 {
-                    problems.push(Problem::of(ProblemKind::NotReady, member, stuck.reason));
+                    problems.push(HealthProblem::new(ProblemKind::NotReady, member, stuck.reason));
                 }
-                return Ok(Settling { waited_ms: view.at_ms - began, view, problems });
+                return Ok(SettledState { waited_ms: view.at_ms - began, view, problems });
             }
 
             // A new pod waits for a volume that an old pod still has.
@@ -278,7 +279,7 @@ impl Run {
         }
 
         let settled = self.settle_new_pods(previous).await?;
-        Ok(Settling { waited_ms: settled.view.at_ms - began, ..settled })
+        Ok(SettledState { waited_ms: settled.view.at_ms - began, ..settled })
     }
 
     /// Deletes the old pods that no controller would replace, one at a time and the last pod first.
@@ -287,12 +288,12 @@ impl Run {
         &self,
         previous: &Self,
         old_members: &[Member],
-        update: &Update,
-    ) -> Result<Option<Settling>> {
+        update: &ManifestUpdate,
+    ) -> Result<Option<SettledState>> {
         for member in old_members.iter().rev() {
             let workload = &previous.deployment.server(member)?.role.id.workload;
             let live_workload = self.target().get(workload).await?.unwrap_or_default();
-            let is_updated_by_hand = if self.plan.resource().is_some() {
+            let is_updated_by_hand = if self.plan.operator_resource().is_some() {
                 update.restarted.contains(&member.workload)
             } else {
                 live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
@@ -304,7 +305,7 @@ impl Run {
             }
 
             self.delete(slice::from_ref(member), Deletion::InOrder).await?;
-            let counts = |problem: &Problem| self.is_problem_of_new_pod(previous, problem);
+            let counts = |problem: &HealthProblem| self.is_problem_of_new_pod(previous, problem);
             let settled = self.settle(&mut self.progress(), 0, counts).await?;
             if !settled.problems.is_empty() {
                 return Ok(Some(settled));
@@ -315,17 +316,18 @@ impl Run {
 
     /// Waits first for the new pods, and then until the deployment has no problem that the
     /// `previous` one did not have.
-    async fn settle_new_pods(&mut self, previous: &Self) -> Result<Settling> {
-        let mut progress = Progress::at_start(&self.timeouts);
+    async fn settle_new_pods(&mut self, previous: &Self) -> Result<SettledState> {
+        let mut progress = WaitProgress::at_start(&self.timeouts);
         progress.advanced_ms = self.deployment.now_ms();
-        let is_new_pod_problem =
-            |problem: &Problem| problem.kind.is_of_a_pod() && previous.is_new(problem);
+        let is_new_pod_problem = |problem: &HealthProblem| {
+            problem.kind.is_pod_problem() && previous.is_new_problem(problem)
+        };
         self.settle(&mut progress, 0, is_new_pod_problem).await?;
 
         self.drop_unrelated()?;
         self.expect_pods().await?;
         self.expected.unready_replicas = self.view().has_only_master_ready();
-        self.settle(&mut progress, 0, |problem| previous.is_new(problem)).await
+        self.settle(&mut progress, 0, |problem| previous.is_new_problem(problem)).await
     }
 
     fn runs_old_manifests(&self, member: &Member) -> bool {
@@ -333,12 +335,12 @@ impl Run {
     }
 
     /// Whether a pod of the new manifests has this problem, and the `previous` run did not have it.
-    fn is_problem_of_new_pod(&self, previous: &Self, problem: &Problem) -> bool {
+    fn is_problem_of_new_pod(&self, previous: &Self, problem: &HealthProblem) -> bool {
         let members = self.view().members;
         let is_in_old_pod = members
             .iter()
             .any(|member| member.pod == problem.pod && self.runs_old_manifests(member));
-        problem.kind.is_of_a_pod() && !is_in_old_pod && previous.is_new(problem)
+        problem.kind.is_pod_problem() && !is_in_old_pod && previous.is_new_problem(problem)
     }
 
     /// Scales the workloads of the old pods to zero and back. A pod that is only deleted comes
@@ -370,18 +372,18 @@ impl Run {
     }
 }
 
-fn has_pod_of(view: &View, member: &Member) -> bool {
+fn has_pod_of(view: &HealthView, member: &Member) -> bool {
     view.members.iter().any(|other| other.uid == member.uid)
 }
 
 /// Returns the version that the master of the first shard reported.
-fn redis_version(observation: &Observation) -> Option<String> {
+fn redis_version(observation: &EventObservation) -> Option<String> {
     observation.shards.first()?.version.clone()
 }
 
 /// Fails if stand-ins would decide whether the new image reads the files of the old image. A
 /// stand-in is another version of Redis that runs in place of an image.
-fn ensure_stand_ins_suffice(old: &Plan, new: &Plan) -> Result {
+fn ensure_stand_ins_suffice(old: &SurvivalPlan, new: &SurvivalPlan) -> Result {
     let writer = ImageRef::parse(&old.image());
     let reader = ImageRef::parse(&new.image());
     let [_, newest_writer_version] = writer.versions();
@@ -400,16 +402,16 @@ fn ensure_stand_ins_suffice(old: &Plan, new: &Plan) -> Result {
     };
 
     let message = match reader.reads_files_of(&writer) {
-        Some(Readable::Yes) => format!(
+        Some(FileCompatibility::Yes) => format!(
             "by their tags, {reader} reads the files of {writer}, but the images did not run; \
              {remark}"
         ),
         _ => format!("only {needed_proof}; {remark}"),
     };
-    Err(Error::Untested(message))
+    Err(SurvivalError::Untested(message))
 }
 
-impl Plan {
+impl SurvivalPlan {
     /// Returns the remark that another version ran in place of the image of the Redis under test.
     /// Returns `None` if no other version ran.
     fn stand_in_remark(&self) -> Option<&String> {

@@ -1,7 +1,7 @@
 //! Tracks the client that writes to one shard, and the earlier clients that it has replaced.
 
 use crate::survival::{
-    Error, Result,
+    Result, SurvivalError,
     traffic::{Endpoint, Ledger, Limits, TrafficError, Write, Writing},
 };
 use futures::future::join_all;
@@ -10,20 +10,20 @@ use tokio::task::JoinHandle;
 /// The clients of one shard. A client without a stable address to connect to is replaced when pods
 /// get new addresses.
 #[derive(Default)]
-pub(super) struct Writer {
+pub(super) struct ShardWriter {
     /// The running client and the endpoint that it writes to.
     pub(super) current: Option<(Endpoint, Writing)>,
     /// The tasks that stop the earlier clients and return their ledgers.
     pub(super) replaced: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
     /// The time in milliseconds at which a poll last saw a new write, and that write.
-    pub(super) seen: Option<(u64, Write)>,
+    pub(super) last_seen: Option<(u64, Write)>,
 }
 
-impl Writer {
+impl ShardWriter {
     /// Whether a client is running and its latest write, if any, was acknowledged.
     pub(super) fn is_writing(&self) -> bool {
         self.current.is_some()
-            && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
+            && self.last_seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
     }
 
     /// Makes `next` the current client, and stops the previous client in the background.
@@ -41,18 +41,21 @@ impl Writer {
         if self.is_writing()
             && let Some((_, writing)) = &self.current
         {
-            writing.settled(Limits::default().exchange()).await;
+            writing.settled(Limits::default().total_timeout()).await;
         }
         self.replace(None);
         results.extend(join_all(self.replaced).await);
 
         let mut merged = Ledger::default();
         for result in results {
-            let stopped = result
-                .map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))?;
+            let stopped = result.map_err(|error| {
+                SurvivalError::Undecided(format!("a client did not stop: {error}"))
+            })?;
             let mut ledger = stopped?;
             if ledger.workloads.iter().any(|workload| !workload.complete) {
-                return Err(Error::Undecided("the client pod ended during the event".into()));
+                return Err(SurvivalError::Undecided(
+                    "the client pod ended during the event".into(),
+                ));
             }
 
             // A comparison expects an acknowledged write of each workload.

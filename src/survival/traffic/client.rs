@@ -6,14 +6,14 @@
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
     agent::{
-        DISTRUSTED, connect_failed,
+        UNTRUSTED_CERTIFICATE, connect_failed,
         wire::{
-            Address, Answer, Bytes, Fill, HttpCall, Limits, Load, Op, Outcome, Pipeline, Question,
-            Reply, Tally, Value, Wanted, What,
+            Answer, Bytes, CommandOutcome, CommandRequest, Fill, HttpCall, KeySelection, Limits,
+            Load, Op, Pipeline, RecordBody, RedisAddress, Reply, Tally, Value,
         },
     },
     compare::compare,
-    link::{Link, Records, unexpected_record},
+    link::{AgentLink, Records, unexpected_record},
 };
 use crate::targets::{Attached, ContainerRef, Target};
 use std::{
@@ -36,7 +36,7 @@ const LOAD_PIPELINE_DEPTH: u32 = 64;
 /// A handle to the agent in a client pod.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) link: Arc<Link>,
+    pub(super) link: Arc<AgentLink>,
     /// The target on which the agent runs. Hosts may have other names there.
     target: Option<Arc<dyn Target>>,
 }
@@ -64,7 +64,7 @@ impl Reply {
     /// fix that.
     #[must_use]
     pub fn is_distrusted(&self) -> bool {
-        matches!(&self.answer, Answer::Refused(reason) if reason.contains(DISTRUSTED))
+        matches!(&self.answer, Answer::Refused(reason) if reason.contains(UNTRUSTED_CERTIFICATE))
     }
 
     /// Whether the server, or the Sentinel that was asked for it, is in protected mode and so
@@ -184,7 +184,7 @@ impl Client {
     /// # Errors
     /// The agent sends no greeting, or uses another protocol version.
     pub async fn over(attached: Attached) -> Result<Self, TrafficError> {
-        Ok(Self { link: Arc::new(Link::open(attached).await?), target: None })
+        Ok(Self { link: Arc::new(AgentLink::open(attached).await?), target: None })
     }
 
     /// Whether the agent takes no more requests, because its pod or the connection to it is gone.
@@ -194,8 +194,8 @@ impl Client {
     }
 
     /// Converts the endpoint for the agent, with the host names that apply in the client pod.
-    pub(super) fn seen(&self, endpoint: &Endpoint) -> Address {
-        endpoint.address(&|host| self.host(host))
+    pub(super) fn agent_address(&self, endpoint: &Endpoint) -> RedisAddress {
+        endpoint.address(&|host| self.translate_host(host))
     }
 
     /// Replaces the host in the URL with the name that it has in the client pod.
@@ -203,11 +203,11 @@ impl Client {
         let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
         let host_end = rest.find([':', '/', '?']).unwrap_or(rest.len());
         let (host, after_host) = rest.split_at(host_end);
-        format!("{scheme}://{}{after_host}", self.host(host))
+        format!("{scheme}://{}{after_host}", self.translate_host(host))
     }
 
     /// Returns the name that a host has in the client pod.
-    pub(super) fn host(&self, name: &str) -> String {
+    pub(super) fn translate_host(&self, name: &str) -> String {
         match &self.target {
             Some(target) => target.host(name),
             None => name.to_owned(),
@@ -233,7 +233,7 @@ impl Client {
         limits: Limits,
     ) -> Result<Reply, TrafficError> {
         let mut replies = self.commands(endpoint, &[args], limits).await?;
-        replies.pop().ok_or_else(|| unexpected_record("a command", &What::Done))
+        replies.pop().ok_or_else(|| unexpected_record("a command", &RecordBody::Done))
     }
 
     /// Pipelines several commands on one connection, and returns one reply for each. If the
@@ -249,14 +249,15 @@ impl Client {
     ) -> Result<Vec<Reply>, TrafficError> {
         let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
         let encoded = commands.iter().map(|args| encode_command(args)).collect();
-        let op = Op::Commands { address: self.seen(endpoint), commands: encoded, limits };
-        let mut records = self.link.ask(format!("{} at {endpoint}", names.join(", ")), op).await?;
+        let op = Op::Commands { address: self.agent_address(endpoint), commands: encoded, limits };
+        let mut records =
+            self.link.request(format!("{} at {endpoint}", names.join(", ")), op).await?;
 
         let mut replies = Vec::new();
         loop {
-            match records.within(limits.exchange() + GRACE).await? {
-                What::Reply(reply) => replies.push(reply),
-                What::Done if replies.len() == commands.len() => return Ok(replies),
+            match records.next_within(limits.total_timeout() + GRACE).await? {
+                RecordBody::Reply(reply) => replies.push(reply),
+                RecordBody::Done if replies.len() == commands.len() => return Ok(replies),
                 other => return Err(records.unexpected(&other)),
             }
         }
@@ -266,18 +267,18 @@ impl Client {
     pub(crate) async fn ask(
         &self,
         endpoint: &Endpoint,
-        question: Question,
-    ) -> Result<Vec<Outcome>, TrafficError> {
+        question: CommandRequest,
+    ) -> Result<Vec<CommandOutcome>, TrafficError> {
         let connections = question.connections;
-        let limit = question.limits.exchange() + question.limits.answer() + GRACE;
-        let op = Op::Ask { address: self.seen(endpoint), question };
-        let mut records = self.link.ask(format!("a command at {endpoint}"), op).await?;
+        let limit = question.limits.total_timeout() + question.limits.reply_timeout() + GRACE;
+        let op = Op::Ask { address: self.agent_address(endpoint), question };
+        let mut records = self.link.request(format!("a command at {endpoint}"), op).await?;
 
         let mut outcomes = Vec::new();
         loop {
-            match records.within(limit).await? {
-                What::Outcome { outcome } => outcomes.push(outcome),
-                What::Done if outcomes.len() == connections => return Ok(outcomes),
+            match records.next_within(limit).await? {
+                RecordBody::Outcome { outcome } => outcomes.push(outcome),
+                RecordBody::Done if outcomes.len() == connections => return Ok(outcomes),
                 other => return Err(records.unexpected(&other)),
             }
         }
@@ -291,7 +292,7 @@ impl Client {
         let command = load.args.first().map_or("", String::as_str);
         let operation = format!("{command} for {}..{} at {endpoint}", load.from, load.to);
         let op = Op::Pipeline(Pipeline {
-            address: self.seen(endpoint),
+            address: self.agent_address(endpoint),
             load,
             seed: random_seed(),
             connections: LOAD_CONNECTIONS,
@@ -300,9 +301,9 @@ impl Client {
             limits: Limits::PATIENT,
         });
 
-        let records = self.link.ask(operation, op).await?;
-        match records.only(LOAD_TIMEOUT).await? {
-            What::Tally(tally) => Ok(tally),
+        let records = self.link.request(operation, op).await?;
+        match records.single_within(LOAD_TIMEOUT).await? {
+            RecordBody::Tally(tally) => Ok(tally),
             other => Err(unexpected_record("a load", &other)),
         }
     }
@@ -316,16 +317,16 @@ impl Client {
         only_count: bool,
     ) -> Result<Tally, TrafficError> {
         let fill = Fill {
-            address: self.seen(endpoint),
+            address: self.agent_address(endpoint),
             prefix: prefix.into(),
             batches,
             only_count,
             limits: Limits::PATIENT,
         };
 
-        let records = self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?;
-        match records.only(LOAD_TIMEOUT).await? {
-            What::Tally(tally) => Ok(tally),
+        let records = self.link.request(format!("filling {endpoint}"), Op::Fill(fill)).await?;
+        match records.single_within(LOAD_TIMEOUT).await? {
+            RecordBody::Tally(tally) => Ok(tally),
             other => Err(unexpected_record("a fill", &other)),
         }
     }
@@ -344,8 +345,8 @@ impl Client {
         }
 
         let seed = random_seed();
-        let op = Op::Write(workload.plan(self.seen(endpoint), seed));
-        let records = self.link.ask(format!("writing to {endpoint}"), op).await?;
+        let op = Op::Write(workload.plan(self.agent_address(endpoint), seed));
+        let records = self.link.request(format!("writing to {endpoint}"), op).await?;
         Ok(Writing::start(self.clone(), records, workload, seed))
     }
 
@@ -363,14 +364,14 @@ impl Client {
 
         let databases = keys_to_read(ledger);
         let limits = Limits::PATIENT;
-        let op = Op::ReadBack { address: self.seen(endpoint), databases, limits };
-        let mut records = self.link.ask(format!("reading back from {endpoint}"), op).await?;
+        let op = Op::ReadBack { address: self.agent_address(endpoint), databases, limits };
+        let mut records = self.link.request(format!("reading back from {endpoint}"), op).await?;
 
         let mut stored_keys = Vec::new();
         loop {
-            match records.within(limits.exchange() + GRACE).await? {
-                What::Found(key) => stored_keys.push(key),
-                What::Done => return compare(ledger, stored_keys),
+            match records.next_within(limits.total_timeout() + GRACE).await? {
+                RecordBody::Found(key) => stored_keys.push(key),
+                RecordBody::Done => return compare(ledger, stored_keys),
                 other => return Err(records.unexpected(&other)),
             }
         }
@@ -383,11 +384,13 @@ impl Client {
     /// The agent is gone, or Redis refuses.
     pub async fn hold(&self, endpoint: &Endpoint, bytes: u64) -> Result<Holding, TrafficError> {
         let limits = Limits::PATIENT;
-        let op = Op::Hold { address: self.seen(endpoint), bytes, limits };
-        let mut records =
-            self.link.ask(format!("holding {bytes} bytes of replies of {endpoint}"), op).await?;
-        match records.within(limits.exchange() * 10 + GRACE).await? {
-            What::Held { bytes: held, broke } => {
+        let op = Op::Hold { address: self.agent_address(endpoint), bytes, limits };
+        let mut records = self
+            .link
+            .request(format!("holding {bytes} bytes of replies of {endpoint}"), op)
+            .await?;
+        match records.next_within(limits.total_timeout() * 10 + GRACE).await? {
+            RecordBody::Held { bytes: held, broke } => {
                 Ok(Holding { client: self.clone(), records, held, broke })
             }
             other => Err(records.unexpected(&other)),
@@ -412,10 +415,10 @@ impl Client {
         let operation = format!("{method} {url}");
         let url = self.translate_url(&url);
         let op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
-        let records = self.link.ask(operation, op).await?;
+        let records = self.link.request(operation, op).await?;
 
-        match records.only(limits.exchange() + GRACE).await {
-            Ok(What::Http { status, headers, body }) => {
+        match records.single_within(limits.total_timeout() + GRACE).await {
+            Ok(RecordBody::Http { status, headers, body }) => {
                 Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
             }
             Ok(other) => Err(unexpected_record("an HTTP request", &other)),
@@ -426,8 +429,8 @@ impl Client {
 
     /// Ends a request that the agent is still running.
     pub(super) async fn stop(&self, request_id: u64) -> Result<(), TrafficError> {
-        let mut records = self.link.ask("stopping", Op::Stop { of: request_id }).await?;
-        records.done(GRACE).await
+        let mut records = self.link.request("stopping", Op::Stop { of: request_id }).await?;
+        records.await_done(GRACE).await
     }
 }
 
@@ -438,7 +441,7 @@ impl Holding {
     /// The agent is gone.
     pub async fn release(mut self) -> Result<(), TrafficError> {
         self.client.stop(self.records.id).await?;
-        self.records.done(GRACE).await
+        self.records.await_done(GRACE).await
     }
 }
 
@@ -452,7 +455,7 @@ struct DatabaseKeys<'l> {
 }
 
 /// Returns the keys and key patterns of the ledger, by database.
-fn keys_to_read(ledger: &Ledger) -> Vec<Wanted> {
+fn keys_to_read(ledger: &Ledger) -> Vec<KeySelection> {
     let mut databases: BTreeMap<u32, DatabaseKeys<'_>> = BTreeMap::new();
     for write in &ledger.writes {
         databases.entry(write.db).or_default().written.insert(&write.key);
@@ -463,7 +466,7 @@ fn keys_to_read(ledger: &Ledger) -> Vec<Wanted> {
 
     let mut wanted = Vec::new();
     for (db, keys) in databases {
-        wanted.push(Wanted {
+        wanted.push(KeySelection {
             db,
             keys: keys.written.into_iter().map(ToOwned::to_owned).collect(),
             matching: keys.patterns.into_iter().collect(),

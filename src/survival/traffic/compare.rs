@@ -2,9 +2,9 @@
 
 use super::{
     Ledger, TrafficError, Write,
-    agent::wire::{Found, There, WriteKind},
+    agent::wire::{Found, StoredValue, WriteKind},
     comparison::Comparison,
-    judge::Judge,
+    judge::ComparisonBuilder,
     streams, strings,
 };
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// the patterns of its workloads. This function does no I/O.
 pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparison, TrafficError> {
     ledger.proves_something()?;
-    let mut stored_by_key: BTreeMap<(u32, String), There> =
+    let mut stored_by_key: BTreeMap<(u32, String), StoredValue> =
         read_back.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
     let mut judge = new_judge(ledger);
 
@@ -25,16 +25,16 @@ pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparis
         // A key has one writer at a time, so Redis ran its writes in the order of sending.
         writes.sort_by_key(|write| write.sent_unix_ns);
         if writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. })) {
-            strings::judge(&mut judge, db, key, &writes, &stored);
+            strings::check_writes(&mut judge, db, key, &writes, &stored);
         } else {
-            streams::judge(&mut judge, db, key, &writes, &stored);
+            streams::check_writes(&mut judge, db, key, &writes, &stored);
         }
     }
 
     // The ledger has no write to any of the remaining keys.
     for ((db, key), stored) in stored_by_key {
         if is_workload_key(ledger, db, &key) {
-            judge.stranger(db, &key, &stored);
+            judge.record_unwritten_key(db, &key, &stored);
         }
     }
 
@@ -42,11 +42,11 @@ pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparis
     Ok(judge.result)
 }
 
-fn new_judge(ledger: &Ledger) -> Judge {
+fn new_judge(ledger: &Ledger) -> ComparisonBuilder {
     let incomplete_workloads = ledger.workloads.iter().filter(|planned| !planned.complete);
-    Judge {
+    ComparisonBuilder {
         result: Comparison { acknowledged: ledger.acknowledged(), ..Comparison::default() },
-        incomplete: incomplete_workloads.map(|planned| planned.seed).collect(),
+        incomplete_seeds: incomplete_workloads.map(|planned| planned.seed).collect(),
         recorded: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
     }
 }
@@ -63,5 +63,5 @@ fn writes_by_key(ledger: &Ledger) -> BTreeMap<(u32, &str), Vec<&Write>> {
 /// Whether one of the ledger's workloads could have made this key.
 fn is_workload_key(ledger: &Ledger, db: u32, key: &str) -> bool {
     let mut places = ledger.workloads.iter().flat_map(|planned| &planned.workload.places);
-    places.any(|place| place.db == db && place.makes(key))
+    places.any(|place| place.db == db && place.matches_key(key))
 }

@@ -50,7 +50,7 @@ pub struct Loss {
 
 impl Loss {
     /// Returns the loss of the writes that were acknowledged at these times.
-    pub(super) fn of(times: impl Iterator<Item = u64>) -> Self {
+    pub(super) fn from_times(times: impl Iterator<Item = u64>) -> Self {
         let times: Vec<u64> = times.collect();
         Self {
             writes: times.len(),
@@ -105,7 +105,7 @@ impl Comparison {
         self.loss = if self.missed_unix_ns.is_empty() {
             None
         } else {
-            Some(Loss::of(self.missed_unix_ns.iter().copied()))
+            Some(Loss::from_times(self.missed_unix_ns.iter().copied()))
         };
     }
 

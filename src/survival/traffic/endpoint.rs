@@ -1,6 +1,6 @@
 //! The address and login of a Redis. Passwords and keys are never printed.
 
-use super::agent::wire::{Address, Route, Tls, TlsSettings, Verify};
+use super::agent::wire::{MasterRoute, RedisAddress, Tls, TlsSettings, TlsVerification};
 use redis::{ConnectionAddr, IntoConnectionInfo};
 use serde::{Serialize, Serializer};
 use std::{collections::BTreeMap, fmt, str::FromStr};
@@ -68,7 +68,7 @@ pub struct Endpoint {
     pub cluster: Option<ClusterRoute>,
     /// How strictly the server's certificate is checked.
     #[serde(skip)]
-    pub verify: Verify,
+    pub verify: TlsVerification,
     /// The certificate that the client presents over TLS.
     #[serde(skip)]
     pub client_certificate: Option<ClientCertificate>,
@@ -123,7 +123,7 @@ impl Default for Endpoint {
             sentinels: None,
             sentinel_login: None,
             cluster: None,
-            verify: Verify::Full,
+            verify: TlsVerification::Full,
             client_certificate: None,
             renamed: BTreeMap::new(),
         }
@@ -199,14 +199,14 @@ impl Endpoint {
 
     /// Converts the endpoint to the form that the agent needs. `translate` maps each host name to
     /// the name that it has in the client pod.
-    pub(super) fn address(&self, translate: &dyn Fn(&str) -> String) -> Address {
+    pub(super) fn address(&self, translate: &dyn Fn(&str) -> String) -> RedisAddress {
         let route = self.agent_route(translate);
         let renamed = self
             .renamed
             .iter()
             .map(|(command, name)| (command.to_ascii_uppercase(), name.expose().to_owned()))
             .collect();
-        Address {
+        RedisAddress {
             host: translate(&self.host),
             port: self.port,
             db: self.db,
@@ -219,7 +219,7 @@ impl Endpoint {
     }
 
     /// Returns how the agent finds the master, or `None` if it connects to the host directly.
-    fn agent_route(&self, translate: &dyn Fn(&str) -> String) -> Option<Route> {
+    fn agent_route(&self, translate: &dyn Fn(&str) -> String) -> Option<MasterRoute> {
         if let Some(sentinels) = &self.sentinels {
             let default_login = Self {
                 password: sentinels.password.clone(),
@@ -227,7 +227,7 @@ impl Endpoint {
                 ..Self::default()
             };
             let login = self.sentinel_login.as_deref().unwrap_or(&default_login);
-            return Some(Route::Sentinels {
+            return Some(MasterRoute::Sentinels {
                 master: sentinels.master.clone(),
                 login: Box::new(login.address(translate)),
                 at: translate_hosts(&sentinels.at, translate),
@@ -235,7 +235,7 @@ impl Endpoint {
         }
 
         let cluster = self.cluster.as_ref()?;
-        Some(Route::Cluster {
+        Some(MasterRoute::Cluster {
             seeds: translate_hosts(&cluster.seeds, translate),
             key: cluster.key.clone(),
         })

@@ -4,7 +4,7 @@ use super::{
     Write,
     agent::{
         value,
-        wire::{Content, There},
+        wire::{Content, StoredValue},
     },
     comparison::{Comparison, Difference},
 };
@@ -14,38 +14,38 @@ use std::collections::HashSet;
 const MAX_LISTED: usize = 20;
 
 /// Builds a [`Comparison`], one write at a time.
-pub(super) struct Judge {
+pub(super) struct ComparisonBuilder {
     pub(super) result: Comparison,
     /// The seeds of the workloads whose agent died. They may have sent more writes than the ledger
     /// has.
-    pub(super) incomplete: Vec<u64>,
+    pub(super) incomplete_seeds: Vec<u64>,
     /// The seed and the number of each write in the ledger.
     pub(super) recorded: HashSet<(u64, u64)>,
 }
 
-impl Judge {
-    pub(super) fn kept(&mut self) {
+impl ComparisonBuilder {
+    pub(super) fn record_kept(&mut self) {
         self.result.kept += 1;
     }
 
-    pub(super) fn lost(&mut self, write: &Write, detail: String) {
+    pub(super) fn record_lost(&mut self, write: &Write, detail: String) {
         self.result.lost += 1;
         self.record_missed("lost", write, detail);
     }
 
-    pub(super) fn changed(&mut self, write: &Write, detail: String) {
+    pub(super) fn record_changed(&mut self, write: &Write, detail: String) {
         self.result.changed += 1;
         self.record_missed("changed", write, detail);
     }
 
     /// Counts a stored value that no client wrote.
-    pub(super) fn phantom(&mut self, db: u32, key: &str, detail: String) {
+    pub(super) fn record_phantom(&mut self, db: u32, key: &str, detail: String) {
         self.result.phantom += 1;
         self.list_difference("phantom", db, key, None, detail);
     }
 
     /// Counts a write that had no answer.
-    pub(super) fn unknown(&mut self, is_stored: bool) {
+    pub(super) fn record_unanswered(&mut self, is_stored: bool) {
         if is_stored {
             self.result.unknown_kept += 1;
         } else {
@@ -55,11 +55,11 @@ impl Judge {
 
     /// Whether the value is not in the ledger, but carries the seed of a workload whose agent died
     /// before it could report all its writes.
-    pub(super) fn unrecorded(&self, content: &Content) -> bool {
+    pub(super) fn is_unreported_write(&self, content: &Content) -> bool {
         let Content::Literal(bytes) = content else { return false };
         let text = bytes.text();
-        for &seed in &self.incomplete {
-            if let Some(number) = value::number_in(&text, seed)
+        for &seed in &self.incomplete_seeds {
+            if let Some(number) = value::parse_write_number(&text, seed)
                 && !self.recorded.contains(&(seed, number))
             {
                 return true;
@@ -70,32 +70,34 @@ impl Judge {
 
     /// Whether the agent of one of these writes died before it could report all its writes.
     pub(super) fn is_incomplete(&self, writes: &[&Write]) -> bool {
-        writes.iter().any(|write| self.incomplete.contains(&write.seed))
+        writes.iter().any(|write| self.incomplete_seeds.contains(&write.seed))
     }
 
     /// Counts the contents of a key to which the ledger has no write.
-    pub(super) fn stranger(&mut self, db: u32, key: &str, stored: &There) {
+    pub(super) fn record_unwritten_key(&mut self, db: u32, key: &str, stored: &StoredValue) {
         match stored {
-            There::Nothing => {}
-            There::String { content } if self.unrecorded(content) => self.unknown(true),
-            There::String { content } => {
-                let detail = format!("{content} is there, and no write of ours was to this key");
-                self.phantom(db, key, detail);
+            StoredValue::Nothing => {}
+            StoredValue::String { content } if self.is_unreported_write(content) => {
+                self.record_unanswered(true)
             }
-            There::Stream { entries, .. } => {
+            StoredValue::String { content } => {
+                let detail = format!("{content} is there, and no write of ours was to this key");
+                self.record_phantom(db, key, detail);
+            }
+            StoredValue::Stream { entries, .. } => {
                 for (id, content) in entries {
-                    if self.unrecorded(content) {
-                        self.unknown(true);
+                    if self.is_unreported_write(content) {
+                        self.record_unanswered(true);
                     } else {
                         let detail =
                             format!("entry {id} is there, and no write of ours was to this stream");
-                        self.phantom(db, key, detail);
+                        self.record_phantom(db, key, detail);
                     }
                 }
             }
-            There::Other { of_type } => {
+            StoredValue::Other { of_type } => {
                 let detail = format!("a {of_type} is there, and no write of ours was to this key");
-                self.phantom(db, key, detail);
+                self.record_phantom(db, key, detail);
             }
         }
     }

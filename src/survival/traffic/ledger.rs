@@ -264,12 +264,12 @@ impl Ledger {
             .collect();
 
         let has_string = writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. }));
-        if planned.workload.kind.strings() && !has_string {
+        if planned.workload.kind.has_strings() && !has_string {
             return Err(self.proves_nothing_error("string", db));
         }
 
         let has_entry = writes.iter().any(|write| matches!(write.kind, WriteKind::Add { .. }));
-        if planned.workload.kind.streams() && !has_entry {
+        if planned.workload.kind.has_streams() && !has_entry {
             return Err(self.proves_nothing_error("stream entry", db));
         }
         Ok(())

@@ -5,7 +5,7 @@
 
 use super::{
     TrafficError,
-    agent::wire::{Op, PROTOCOL, Record, Request, What},
+    agent::wire::{AgentRecord, AgentRequest, Op, PROTOCOL, RecordBody},
 };
 use crate::{base::wait::at_most, targets::Attached};
 use std::{
@@ -36,7 +36,7 @@ const MAX_QUOTED_BYTES: usize = 120;
 type AgentOutput = BufReader<Pin<Box<dyn AsyncRead + Send>>>;
 
 /// The connection to an attached agent. The agent ends when this is dropped.
-pub(super) struct Link {
+pub(super) struct AgentLink {
     stdin: tokio::sync::Mutex<Pin<Box<dyn AsyncWrite + Send>>>,
     routes: Arc<Mutex<Routes>>,
     next_id: AtomicU64,
@@ -49,7 +49,7 @@ pub(super) struct Link {
 #[derive(Debug, Default)]
 struct Routes {
     /// The channel of each running request, by its id.
-    open: HashMap<u64, mpsc::UnboundedSender<What>>,
+    open: HashMap<u64, mpsc::UnboundedSender<RecordBody>>,
     /// How the agent's output ended. `None` while the agent runs.
     ended: Option<String>,
 }
@@ -60,11 +60,11 @@ pub(super) struct Records {
     pub(super) id: u64,
     /// Describes the request in error messages.
     doing: String,
-    receiver: mpsc::UnboundedReceiver<What>,
+    receiver: mpsc::UnboundedReceiver<RecordBody>,
     routes: Arc<Mutex<Routes>>,
 }
 
-impl Link {
+impl AgentLink {
     /// Starts to read the agent's output, and waits for its greeting.
     pub(super) async fn open(attached: Attached) -> Result<Self, TrafficError> {
         let routes = Arc::new(Mutex::new(Routes::default()));
@@ -87,9 +87,11 @@ impl Link {
             zero_unix_ns: 0,
         };
 
-        match greeting.within(AGENT_TIMEOUT).await? {
-            What::Hello { protocol: PROTOCOL, wall_unix_ns } => link.zero_unix_ns = wall_unix_ns,
-            What::Hello { protocol, .. } => {
+        match greeting.next_within(AGENT_TIMEOUT).await? {
+            RecordBody::Hello { protocol: PROTOCOL, wall_unix_ns } => {
+                link.zero_unix_ns = wall_unix_ns
+            }
+            RecordBody::Hello { protocol, .. } => {
                 return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol });
             }
             other => return Err(greeting.unexpected(&other)),
@@ -104,7 +106,7 @@ impl Link {
 
     /// Sends a request, and returns the receiver of its records. `doing` describes the request in
     /// error messages.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
         doing: impl Into<String>,
         op: Op,
@@ -122,7 +124,7 @@ impl Link {
             routes.open.insert(id, sender);
         }
 
-        let mut line = serde_json::to_vec(&Request { id, op })
+        let mut line = serde_json::to_vec(&AgentRequest { id, op })
             .map_err(|error| ended_error(error.to_string()))?;
         line.push(b'\n');
 
@@ -140,7 +142,7 @@ impl Link {
     }
 }
 
-impl Drop for Link {
+impl Drop for AgentLink {
     fn drop(&mut self) {
         self.reader.abort();
     }
@@ -149,9 +151,9 @@ impl Drop for Link {
 impl Records {
     /// Waits for the next record, without a time limit. Fails if the request has failed, or if the
     /// agent has ended before its `done` record.
-    pub(super) async fn next(&mut self) -> Result<What, TrafficError> {
+    pub(super) async fn next(&mut self) -> Result<RecordBody, TrafficError> {
         match self.receiver.recv().await {
-            Some(What::Failed { reason }) => {
+            Some(RecordBody::Failed { reason }) => {
                 Err(TrafficError::Agent { doing: self.doing.clone(), reason })
             }
             Some(record) => Ok(record),
@@ -164,7 +166,10 @@ impl Records {
     }
 
     /// Waits for the next record, and fails if it does not come within the limit.
-    pub(super) async fn within(&mut self, limit: Duration) -> Result<What, TrafficError> {
+    pub(super) async fn next_within(
+        &mut self,
+        limit: Duration,
+    ) -> Result<RecordBody, TrafficError> {
         let awaited = format!("the answer to {}", self.doing);
         match at_most(limit, &awaited, self.next()).await {
             Some(result) => result,
@@ -173,22 +178,25 @@ impl Records {
     }
 
     /// Returns the record of a request that has exactly one, once its `done` record has followed.
-    pub(super) async fn only(mut self, limit: Duration) -> Result<What, TrafficError> {
-        let record = self.within(limit).await?;
-        self.done(limit).await?;
+    pub(super) async fn single_within(
+        mut self,
+        limit: Duration,
+    ) -> Result<RecordBody, TrafficError> {
+        let record = self.next_within(limit).await?;
+        self.await_done(limit).await?;
         Ok(record)
     }
 
     /// Waits for the `done` record, and fails if any other record comes first.
-    pub(super) async fn done(&mut self, limit: Duration) -> Result<(), TrafficError> {
-        match self.within(limit).await? {
-            What::Done => Ok(()),
+    pub(super) async fn await_done(&mut self, limit: Duration) -> Result<(), TrafficError> {
+        match self.next_within(limit).await? {
+            RecordBody::Done => Ok(()),
             other => Err(self.unexpected(&other)),
         }
     }
 
     /// Returns the error for a record that does not belong to this kind of request.
-    pub(super) fn unexpected(&self, record: &What) -> TrafficError {
+    pub(super) fn unexpected(&self, record: &RecordBody) -> TrafficError {
         unexpected_record(&self.doing, record)
     }
 }
@@ -199,7 +207,7 @@ impl Drop for Records {
     }
 }
 
-pub(super) fn unexpected_record(doing: &str, record: &What) -> TrafficError {
+pub(super) fn unexpected_record(doing: &str, record: &RecordBody) -> TrafficError {
     TrafficError::Agent {
         doing: doing.into(),
         reason: format!("the agent sent {record:?}, which does not belong here"),
@@ -210,13 +218,13 @@ pub(super) fn unexpected_record(doing: &str, record: &What) -> TrafficError {
 async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
     let mut line = Vec::new();
     let end_reason = loop {
-        let Record { id, what } = match read_record(&mut output, &mut line).await {
+        let AgentRecord { id, what } = match read_record(&mut output, &mut line).await {
             Ok(record) => record,
             Err(reason) => break reason,
         };
 
         let mut routes = lock(&routes);
-        let is_last = matches!(what, What::Done);
+        let is_last = matches!(what, RecordBody::Done);
         // A record is dropped if its request is no longer awaited.
         if let Some(sender) = routes.open.get(&id) {
             let _ = sender.send(what);
@@ -232,7 +240,7 @@ async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
 }
 
 /// Reads the next record, with `line` as the buffer. The error says how the agent's output ended.
-async fn read_record(output: &mut AgentOutput, line: &mut Vec<u8>) -> Result<Record, String> {
+async fn read_record(output: &mut AgentOutput, line: &mut Vec<u8>) -> Result<AgentRecord, String> {
     line.clear();
     let length = output
         .read_until(b'\n', line)

@@ -39,7 +39,7 @@ const MAX_QUOTED_CHARS: usize = 200;
 
 /// The result of calling a tool.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Called {
+pub enum ToolCallResult {
     /// The tool's answer: its structured content if there is any, and otherwise its text.
     Done(Value),
     /// The tool or the server refused the call, with this reason.
@@ -50,7 +50,10 @@ pub enum Called {
     Failed(String),
 }
 
-impl fmt::Display for Called {
+/// The released name.
+pub use self::ToolCallResult as Called;
+
+impl fmt::Display for ToolCallResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Done(answer) => write!(f, "{answer}"),
@@ -81,7 +84,7 @@ pub struct Tool {
 
 /// The result of `tools/list`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Listed {
+pub enum ToolListResult {
     /// The tools of all pages.
     Tools(Vec<Tool>),
     /// An HTTP server answers, but not with MCP. Waiting does not help.
@@ -95,6 +98,9 @@ pub enum Listed {
     Unreached(String),
 }
 
+/// The released name.
+pub use self::ToolListResult as Listed;
+
 impl Client {
     /// Opens a session with the server at `http://host:port/path`, calls one of its tools and ends
     /// the session.
@@ -106,7 +112,7 @@ impl Client {
         url: &str,
         tool: &str,
         arguments: Value,
-    ) -> Result<Called, TrafficError> {
+    ) -> Result<ToolCallResult, TrafficError> {
         let endpoint = McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() };
         self.call_tool_at(&endpoint, tool, arguments).await
     }
@@ -120,7 +126,7 @@ impl Client {
         endpoint: &McpEndpoint,
         tool: &str,
         arguments: Value,
-    ) -> Result<Called, TrafficError> {
+    ) -> Result<ToolCallResult, TrafficError> {
         let mut call = CallToolRequestParams::new(tool.to_owned());
         if let Value::Object(arguments) = arguments {
             call = call.with_arguments(arguments);
@@ -130,15 +136,15 @@ impl Client {
             self.in_session(endpoint, |peer| async move { peer.call_tool(call).await }).await?;
         let call_result = match session_result {
             Ok(call_result) => call_result,
-            Err(failure) => return Ok(Called::Unreached(failure.reason)),
+            Err(failure) => return Ok(ToolCallResult::Unreached(failure.reason)),
         };
 
         Ok(match call_result {
             Ok(answer) => convert_tool_result(&answer),
             Err(ServiceError::McpError(error)) => {
-                Called::Refused(format!("{} ({})", error.message, error.code.0))
+                ToolCallResult::Refused(format!("{} ({})", error.message, error.code.0))
             }
-            Err(error) => Called::Failed(HttpFailure::from_request_error(error).reason),
+            Err(error) => ToolCallResult::Failed(HttpFailure::from_request_error(error).reason),
         })
     }
 
@@ -146,18 +152,18 @@ impl Client {
     ///
     /// # Errors
     /// The agent is gone.
-    pub async fn list_tools(&self, endpoint: &McpEndpoint) -> Result<Listed, TrafficError> {
+    pub async fn list_tools(&self, endpoint: &McpEndpoint) -> Result<ToolListResult, TrafficError> {
         let session_result =
             self.in_session(endpoint, |peer| async move { peer.list_all_tools().await }).await?;
         let list_result =
             session_result.and_then(|answer| answer.map_err(HttpFailure::from_request_error));
 
         Ok(match list_result {
-            Ok(tools) => Listed::Tools(tools.into_iter().map(convert_tool).collect()),
+            Ok(tools) => ToolListResult::Tools(tools.into_iter().map(convert_tool).collect()),
             Err(HttpFailure { status: Some(status @ ..500), reason }) => {
-                Listed::Rejected { status, reason }
+                ToolListResult::Rejected { status, reason }
             }
-            Err(failure) => Listed::Unreached(failure.reason),
+            Err(failure) => ToolListResult::Unreached(failure.reason),
         })
     }
 
@@ -233,13 +239,13 @@ fn convert_tool(tool: rmcp::model::Tool) -> Tool {
     Tool { name: tool.name.into(), input_schema: tool.input_schema.as_ref().clone().into() }
 }
 
-fn convert_tool_result(result: &CallToolResult) -> Called {
+fn convert_tool_result(result: &CallToolResult) -> ToolCallResult {
     if result.is_error == Some(true) {
-        return Called::Refused(joined_text(result));
+        return ToolCallResult::Refused(joined_text(result));
     }
     match &result.structured_content {
-        Some(content) => Called::Done(content.clone()),
-        None => Called::Done(joined_text(result).into()),
+        Some(content) => ToolCallResult::Done(content.clone()),
+        None => ToolCallResult::Done(joined_text(result).into()),
     }
 }
 

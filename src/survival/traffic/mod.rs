@@ -28,22 +28,22 @@ mod writing;
 pub use agent::{
     NOBODYS,
     wire::{
-        Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, Standing,
-        Tally, Tls, Value, Verify, WriteKind,
+        Answer, Bytes, Content, EntryId, Fate, Limits, Load, NotEntryId, Place, Reply, ServerState,
+        Standing, Tally, Tls, TlsVerification, Value, Verify, WriteKind,
     },
 };
 pub(crate) use agent::{
     is_unresolved, was_not_sent,
-    wire::{Outcome, Question, Session, Tree},
+    wire::{CommandOutcome, CommandRequest, ReplyTree, SessionMode},
 };
 pub use client::{Client, Holding, HttpAnswer, HttpRequest};
 pub use comparison::{Comparison, Difference, Loss};
 pub use endpoint::{ClientCertificate, ClusterRoute, Endpoint, NotAnEndpoint, Secret, Sentinels};
 pub use error::TrafficError;
 pub use ledger::{Ledger, Planned, Write, json_lines};
-pub use mcp::{Called, Listed, McpEndpoint, Tool};
+pub use mcp::{Called, Listed, McpEndpoint, Tool, ToolCallResult, ToolListResult};
 pub use observation::{Observable, Observation, Observing, Published, Span, TwoWritable};
 pub use outage::Outage;
 pub use slot::slot_of;
-pub use workload::{Kind, Workload};
+pub use workload::{Kind, Workload, WorkloadKind};
 pub use writing::{Progress, Writing};

@@ -5,7 +5,7 @@
 
 use super::{
     Client, Endpoint, TrafficError,
-    agent::wire::{Limits, Observed, Op, Server, Standing, What},
+    agent::wire::{Limits, ObserveTarget, Observed, Op, RecordBody, ServerState},
     link::Records,
 };
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub struct Span {
     pub sentinel: bool,
     /// The role that the server reported.
     #[serde(flatten)]
-    pub standing: Standing,
+    pub standing: ServerState,
     /// When it first reported this role, in nanoseconds since the epoch by the agent's clock.
     pub from_unix_ns: u64,
     /// When it was last asked and still reported this role.
@@ -36,13 +36,13 @@ pub struct Span {
 
 impl Span {
     fn is_master(&self) -> bool {
-        matches!(self.standing, Standing::Writable | Standing::Master { .. })
+        matches!(self.standing, ServerState::Writable | ServerState::Master { .. })
     }
 
     /// Whether the server was silent so briefly that it was only busy.
     fn is_hiccup(&self) -> bool {
         let length = Duration::from_nanos(self.until_unix_ns.saturating_sub(self.from_unix_ns));
-        self.standing == Standing::Silent && length < MAX_HICCUP
+        self.standing == ServerState::Silent && length < MAX_HICCUP
     }
 }
 
@@ -149,16 +149,16 @@ impl Client {
         let mut requested = Vec::new();
         for Observable { name, endpoint, host, sentinel_of } in servers {
             observed.push(ObservedServer { name, is_sentinel: sentinel_of.is_some() });
-            requested.push(Server {
-                address: self.seen(&endpoint),
-                name: host.map(|host| self.host(&host)),
+            requested.push(ObserveTarget {
+                address: self.agent_address(&endpoint),
+                name: host.map(|host| self.translate_host(&host)),
                 sentinel_of,
             });
         }
 
         let every_ms = u64::try_from(POLL_INTERVAL.as_millis()).unwrap_or(u64::MAX);
         let op = Op::Observe { servers: requested, every_ms, limits: Limits::default() };
-        let records = self.link.ask("observing", op).await?;
+        let records = self.link.request("observing", op).await?;
         Ok(Observing { client: self.clone(), records, servers: observed })
     }
 }
@@ -174,8 +174,8 @@ impl Observing {
         let zero_unix_ns = self.client.link.zero_unix_ns;
         let mut observation = Observation::default();
         loop {
-            match self.records.within(Limits::default().exchange() + STOP_GRACE).await? {
-                What::Observed(Observed { server, standing, from_ns, until_ns }) => {
+            match self.records.next_within(Limits::default().total_timeout() + STOP_GRACE).await? {
+                RecordBody::Observed(Observed { server, standing, from_ns, until_ns }) => {
                     let server = self.server_at(server);
                     observation.spans.push(Span {
                         server: server.name,
@@ -185,7 +185,7 @@ impl Observing {
                         until_unix_ns: zero_unix_ns + until_ns,
                     });
                 }
-                What::Published { server, channel, message, at_ns } => {
+                RecordBody::Published { server, channel, message, at_ns } => {
                     observation.published.push(Published {
                         sentinel: self.server_at(server).name,
                         channel,
@@ -193,7 +193,7 @@ impl Observing {
                         at_unix_ns: zero_unix_ns + at_ns,
                     });
                 }
-                What::Done => return Ok(observation),
+                RecordBody::Done => return Ok(observation),
                 other => return Err(self.records.unexpected(&other)),
             }
         }
@@ -227,7 +227,7 @@ impl Observation {
         let mut periods: Vec<WritablePeriod<'_>> = Vec::new();
         let mut was_writable = false;
         for span in spans {
-            if span.standing != Standing::Writable {
+            if span.standing != ServerState::Writable {
                 was_writable = false;
                 continue;
             }
@@ -263,7 +263,7 @@ impl Observation {
     #[must_use]
     pub fn masters(&self) -> Vec<&str> {
         let mut writable: Vec<&Span> =
-            self.spans.iter().filter(|span| span.standing == Standing::Writable).collect();
+            self.spans.iter().filter(|span| span.standing == ServerState::Writable).collect();
         writable.sort_by_key(|span| span.from_unix_ns);
         let mut names: Vec<&str> = writable.iter().map(|span| span.server.as_str()).collect();
         names.dedup();
@@ -275,8 +275,8 @@ impl Observation {
 mod tests {
     use super::*;
 
-    fn seen(spans: &[(&str, Standing, u64, u64)]) -> Observation {
-        let span = |(server, standing, from, until): &(&str, Standing, u64, u64)| Span {
+    fn seen(spans: &[(&str, ServerState, u64, u64)]) -> Observation {
+        let span = |(server, standing, from, until): &(&str, ServerState, u64, u64)| Span {
             server: (*server).into(),
             sentinel: false,
             standing: standing.clone(),
@@ -288,11 +288,11 @@ mod tests {
 
     #[test]
     fn masters_that_follow_each_other_are_never_two() {
-        let refuses = Standing::Master { refuses: "NOREPLICAS".into() };
+        let refuses = ServerState::Master { refuses: "NOREPLICAS".into() };
         let seen = seen(&[
-            ("a", Standing::Writable, 0, 100),
+            ("a", ServerState::Writable, 0, 100),
             ("a", refuses, 110, 900),
-            ("b", Standing::Writable, 200, 900),
+            ("b", ServerState::Writable, 200, 900),
         ]);
         assert_eq!(seen.two_writable(), None);
         assert_eq!(seen.masters(), ["a", "b"]);
@@ -301,13 +301,13 @@ mod tests {
     #[test]
     fn the_longest_time_with_two_writable_masters_is_reported() {
         let seen = seen(&[
-            ("a", Standing::Writable, 0, 500),
-            ("b", Standing::Writable, 450, 900),
-            ("c", Standing::Writable, 600, 700),
-            ("c", Standing::Silent, 710, 710),
-            ("c", Standing::Writable, 720, 800),
-            ("c", Standing::Replica { of: "b".into(), linked: true }, 810, 820),
-            ("c", Standing::Writable, 830, 900),
+            ("a", ServerState::Writable, 0, 500),
+            ("b", ServerState::Writable, 450, 900),
+            ("c", ServerState::Writable, 600, 700),
+            ("c", ServerState::Silent, 710, 710),
+            ("c", ServerState::Writable, 720, 800),
+            ("c", ServerState::Replica { of: "b".into(), linked: true }, 810, 820),
+            ("c", ServerState::Writable, 830, 900),
         ]);
         let two = seen.two_writable().expect("two at once");
         assert_eq!((two.time(), two.servers), (Duration::from_millis(200), ["b", "c"]));

@@ -110,7 +110,8 @@ impl Outage {
             let is_last = index + 1 == count;
             let until = if is_last { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
             let missed = comparison.missed_unix_ns.iter().copied();
-            outage.loss = Some(Loss::of(missed.filter(|time| (from..until).contains(time))));
+            outage.loss =
+                Some(Loss::from_times(missed.filter(|time| (from..until).contains(time))));
             from = until;
         }
     }

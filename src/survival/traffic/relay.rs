@@ -5,7 +5,7 @@
 
 use super::{
     Client, Endpoint, TrafficError,
-    agent::wire::{Bytes, Limits, Op, What},
+    agent::wire::{Bytes, Limits, Op, RecordBody},
     link::Records,
 };
 use std::net::SocketAddr;
@@ -32,8 +32,9 @@ impl Client {
         endpoint: &Endpoint,
         former_masters: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
-        let op = Op::Relay { address: self.seen(endpoint), limits: Limits::THROUGH_SERVICE };
-        let mut records = self.link.ask(format!("relaying to {endpoint}"), op).await?;
+        let op =
+            Op::Relay { address: self.agent_address(endpoint), limits: Limits::THROUGH_SERVICE };
+        let mut records = self.link.request(format!("relaying to {endpoint}"), op).await?;
 
         let relayed = self.forward_both_ways(&mut socket, &mut records, former_masters).await;
 
@@ -49,7 +50,7 @@ impl Client {
         former_masters: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
         let server = match records.next().await? {
-            What::Relaying { peer } => peer,
+            RecordBody::Relaying { peer } => peer,
             other => return Err(records.unexpected(&other)),
         };
 
@@ -89,7 +90,7 @@ impl Client {
         let client = self.clone();
         let sending = async move {
             let op = Op::Send { relay: relay_id, bytes: Bytes(bytes) };
-            let mut records = client.link.ask("sending", op).await?;
+            let mut records = client.link.request("sending", op).await?;
             records.next().await
         };
         tokio::spawn(sending).await??;
@@ -104,12 +105,12 @@ async fn forward_from_server(
 ) -> Result<(), TrafficError> {
     loop {
         match records.next().await? {
-            What::Received { bytes } => {
+            RecordBody::Received { bytes } => {
                 if writer.write_all(&bytes.0).await.is_err() {
                     return Ok(());
                 }
             }
-            What::Done => return Ok(()),
+            RecordBody::Done => return Ok(()),
             other => return Err(records.unexpected(&other)),
         }
     }

@@ -5,16 +5,22 @@
 
 use super::{
     Write,
-    agent::wire::{Content, EntryId, Fate, Group, There, WriteKind},
-    judge::Judge,
+    agent::wire::{Content, EntryId, Fate, Group, StoredValue, WriteKind},
+    judge::ComparisonBuilder,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
 /// which they were sent.
-pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], stored: &There) {
+pub(super) fn check_writes(
+    judge: &mut ComparisonBuilder,
+    db: u32,
+    key: &str,
+    writes: &[&Write],
+    stored: &StoredValue,
+) {
     match stored {
-        There::Stream { entries, groups } => {
+        StoredValue::Stream { entries, groups } => {
             let stream = StoredStream {
                 db,
                 key,
@@ -26,25 +32,32 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], st
             stream.check_other_entries(judge, &acknowledged_ids);
             stream.check_groups(judge);
         }
-        There::Nothing => count_all_as_lost(judge, writes, "the stream is gone"),
-        There::String { .. } => {
-            judge.phantom(db, key, "a string is there, where a stream was written".into());
+        StoredValue::Nothing => count_all_as_lost(judge, writes, "the stream is gone"),
+        StoredValue::String { .. } => {
+            judge.record_phantom(db, key, "a string is there, where a stream was written".into());
             count_all_as_lost(judge, writes, "a string is there");
         }
-        There::Other { of_type } => {
-            judge.phantom(db, key, format!("a {of_type} is there, where a stream was written"));
+        StoredValue::Other { of_type } => {
+            judge.record_phantom(
+                db,
+                key,
+                format!("a {of_type} is there, where a stream was written"),
+            );
             count_all_as_lost(judge, writes, "something else is there");
         }
     }
 }
 
-fn count_all_as_lost(judge: &mut Judge, writes: &[&Write], reason: &str) {
+fn count_all_as_lost(judge: &mut ComparisonBuilder, writes: &[&Write], reason: &str) {
     for write in writes {
         match &write.fate {
             Fate::Acknowledged => {
-                judge.lost(write, format!("{} was acknowledged, {reason}", describe(&write.kind)));
+                judge.record_lost(
+                    write,
+                    format!("{} was acknowledged, {reason}", describe(&write.kind)),
+                );
             }
-            Fate::Unknown { .. } => judge.unknown(false),
+            Fate::Unknown { .. } => judge.record_unanswered(false),
             Fate::Refused { .. } => {}
         }
     }
@@ -62,7 +75,7 @@ struct StoredStream<'a> {
 impl StoredStream<'_> {
     /// Checks that each acknowledged `XADD` is stored with its value and in order. Returns the ids
     /// that were acknowledged.
-    fn check_acknowledged_entries(&self, judge: &mut Judge) -> BTreeSet<EntryId> {
+    fn check_acknowledged_entries(&self, judge: &mut ComparisonBuilder) -> BTreeSet<EntryId> {
         let mut acknowledged_ids = BTreeSet::new();
         let mut highest_id = EntryId::default();
         for write in self.writes {
@@ -70,17 +83,21 @@ impl StoredStream<'_> {
             acknowledged_ids.insert(*id);
 
             match self.entries.get(id) {
-                None => judge.lost(write, format!("entry {id} was acknowledged and is not there")),
+                None => judge
+                    .record_lost(write, format!("entry {id} was acknowledged and is not there")),
                 Some(stored) if *stored != content => {
-                    judge.changed(write, format!("entry {id} was {content}, {stored} is there"));
+                    judge.record_changed(
+                        write,
+                        format!("entry {id} was {content}, {stored} is there"),
+                    );
                 }
                 Some(_) if *id <= highest_id => {
                     let detail = format!(
                         "entry {id} was acknowledged after {highest_id} and stands before it"
                     );
-                    judge.changed(write, detail);
+                    judge.record_changed(write, detail);
                 }
-                Some(_) => judge.kept(),
+                Some(_) => judge.record_kept(),
             }
             highest_id = highest_id.max(*id);
         }
@@ -89,7 +106,11 @@ impl StoredStream<'_> {
 
     /// Checks the stored entries that were never acknowledged. A write with an unknown result can
     /// explain one such entry. The rest are phantoms.
-    fn check_other_entries(&self, judge: &mut Judge, acknowledged_ids: &BTreeSet<EntryId>) {
+    fn check_other_entries(
+        &self,
+        judge: &mut ComparisonBuilder,
+        acknowledged_ids: &BTreeSet<EntryId>,
+    ) {
         // Maps the value of each unknown write to whether it was found in the stream.
         let mut unknown_writes: HashMap<&Content, bool> = HashMap::new();
         for write in self.writes.iter().filter(|write| write.is_unknown()) {
@@ -105,23 +126,27 @@ impl StoredStream<'_> {
             match unknown_writes.get_mut(content) {
                 Some(is_stored) if !*is_stored => *is_stored = true,
                 Some(_) => {
-                    judge.phantom(self.db, self.key, format!("entry {id} is there a second time"));
+                    judge.record_phantom(
+                        self.db,
+                        self.key,
+                        format!("entry {id} is there a second time"),
+                    );
                 }
-                None if judge.unrecorded(content) => judge.unknown(true),
+                None if judge.is_unreported_write(content) => judge.record_unanswered(true),
                 None => {
                     let detail =
                         format!("entry {id} with {content} is there, and no client added it");
-                    judge.phantom(self.db, self.key, detail);
+                    judge.record_phantom(self.db, self.key, detail);
                 }
             }
         }
 
         for is_stored in unknown_writes.into_values() {
-            judge.unknown(is_stored);
+            judge.record_unanswered(is_stored);
         }
     }
 
-    fn check_groups(&self, judge: &mut Judge) {
+    fn check_groups(&self, judge: &mut ComparisonBuilder) {
         let mut histories: BTreeMap<&str, GroupHistory<'_>> = BTreeMap::new();
         for write in self.writes {
             if let Some(name) = group_name(&write.kind) {
@@ -143,13 +168,18 @@ impl StoredStream<'_> {
             let may_be_ours = histories.get(name).is_some_and(|history| history.may_be_created);
             if !may_be_ours && !judge.is_incomplete(self.writes) {
                 let detail = format!("group {name} is there, and no client made it");
-                judge.phantom(self.db, self.key, detail);
+                judge.record_phantom(self.db, self.key, detail);
             }
         }
     }
 
     /// Reports each pending entry that cannot have been delivered to a client.
-    fn check_pending_entries(&self, judge: &mut Judge, group: &Group, history: &GroupHistory<'_>) {
+    fn check_pending_entries(
+        &self,
+        judge: &mut ComparisonBuilder,
+        group: &Group,
+        history: &GroupHistory<'_>,
+    ) {
         if history.has_unknown_delivery {
             return;
         }
@@ -160,7 +190,7 @@ impl StoredStream<'_> {
                 let detail = format!(
                     "entry {id} is pending in group {name}, and was delivered to no client"
                 );
-                judge.phantom(self.db, self.key, detail);
+                judge.record_phantom(self.db, self.key, detail);
             }
         }
     }
@@ -169,7 +199,7 @@ impl StoredStream<'_> {
     /// the group.
     fn check_group_write(
         &self,
-        judge: &mut Judge,
+        judge: &mut ComparisonBuilder,
         write: &Write,
         group: Option<&Group>,
         history: &GroupHistory<'_>,
@@ -185,11 +215,14 @@ impl StoredStream<'_> {
                 // A delivery that never happened looks like one whose reply was lost, so an unknown
                 // delivery never counts as stored.
                 let is_delivery = matches!(write.kind, WriteKind::Deliver { .. });
-                judge.unknown(loss.is_none() && !is_delivery);
+                judge.record_unanswered(loss.is_none() && !is_delivery);
             }
-            (Fate::Acknowledged, None) => judge.kept(),
+            (Fate::Acknowledged, None) => judge.record_kept(),
             (Fate::Acknowledged, Some(loss)) => {
-                judge.lost(write, format!("{} was acknowledged, {loss}", describe(&write.kind)));
+                judge.record_lost(
+                    write,
+                    format!("{} was acknowledged, {loss}", describe(&write.kind)),
+                );
             }
         }
     }
@@ -198,7 +231,7 @@ impl StoredStream<'_> {
     /// is intact.
     fn explain_loss(
         &self,
-        judge: &Judge,
+        judge: &ComparisonBuilder,
         write: &Write,
         group: &Group,
         history: &GroupHistory<'_>,

@@ -5,30 +5,39 @@
 
 use super::{
     Write,
-    agent::wire::{Content, There, WriteKind},
-    judge::Judge,
+    agent::wire::{Content, StoredValue, WriteKind},
+    judge::ComparisonBuilder,
 };
 
 /// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
 /// which they were sent.
-pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], stored: &There) {
+pub(super) fn check_writes(
+    judge: &mut ComparisonBuilder,
+    db: u32,
+    key: &str,
+    writes: &[&Write],
+    stored: &StoredValue,
+) {
     let stored_content = match stored {
-        There::Nothing => None,
-        There::String { content } => Some(content),
-        There::Stream { .. } => return check_wrong_type(judge, db, key, writes, "stream"),
-        There::Other { of_type } => return check_wrong_type(judge, db, key, writes, of_type),
+        StoredValue::Nothing => None,
+        StoredValue::String { content } => Some(content),
+        StoredValue::Stream { .. } => return check_wrong_type(judge, db, key, writes, "stream"),
+        StoredValue::Other { of_type } => return check_wrong_type(judge, db, key, writes, of_type),
     };
 
     let stored_write = stored_content.and_then(|content| find_write(writes, content));
     for write in writes.iter().filter(|write| write.is_unknown()) {
-        judge.unknown(stored_write == Some(*write));
+        judge.record_unanswered(stored_write == Some(*write));
     }
 
     let acknowledged: Vec<&Write> =
         writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
     let Some(content) = stored_content else {
         for write in acknowledged {
-            judge.lost(write, format!("{} was acknowledged, the key is gone", describe(write)));
+            judge.record_lost(
+                write,
+                format!("{} was acknowledged, the key is gone", describe(write)),
+            );
         }
         return;
     };
@@ -38,15 +47,15 @@ pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], st
             check_rollback(judge, &acknowledged, write);
         }
         // An agent wrote the value and died before it could report the write.
-        None if judge.unrecorded(content) => {
-            judge.unknown(true);
+        None if judge.is_unreported_write(content) => {
+            judge.record_unanswered(true);
             for _ in &acknowledged {
-                judge.kept();
+                judge.record_kept();
             }
         }
         _ => {
             let why = if stored_write.is_some() { "was refused" } else { "was sent by no client" };
-            judge.phantom(db, key, format!("{content} is there, and {why}"));
+            judge.record_phantom(db, key, format!("{content} is there, and {why}"));
             count_last_as_changed(judge, &acknowledged, content);
         }
     }
@@ -59,41 +68,55 @@ fn find_write<'a>(writes: &[&'a Write], content: &Content) -> Option<&'a Write> 
 
 /// Counts the writes up to `stored_write` as kept, because they were only overwritten. Later ones
 /// were rolled back, and count as lost.
-fn check_rollback(judge: &mut Judge, acknowledged: &[&Write], stored_write: &Write) {
+fn check_rollback(judge: &mut ComparisonBuilder, acknowledged: &[&Write], stored_write: &Write) {
     for write in acknowledged {
         if write.sent_unix_ns <= stored_write.sent_unix_ns {
-            judge.kept();
+            judge.record_kept();
         } else {
             let detail = format!(
                 "{} was acknowledged, the earlier {} is there",
                 describe(write),
                 describe(stored_write)
             );
-            judge.lost(write, detail);
+            judge.record_lost(write, detail);
         }
     }
 }
 
 /// Counts the last acknowledged write as changed to `content`, and the ones before it as kept.
-fn count_last_as_changed(judge: &mut Judge, acknowledged: &[&Write], content: &Content) {
+fn count_last_as_changed(
+    judge: &mut ComparisonBuilder,
+    acknowledged: &[&Write],
+    content: &Content,
+) {
     let Some((last, overwritten)) = acknowledged.split_last() else { return };
 
     for _ in overwritten {
-        judge.kept();
+        judge.record_kept();
     }
-    judge.changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
+    judge.record_changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
 }
 
 /// Counts the writes to a key that now holds something other than a string.
-fn check_wrong_type(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], type_name: &str) {
-    judge.phantom(db, key, format!("a {type_name} is there, where only strings were written"));
+fn check_wrong_type(
+    judge: &mut ComparisonBuilder,
+    db: u32,
+    key: &str,
+    writes: &[&Write],
+    type_name: &str,
+) {
+    judge.record_phantom(
+        db,
+        key,
+        format!("a {type_name} is there, where only strings were written"),
+    );
 
     for write in writes {
         if write.is_acknowledged() {
             let detail = format!("{} was acknowledged, a {type_name} is there", describe(write));
-            judge.changed(write, detail);
+            judge.record_changed(write, detail);
         } else if write.is_unknown() {
-            judge.unknown(false);
+            judge.record_unanswered(false);
         }
     }
 }

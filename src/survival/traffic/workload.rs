@@ -3,14 +3,14 @@
 //! A [`Workload`] keeps writing in the background and records each write. A [`Load`] sends one
 //! command for each number in a range, for example to fill Redis.
 
-use super::agent::wire::{Address, Limits, Load, Place, WritePlan};
+use super::agent::wire::{Limits, Load, Place, RedisAddress, WritePlan};
 use serde::Serialize;
 use std::ops::Range;
 
 /// The data types that a workload writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum WorkloadKind {
     /// `SET`.
     #[default]
     Strings,
@@ -20,12 +20,15 @@ pub enum Kind {
     Mixed,
 }
 
-impl Kind {
-    pub(super) fn strings(self) -> bool {
+/// The released name.
+pub use self::WorkloadKind as Kind;
+
+impl WorkloadKind {
+    pub(super) fn has_strings(self) -> bool {
         matches!(self, Self::Strings | Self::Mixed)
     }
 
-    pub(super) fn streams(self) -> bool {
+    pub(super) fn has_streams(self) -> bool {
         matches!(self, Self::Streams | Self::Mixed)
     }
 }
@@ -38,7 +41,7 @@ impl Place {
     }
 
     /// Whether `key` is this pattern with a number in place of `{}`. A `:stream` suffix is ignored.
-    pub(in crate::survival) fn makes(&self, key: &str) -> bool {
+    pub(in crate::survival) fn matches_key(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
         let Some((prefix, suffix)) = self.key.split_once("{}") else {
             return key == self.key;
@@ -71,7 +74,7 @@ pub struct Workload {
     /// The key patterns, which each writer uses in turn. There must be at least one.
     pub places: Vec<Place>,
     /// The data types to write.
-    pub kind: Kind,
+    pub kind: WorkloadKind,
     /// The template for values. `{}` is replaced by a token that is unique to the write.
     pub template: String,
     /// Values are padded to this many bytes.
@@ -95,7 +98,7 @@ impl Default for Workload {
     fn default() -> Self {
         Self {
             places: Vec::new(),
-            kind: Kind::default(),
+            kind: WorkloadKind::default(),
             template: "{}".into(),
             value_bytes: 0,
             writers: 4,
@@ -129,12 +132,12 @@ impl Workload {
         self
     }
 
-    pub(super) fn plan(&self, address: Address, seed: u64) -> WritePlan {
+    pub(super) fn plan(&self, address: RedisAddress, seed: u64) -> WritePlan {
         WritePlan {
             address,
             places: self.places.clone(),
-            strings: self.kind.strings(),
-            streams: self.kind.streams(),
+            strings: self.kind.has_strings(),
+            streams: self.kind.has_streams(),
             template: self.template.clone(),
             value_bytes: self.value_bytes,
             writers: self.writers.max(1),
@@ -184,12 +187,13 @@ mod tests {
     fn a_place_knows_its_own_keys() {
         let place = Place::new(0, "mcp:postgres:tenant:{}");
         assert!(
-            place.makes("mcp:postgres:tenant:12") && place.makes("mcp:postgres:tenant:12:stream")
+            place.matches_key("mcp:postgres:tenant:12")
+                && place.matches_key("mcp:postgres:tenant:12:stream")
         );
         assert!(
-            !place.makes("mcp:postgres:tenant:fedfina")
-                && !place.makes("mcp:postgres:tenant:")
-                && !place.makes("mcp:minio:tenant:1")
+            !place.matches_key("mcp:postgres:tenant:fedfina")
+                && !place.matches_key("mcp:postgres:tenant:")
+                && !place.matches_key("mcp:minio:tenant:1")
         );
         assert_eq!(Place::new(0, "a[b]*{}").glob(), "a\\[b\\]\\**");
     }

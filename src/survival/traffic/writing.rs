@@ -5,7 +5,7 @@
 
 use super::{
     Client, Ledger, Planned, TrafficError, Workload, Write,
-    agent::wire::{Fate, What, Written},
+    agent::wire::{Fate, RecordBody, Written},
     link::{Records, lock},
 };
 use crate::base::wait::at_most;
@@ -81,7 +81,7 @@ impl fmt::Debug for Writing {
 impl Writing {
     pub(super) fn start(client: Client, records: Records, workload: Workload, seed: u64) -> Self {
         let request_id = records.id;
-        let stop_timeout = workload.limits.exchange() * 2 + STOP_GRACE;
+        let stop_timeout = workload.limits.total_timeout() * 2 + STOP_GRACE;
         let has_count = workload.count.is_some();
         let zero_unix_ns = client.link.zero_unix_ns;
 
@@ -210,10 +210,10 @@ async fn collect_writes(
     let mut run_ids_by_connection: HashMap<u64, Option<Arc<str>>> = HashMap::new();
     let result = loop {
         match records.next().await {
-            Ok(What::Connected { connection, run_id, .. }) => {
+            Ok(RecordBody::Connected { connection, run_id, .. }) => {
                 run_ids_by_connection.insert(connection, run_id.map(Arc::from));
             }
-            Ok(What::Written(written)) => {
+            Ok(RecordBody::Written(written)) => {
                 let run_id = match written.connection {
                     Some(connection) => run_ids_by_connection.get(&connection).cloned().flatten(),
                     None => None,
@@ -221,7 +221,7 @@ async fn collect_writes(
                 progress.send_modify(|progress| progress.count(&written.fate));
                 lock(&ledger).writes.push(ledger_entry(written, zero_unix_ns, seed, run_id));
             }
-            Ok(What::Done) => {
+            Ok(RecordBody::Done) => {
                 for planned in &mut lock(&ledger).workloads {
                     planned.complete = true;
                 }

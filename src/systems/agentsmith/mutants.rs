@@ -9,7 +9,8 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            object, option, redis_workload, remove_in_redis, set, set_in_redis, with, without,
+            add_object, object, redis_workload, remove_in_redis, remove_object, replace_option,
+            set, set_in_redis,
         },
     },
 };
@@ -30,7 +31,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-1",
         what: "--maxmemory 128mb",
         change: Change::Objects(|manifests| {
-            option(manifests, "--maxmemory", &["--maxmemory", "128mb"])
+            replace_option(manifests, "--maxmemory", &["--maxmemory", "128mb"])
         }),
         killer: Killer { step: "the setting \"maxmemory\"", message: "134217728" },
     },
@@ -77,7 +78,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "snapshots-by-default",
         guarantee: "BUS-3",
         what: "--save \"\" is dropped",
-        change: Change::Objects(|manifests| option(manifests, "--save", &[])),
+        change: Change::Objects(|manifests| replace_option(manifests, "--save", &[])),
         killer: Killer { step: "the data directory is empty", message: "dump.rdb" },
     },
     Mutant {
@@ -214,7 +215,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-11",
         what: "--maxmemory-policy noeviction",
         change: Change::Objects(|manifests| {
-            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])
+            replace_option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "noeviction"])
         }),
         killer: Killer { step: "no write was refused", message: "OOM" },
     },
@@ -223,7 +224,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "BUS-11",
         what: "--maxmemory-policy allkeys-random",
         change: Change::Objects(|manifests| {
-            option(manifests, "--maxmemory-policy", &["--maxmemory-policy", "allkeys-random"])
+            replace_option(
+                manifests,
+                "--maxmemory-policy",
+                &["--maxmemory-policy", "allkeys-random"],
+            )
         }),
         killer: Killer { step: "of the evicted keys had been idle", message: "percent of" },
     },
@@ -249,7 +254,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "account-left-out",
         guarantee: "BUS-13",
         what: "the ServiceAccount is not among the resources",
-        change: Change::Objects(|manifests| without(manifests, "ServiceAccount", "dispatcher")),
+        change: Change::Objects(|manifests| {
+            remove_object(manifests, "ServiceAccount", "dispatcher")
+        }),
         killer: Killer {
             step: "every pod has its ServiceAccount",
             message: "serviceaccount \"dispatcher\" not found",
@@ -259,7 +266,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "configuration-left-out",
         guarantee: "BUS-13",
         what: "the ConfigMap is not among the resources",
-        change: Change::Objects(|manifests| without(manifests, "ConfigMap", "agentsmith-config")),
+        change: Change::Objects(|manifests| {
+            remove_object(manifests, "ConfigMap", "agentsmith-config")
+        }),
         killer: Killer {
             step: "every pod has its ServiceAccount",
             message: "configmap \"agentsmith-config\" not found",
@@ -269,7 +278,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "claim-without-append-only-file",
         guarantee: "BUS-14",
         what: "the variant's --appendonly yes is dropped",
-        change: Change::Objects(|manifests| option(manifests, "--appendonly", &[])),
+        change: Change::Objects(|manifests| replace_option(manifests, "--appendonly", &[])),
         killer: Killer {
             step: "no acknowledged writes are lost",
             message: "first: lost in database",
@@ -304,7 +313,7 @@ fn add_autoscaler(manifests: &mut ManifestSet) -> bool {
             "maxReplicas": 3,
         },
     });
-    with(manifests, autoscaler)
+    add_object(manifests, autoscaler)
 }
 
 fn mount_host_path(manifests: &mut ManifestSet) -> bool {
@@ -324,7 +333,7 @@ fn add_unused_claim(manifests: &mut ManifestSet) -> bool {
             "resources": { "requests": { "storage": "1Gi" } },
         },
     });
-    with(manifests, claim)
+    add_object(manifests, claim)
 }
 
 fn ignore_liveness_failures(manifests: &mut ManifestSet) -> bool {
@@ -350,5 +359,5 @@ fn expose_through_ingress_nginx(manifests: &mut ManifestSet) -> bool {
         "metadata": { "name": "tcp-services", "namespace": "ingress-nginx" },
         "data": { "6379": "agentsmith/redis:6379" },
     });
-    with(manifests, tcp_services)
+    add_object(manifests, tcp_services)
 }

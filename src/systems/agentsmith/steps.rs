@@ -5,13 +5,13 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::{Look, Until},
     },
     manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
-        Failure, Step, World,
-        stage::{example_api::ExampleApi, invented::supply, services::ports_of},
+        Failure, StepResult, World,
+        stage::{example_api::ExampleApi, invented::supply_advice, services::first_service_port},
     },
     survival::traffic::{Client, Endpoint, HttpRequest, Limits},
 };
@@ -81,7 +81,11 @@ struct Dispatcher {
 
 impl Dispatcher {
     /// Submits a job. The inner error says why the dispatcher did not accept it.
-    async fn submit(&self, size: JobSize, limits: Limits) -> Step<Result<SubmittedJob, String>> {
+    async fn submit(
+        &self,
+        size: JobSize,
+        limits: Limits,
+    ) -> StepResult<Result<SubmittedJob, String>> {
         let request_body = json!({ "steps": size.steps, "duration_ms": size.duration_ms });
         let request = HttpRequest {
             method: "POST".into(),
@@ -111,7 +115,7 @@ impl Dispatcher {
     }
 
     /// Returns the state of a job, or `unknown` and a reason if the dispatcher reports none.
-    async fn state(&self, job: &SubmittedJob) -> Step<String> {
+    async fn state(&self, job: &SubmittedJob) -> StepResult<String> {
         let request = HttpRequest {
             method: "GET".into(),
             url: format!("{}/{}", self.url, job.id),
@@ -129,12 +133,12 @@ impl Dispatcher {
         }
     }
 
-    async fn wait_for_state(&self, job: &SubmittedJob, expected: &str) -> Step {
+    async fn wait_for_state(&self, job: &SubmittedJob, expected: &str) -> StepResult {
         let condition = format!("job {} to be {expected}", job.id);
         Until::within(DISPATCHER_TIMEOUT).met(condition, || self.poll_state(job, expected)).await
     }
 
-    async fn poll_state(&self, job: &SubmittedJob, expected: &str) -> Step<Look<()>> {
+    async fn poll_state(&self, job: &SubmittedJob, expected: &str) -> StepResult<Look<()>> {
         let state = self.state(job).await?;
         if state == expected {
             Ok(Look::Ready(()))
@@ -144,7 +148,7 @@ impl Dispatcher {
     }
 
     /// Checks once whether `GET /jobs` succeeds.
-    async fn poll_api(&self) -> Step<Look<()>> {
+    async fn poll_api(&self) -> StepResult<Look<()>> {
         let request =
             HttpRequest { method: "GET".into(), url: self.url.clone(), ..HttpRequest::default() };
         match self.client.http(&request).await? {
@@ -158,7 +162,7 @@ impl Dispatcher {
     }
 
     /// Checks once whether the job's stream exists. Fails if the job is done without it.
-    async fn poll_stream(&self, endpoint: &Endpoint, job: &SubmittedJob) -> Step<Look<()>> {
+    async fn poll_stream(&self, endpoint: &Endpoint, job: &SubmittedJob) -> StepResult<Look<()>> {
         let answer = self.client.command(endpoint, &["EXISTS", &job.stream]).await?;
         let state = self.state(job).await?;
 
@@ -175,7 +179,7 @@ impl Dispatcher {
     }
 
     /// Submits a short job once. A refusal is not a failure, so that the caller can retry.
-    async fn try_short_job(&self) -> Step<Look<SubmittedJob>> {
+    async fn try_short_job(&self) -> StepResult<Look<SubmittedJob>> {
         match self.submit(SHORT_JOB, SUBMIT_LIMITS).await? {
             Ok(job) => Ok(Look::Ready(job)),
             Err(reason) => Ok(Look::NotYet(reason)),
@@ -185,7 +189,7 @@ impl Dispatcher {
 
 /// Finds the dispatcher: a long-running client of Redis that is behind a Service. A workload with
 /// `dispatcher` in its name is preferred.
-async fn find_dispatcher(world: &mut World) -> Step<Dispatcher> {
+async fn find_dispatcher(world: &mut World) -> StepResult<Dispatcher> {
     let set = world.stage.set()?;
     let redis = world.stage.redis()?;
     let roles = world.stage.roles()?;
@@ -198,7 +202,7 @@ async fn find_dispatcher(world: &mut World) -> Step<Dispatcher> {
 
     let behind_service = containers
         .iter()
-        .filter_map(|&container| Some((container, ports_of(&set, &container.workload)?)));
+        .filter_map(|&container| Some((container, first_service_port(&set, &container.workload)?)));
     // `false` sorts first, so a matching name wins.
     let preferred =
         behind_service.min_by_key(|(container, _)| !container.workload.name.contains("dispatcher"));
@@ -263,7 +267,7 @@ fn place_of_ttl_variable(world: &World, key: &ObjectKey, seconds_left: i64) -> O
 }
 
 /// Returns the job that an earlier step of the scenario submitted.
-fn submitted_job(world: &World) -> Step<SubmittedJob> {
+fn submitted_job(world: &World) -> StepResult<SubmittedJob> {
     let job = world.state.get::<Option<SubmittedJob>>().clone();
     job.ok_or_else(|| Failure::broken("no job was submitted by an earlier step"))
 }
@@ -275,7 +279,7 @@ fn refused_job(reason: String) -> Failure {
 /// Waits until the workload that takes jobs and stores them in this Redis is ready and answers HTTP
 /// requests.
 #[given("the dispatcher is ready")]
-async fn the_dispatcher_is_ready(world: &mut World) -> Step {
+async fn the_dispatcher_is_ready(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let workload = &dispatcher.workload;
 
@@ -283,7 +287,7 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
         world.stage.applied()?.fixtures.iter().any(|fixture| fixture.owner == *workload);
     let assumption = if is_example {
         let text = format!("our example dispatcher ran in the place of {workload}");
-        Some(Assumption::hindering(Kind::StandIn, workload.to_string(), text))
+        Some(Assumption::hindering(AssumptionKind::StandIn, workload.to_string(), text))
     } else {
         None
     };
@@ -292,10 +296,10 @@ async fn the_dispatcher_is_ready(world: &mut World) -> Step {
 
     // A ready pod is not reachable at once: its Service learns of it a moment later.
     let wait = wait_for_api(&dispatcher, world.stage.default_timeout());
-    world.stage.while_these_start(std::slice::from_ref(workload), wait).await
+    world.stage.await_unless_start_fails(std::slice::from_ref(workload), wait).await
 }
 
-async fn wait_for_api(dispatcher: &Dispatcher, timeout: Duration) -> Step {
+async fn wait_for_api(dispatcher: &Dispatcher, timeout: Duration) -> StepResult {
     Until::within(timeout)
         .met(format!("{} to answer", dispatcher.workload), || dispatcher.poll_api())
         .await
@@ -305,7 +309,7 @@ async fn wait_for_api(dispatcher: &Dispatcher, timeout: Duration) -> Step {
 /// Submits a job that takes 10 minutes and waits until the dispatcher reports it as running.
 #[given("a job is in flight")]
 #[when("a job is in flight")]
-async fn a_job_is_in_flight(world: &mut World) -> Step {
+async fn a_job_is_in_flight(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let job = dispatcher.submit(LONG_JOB, Limits::PATIENT).await?.map_err(refused_job)?;
 
@@ -315,7 +319,7 @@ async fn a_job_is_in_flight(world: &mut World) -> Step {
 
 /// Submits a job that takes 5 seconds and waits until the dispatcher reports it as done.
 #[when("a job has completed")]
-async fn a_job_has_completed(world: &mut World) -> Step {
+async fn a_job_has_completed(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let endpoint = world.endpoint(0).await?;
 
@@ -331,7 +335,7 @@ async fn a_job_has_completed(world: &mut World) -> Step {
 /// Asks the dispatcher for the state of the job from an earlier step. It must be `lost` within 30
 /// seconds.
 #[then("the job in flight is reported lost")]
-async fn the_job_is_reported_lost(world: &mut World) -> Step {
+async fn the_job_is_reported_lost(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let job = submitted_job(world)?;
     let Err(failure) = dispatcher.wait_for_state(&job, "lost").await else { return Ok(()) };
@@ -355,7 +359,7 @@ async fn the_job_is_reported_lost(world: &mut World) -> Step {
 /// Submits a job while Redis is unavailable. The dispatcher may refuse or delay it, but not
 /// complete it.
 #[when("a job is submitted during the outage")]
-async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
+async fn a_job_is_submitted_during_the_outage(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
     let outcome = match dispatcher.submit(SHORT_JOB, SUBMIT_LIMITS).await? {
         Err(reason) => reason,
@@ -371,7 +375,7 @@ async fn a_job_is_submitted_during_the_outage(world: &mut World) -> Step {
 /// Submits another job and waits until it is done. If the dispatcher refuses it, tries again for 30
 /// seconds.
 #[then("a new job completes")]
-async fn a_new_job_completes(world: &mut World) -> Step {
+async fn a_new_job_completes(world: &mut World) -> StepResult {
     let dispatcher = find_dispatcher(world).await?;
 
     // The dispatcher refuses jobs until it has reconnected.
@@ -403,12 +407,12 @@ fn explain_no_new_job(world: &World, workload: &ObjectKey, mut failure: Failure)
 /// Fix: Let the dispatcher call `EXPIRE` once, at the first entry, with 1 to {1} seconds.
 #[then(expr = "its stream has a time to live of at most {int} seconds, which later entries do \
                not renew")]
-async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> Step {
+async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> StepResult {
     let Dispatcher { workload, client, .. } = find_dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
     let stand_ins = world.stage.stand_ins_of(&workload)?;
     if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
-        return Err(Failure::absent(supply(config_map)));
+        return Err(Failure::absent(supply_advice(config_map)));
     }
 
     let stream = submitted_job(world)?.stream;
@@ -447,7 +451,7 @@ async fn its_stream_has_a_time_to_live(world: &mut World, max_seconds: i64) -> S
 }
 
 /// Returns the reply to `PTTL`: the milliseconds left, [`TTL_NO_KEY`] or [`TTL_NO_EXPIRY`].
-async fn read_ttl_ms(world: &mut World, endpoint: &Endpoint, stream: &str) -> Step<i64> {
+async fn read_ttl_ms(world: &mut World, endpoint: &Endpoint, stream: &str) -> StepResult<i64> {
     let reply = world.command(endpoint, &["PTTL", stream]).await?;
     Ok(reply.as_i64().unwrap_or(TTL_NO_KEY))
 }
@@ -469,7 +473,7 @@ async fn wait_for_three_entries(
     endpoint: &Endpoint,
     stream: &str,
     old_length: i64,
-) -> Step {
+) -> StepResult {
     let condition = format!("three more entries in {stream} than {old_length}");
     Until::within(DISPATCHER_TIMEOUT)
         .met::<_, Failure, _>(condition, || async {
@@ -485,7 +489,7 @@ async fn wait_for_three_entries(
 /// Checks that the job's Redis stream does not expire early. Up to a minute of its time may have
 /// passed. Fix: Let the dispatcher call `EXPIRE` with {1} seconds.
 #[then(expr = "its stream was given at least {int} seconds to live")]
-async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> Step {
+async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> StepResult {
     let Dispatcher { workload, .. } = find_dispatcher(world).await?;
     world.stage.needs_real_variables(&workload, |_, name| name.contains("TTL"))?;
     let stream = submitted_job(world)?.stream;
@@ -512,7 +516,7 @@ async fn its_stream_lives_long_enough(world: &mut World, min_seconds: i64) -> St
 /// Redis must have no stream any more for the job that an earlier step completed.
 /// Fix: Let the dispatcher delete the stream when its job ends.
 #[then("its stream is gone")]
-async fn its_stream_is_gone(world: &mut World) -> Step {
+async fn its_stream_is_gone(world: &mut World) -> StepResult {
     let job = submitted_job(world)?;
     match world.in_database(0, &["EXISTS", &job.stream]).await?.as_i64() {
         Some(0) => Ok(()),

@@ -9,8 +9,8 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, add_variable, file, object, option, push, remove, set, set_in_redis, text,
-            without,
+            CONTAINER, add_variable, object, push, remove, remove_object, replace_in_config_file,
+            replace_option, replace_text, set, set_in_redis,
         },
     },
 };
@@ -61,7 +61,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-3",
         what: "sentinel resolve-hostnames is dropped",
         change: Change::Objects(|manifests| {
-            file(manifests, "redis-config", "sentinel.conf", "sentinel resolve-hostnames yes\n", "")
+            replace_in_config_file(
+                manifests,
+                "redis-config",
+                "sentinel.conf",
+                "sentinel resolve-hostnames yes\n",
+                "",
+            )
         }),
         killer: Killer { step: "Redis runs", message: "container sentinel" },
     },
@@ -118,7 +124,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-6",
         what: "down-after-milliseconds 500",
         change: Change::Objects(|manifests| {
-            file(manifests, "redis-config", "sentinel.conf", "mymaster 5000", "mymaster 500")
+            replace_in_config_file(
+                manifests,
+                "redis-config",
+                "sentinel.conf",
+                "mymaster 5000",
+                "mymaster 500",
+            )
         }),
         killer: Killer {
             step: "the same Redis stays master",
@@ -149,7 +161,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-8",
         what: "min-replicas-to-write 0",
         change: Change::Objects(|manifests| {
-            option(manifests, "--min-replicas-to-write", &["--min-replicas-to-write", "0"])
+            replace_option(manifests, "--min-replicas-to-write", &["--min-replicas-to-write", "0"])
         }),
         killer: Killer {
             step: "the isolated master refuses writes",
@@ -231,7 +243,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "no-budget",
         guarantee: "HA-11",
         what: "there is no PodDisruptionBudget",
-        change: Change::Objects(|manifests| without(manifests, "PodDisruptionBudget", "redis")),
+        change: Change::Objects(|manifests| {
+            remove_object(manifests, "PodDisruptionBudget", "redis")
+        }),
         killer: Killer {
             step: "the eviction of a second Redis is refused",
             message: "was evicted while",
@@ -366,7 +380,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-19",
         what: "Redis listens without TLS as well, on port 6380",
         change: Change::Objects(|manifests| {
-            option(manifests, "--tls-port", &["--tls-port", "6379", "--port", "6380"])
+            replace_option(manifests, "--tls-port", &["--tls-port", "6379", "--port", "6380"])
         }),
         killer: Killer {
             step: "no Redis and no Sentinel answers without TLS",
@@ -536,7 +550,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "alone-with-a-quorum-of-two",
         guarantee: "HA-25",
         what: "overlays/single leaves the quorum at 2",
-        change: Change::Objects(|manifests| file(manifests, "redis-cluster", "QUORUM", "1", "2")),
+        change: Change::Objects(|manifests| {
+            replace_in_config_file(manifests, "redis-cluster", "QUORUM", "1", "2")
+        }),
         killer: Killer { step: "Redis runs from the variant \"single\"", message: "0 of 1 ready" },
     },
     Mutant {
@@ -628,7 +644,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         guarantee: "HA-17",
         what: "memory is high above 95 percent",
         change: Change::Objects(|manifests| {
-            text(alert_rules(manifests), "/spec/groups/0/rules/1/expr", "> 0.9", "> 0.95")
+            replace_text(alert_rules(manifests), "/spec/groups/0/rules/1/expr", "> 0.9", "> 0.95")
         }),
         killer: Killer {
             step: "at 91 percent of maxmemory in use",
@@ -669,17 +685,17 @@ fn alert_rules(manifests: &mut ManifestSet) -> Option<&mut Value> {
 
 /// Replaces text in `redis.conf`.
 fn edit_redis_conf(manifests: &mut ManifestSet, from: &str, to: &str) -> bool {
-    file(manifests, "redis-config", "redis.conf", from, to)
+    replace_in_config_file(manifests, "redis-config", "redis.conf", from, to)
 }
 
 /// Replaces text in one of the shell scripts of the Redis pods.
 fn edit_script(manifests: &mut ManifestSet, script: &str, from: &str, to: &str) -> bool {
-    file(manifests, "redis-scripts", script, from, to)
+    replace_in_config_file(manifests, "redis-scripts", script, from, to)
 }
 
 /// Replaces text in the `appsettings.json` of the cache clients.
 fn edit_appsettings(manifests: &mut ManifestSet, from: &str, to: &str) -> bool {
-    file(manifests, "catalog-api", "appsettings.json", from, to)
+    replace_in_config_file(manifests, "catalog-api", "appsettings.json", from, to)
 }
 
 fn restart_master_without_data(manifests: &mut ManifestSet) -> bool {
@@ -731,7 +747,7 @@ fn list_only_first_redis(manifests: &mut ManifestSet) -> bool {
     let other_hosts = [1, 2]
         .map(|ordinal| format!("redis-{ordinal}.redis-headless.aikernel.svc.cluster.local:6379,"))
         .concat();
-    text(client, &format!("{CONTAINER}/env/1/value"), &other_hosts, "")
+    replace_text(client, &format!("{CONTAINER}/env/1/value"), &other_hosts, "")
 }
 
 /// Makes a restarted Sentinel lose its id. It also stops announcing its hostname, by which the
@@ -763,5 +779,5 @@ fn invert_replication_lag(manifests: &mut ManifestSet) -> bool {
 fn misspell_dashboard_metric(manifests: &mut ManifestSet) -> bool {
     let dashboard = object(manifests, "ConfigMap", "redis-dashboard");
     let pointer = "/data/redis-cache-dashboard.json";
-    text(dashboard, pointer, "redis_connected_clients", "redis_connected_client")
+    replace_text(dashboard, pointer, "redis_connected_clients", "redis_connected_client")
 }

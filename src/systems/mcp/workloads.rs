@@ -5,8 +5,8 @@
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     scenario::steps::{
-        Failure, Step,
-        stage::{Stage, invented::supply, services::services},
+        Failure, StepResult,
+        stage::{ScenarioStage, invented::supply_advice, services::services},
     },
     survival::traffic::Endpoint,
 };
@@ -18,13 +18,13 @@ pub(super) const SERVERS: [(&str, u64, u64); 3] =
 /// The ports of [`SERVERS`].
 pub(super) const PORTS: [u64; 3] = [SERVERS[0].1, SERVERS[1].1, SERVERS[2].1];
 /// The port of the calculator, the server that has no tenants.
-pub(super) const CALCULATOR: u64 = 8000;
+pub(super) const CALCULATOR_PORT: u64 = 8000;
 
 const DEFAULT_REDIS_PORT: u16 = 6379;
 
 /// A workload behind a Service, with the Redis settings that its manifests give it.
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(super) struct ConfiguredServer {
     pub(super) workload: Object,
     /// The ports of the Services that select the workload's pods.
     pub(super) ports: Vec<u64>,
@@ -36,10 +36,10 @@ pub(super) struct Server {
     pub(super) redis: Endpoint,
 }
 
-impl Server {
+impl ConfiguredServer {
     fn from_workload(set: &ManifestSet, workload: &Workload<'_>) -> Self {
         let ports = service_ports(set, workload);
-        let (number, place) = match database(set, workload) {
+        let (number, place) = match database_number(set, workload) {
             Some((number, place)) => (Some(number), place),
             None => (default_database(workload, &ports), workload.object.place.clone()),
         };
@@ -59,7 +59,7 @@ impl Server {
     }
 
     fn has_documented_port(&self) -> bool {
-        self.ports.contains(&CALCULATOR) || self.has_tenant_server_port()
+        self.ports.contains(&CALCULATOR_PORT) || self.has_tenant_server_port()
     }
 
     fn is_named_like_mcp_server(&self) -> bool {
@@ -68,17 +68,17 @@ impl Server {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns every workload that is behind a Service and is not Redis itself.
-    pub(super) fn databases(&self) -> Step<Vec<Server>> {
+    pub(super) fn configured_servers(&self) -> StepResult<Vec<ConfiguredServer>> {
         Ok(find_servers(self.set()?.as_ref(), self.roles()?.as_ref()))
     }
 
     /// Skips the scenario if the database number of an MCP server may be in a Secret or ConfigMap
     /// that is missing from the manifests.
-    pub(super) fn needs_real_databases(&self) -> Step {
+    pub(super) fn needs_real_databases(&self) -> StepResult {
         let written = self.written()?;
-        for server in self.databases()? {
+        for server in self.configured_servers()? {
             if !server.has_tenant_server_port() || sets_database(&written, &server.workload) {
                 continue;
             }
@@ -89,7 +89,7 @@ impl Stage {
             if let Some(source) = source {
                 return Err(Failure::absent(format!(
                     "no file has the database number of {key}; {}",
-                    supply(source)
+                    supply_advice(source)
                 )));
             }
         }
@@ -98,10 +98,10 @@ impl Stage {
 }
 
 /// Returns every workload that is behind a Service and is not Redis itself.
-fn find_servers(set: &ManifestSet, roles: &Roles) -> Vec<Server> {
+fn find_servers(set: &ManifestSet, roles: &Roles) -> Vec<ConfiguredServer> {
     set.workloads()
         .filter(|workload| !runs_redis(roles, workload))
-        .map(|workload| Server::from_workload(set, &workload))
+        .map(|workload| ConfiguredServer::from_workload(set, &workload))
         .filter(|server| !server.ports.is_empty())
         .collect()
 }
@@ -120,7 +120,7 @@ fn service_ports(set: &ManifestSet, workload: &Workload<'_>) -> Vec<u64> {
 
 /// Returns the value and location of an environment variable of the workload. Init containers are
 /// ignored. Returns `None` if the variable is not set or the manifests do not hold its value.
-pub(super) fn variable(
+pub(super) fn environment_variable(
     set: &ManifestSet,
     workload: &Workload<'_>,
     name: &str,
@@ -139,18 +139,20 @@ pub(super) fn variable(
 /// Whether the manifests give the workload a variable that can hold a database number.
 fn sets_database(set: &ManifestSet, object: &Object) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    ["REDIS_DB", "REDIS_URL"].iter().any(|name| variable(set, &workload, name).is_some())
+    ["REDIS_DB", "REDIS_URL"]
+        .iter()
+        .any(|name| environment_variable(set, &workload, name).is_some())
 }
 
 /// Returns the database number in `REDIS_DB`, or else at the end of `REDIS_URL`, and its location.
-pub(super) fn database(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
-    if let Some((value, place)) = variable(set, workload, "REDIS_DB")
+pub(super) fn database_number(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
+    if let Some((value, place)) = environment_variable(set, workload, "REDIS_DB")
         && let Ok(number) = value.trim().parse::<u64>()
     {
         return Some((number, place));
     }
 
-    let (url, place) = variable(set, workload, "REDIS_URL")?;
+    let (url, place) = environment_variable(set, workload, "REDIS_URL")?;
     let endpoint: Endpoint = url.parse().ok()?;
     Some((u64::from(endpoint.db), place))
 }
@@ -184,7 +186,7 @@ fn redis_endpoint(set: &ManifestSet, workload: &Workload<'_>) -> Endpoint {
 }
 
 fn non_empty_value(set: &ManifestSet, workload: &Workload<'_>, name: &str) -> Option<String> {
-    let (value, _) = variable(set, workload, name)?;
+    let (value, _) = environment_variable(set, workload, name)?;
     if value.is_empty() { None } else { Some(value) }
 }
 

@@ -4,7 +4,7 @@
 //! reads from a named pipe, and an exec session of ours holds the other end open. When this process
 //! ends, Docker closes the session, the main process exits, and Docker removes the container.
 
-use super::{DockerError, INSIDE, LABEL, SHORT_ID_LENGTH, Signals, files};
+use super::{DockerError, IN_DOCKER_VARIABLE, LABEL, SHORT_ID_LENGTH, Signals, files};
 use crate::{
     base::wait::{Look, Until},
     targets::{
@@ -77,7 +77,7 @@ pub(crate) struct Conversation {
 type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
 /// A running container that ends with this process.
-pub(super) struct Container {
+pub(super) struct DockerContainer {
     docker: Docker,
     container: ContainerAsync<GenericImage>,
     /// The exec session that runs [`KEEP_ALIVE_SCRIPT`].
@@ -92,7 +92,7 @@ struct StartedExec {
     streams: StartExecResults,
 }
 
-impl Container {
+impl DockerContainer {
     /// Starts a container that ends with this process.
     ///
     /// The container gets `CAP_SYS_ADMIN` only if user namespaces need it. Pods never get that
@@ -131,7 +131,10 @@ impl Container {
     }
 
     /// Exports the named images that Docker has, as one archive. Returns `None` if it has none.
-    pub(super) async fn images(&self, names: &[String]) -> Result<Option<File>, DockerError> {
+    pub(super) async fn export_images(
+        &self,
+        names: &[String],
+    ) -> Result<Option<File>, DockerError> {
         let mut available = Vec::new();
         for name in names {
             // An image that Docker saves by its digest has no name in the archive.
@@ -144,7 +147,7 @@ impl Container {
             return Ok(None);
         }
 
-        let export_failed = |error| DockerError::of("to give its images", error);
+        let export_failed = |error| DockerError::from_request("to give its images", error);
         let mut archive = tempfile::tempfile().map_err(DockerError::Here)?;
         let mut stream = self.docker.export_images(&available);
         while let Some(bytes) = stream.try_next().await.map_err(export_failed)? {
@@ -162,7 +165,7 @@ impl Container {
             Err(BollardError::DockerResponseServerError { status_code: 400 | 404, .. }) => {
                 return Ok(false);
             }
-            Err(error) => return Err(DockerError::of("to look for an image", error)),
+            Err(error) => return Err(DockerError::from_request("to look for an image", error)),
         };
 
         let labels = image.config.and_then(|config| config.labels).unwrap_or_default();
@@ -173,18 +176,18 @@ impl Container {
     }
 
     /// Unpacks a tar archive into the container's root directory.
-    pub(super) async fn bring(&self, archive: File) -> Result<(), DockerError> {
+    pub(super) async fn copy_in(&self, archive: File) -> Result<(), DockerError> {
         let stream = ReaderStream::new(tokio::fs::File::from_std(archive));
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
         self.docker
             .upload_to_container(self.container.id(), Some(options), body_try_stream(stream))
             .await
-            .map_err(|error| DockerError::of("to copy files into the container", error))
+            .map_err(|error| DockerError::from_request("to copy files into the container", error))
     }
 
     /// Runs this program in the container and returns its exit code. Its output is forwarded to
     /// this process, and this process's signals are forwarded to it.
-    pub(super) async fn command(
+    pub(super) async fn run_command(
         &self,
         arguments: &[OsString],
         environment: Vec<String>,
@@ -272,7 +275,7 @@ impl Container {
         }
 
         let short_id: String = self.container.id().chars().take(SHORT_ID_LENGTH).collect();
-        variables.push((INSIDE.to_owned(), short_id));
+        variables.push((IN_DOCKER_VARIABLE.to_owned(), short_id));
         variables.extend_from_slice(extra);
         variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
@@ -305,9 +308,9 @@ impl Container {
 
     /// Copies a file, or the contents of a folder, from the container to the same path on this
     /// machine. Files that the command did not write are left unchanged.
-    pub(super) async fn fetch(&self, path: &Path) -> Result<(), DockerError> {
+    pub(super) async fn copy_out(&self, path: &Path) -> Result<(), DockerError> {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
-        let mut source = files::place(path).map_err(unwritable)?;
+        let mut source = files::path_in_container(path).map_err(unwritable)?;
         if path.is_dir() {
             source.push(".");
         }
@@ -325,7 +328,10 @@ impl Container {
                     return Ok(());
                 }
                 Err(error) => {
-                    return Err(DockerError::of("to copy files from the container", error));
+                    return Err(DockerError::from_request(
+                        "to copy files from the container",
+                        error,
+                    ));
                 }
             }
         }
@@ -376,7 +382,7 @@ async fn start_exec(
     command: Vec<String>,
     environment: Vec<String>,
 ) -> Result<StartedExec, DockerError> {
-    let refused = |error| DockerError::of("to start a command in the container", error);
+    let refused = |error| DockerError::from_request("to start a command in the container", error);
     let config = ExecConfig {
         attach_stdin: Some(true),
         attach_stdout: Some(true),

@@ -1,6 +1,6 @@
 //! The errors of the `docker` target. Their messages include a remedy where there is one.
 
-use super::image;
+use super::image_name;
 use crate::base::{remedy::Os, wait::TimedOut};
 use std::{env, error::Error, io, path::PathBuf, sync::LazyLock};
 use testcontainers::bollard::errors::Error as BollardError;
@@ -83,7 +83,7 @@ impl DockerError {
 
     /// Converts the error of a failed request. `doing` completes "Docker refused", as in "to clean
     /// up".
-    pub(super) fn of(doing: &'static str, error: BollardError) -> Self {
+    pub(super) fn from_request(doing: &'static str, error: BollardError) -> Self {
         match error {
             BollardError::DockerResponseServerError { message, .. } => {
                 Self::Refused { doing, reason: message }
@@ -148,5 +148,5 @@ fn remedy_for_image(name: &str) -> String {
 
 /// Returns the error for a missing image of this version.
 pub(super) fn no_image() -> DockerError {
-    DockerError::NoImage { name: image() }
+    DockerError::NoImage { name: image_name() }
 }

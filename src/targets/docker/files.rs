@@ -18,7 +18,7 @@ pub(super) const INPUT: &str = "/redis-conformance-input";
 pub(super) const IMAGES: &str = "/redis-conformance-images";
 
 /// Returns the path of a file in the container: its absolute path here, without `.` and `..`.
-pub(super) fn place(path: &Path) -> io::Result<PathBuf> {
+pub(super) fn path_in_container(path: &Path) -> io::Result<PathBuf> {
     Ok(Path::new("/").join(below_root(&std::path::absolute(path)?)))
 }
 
@@ -56,8 +56,8 @@ fn append_input(archive: &mut Builder<File>, input: &[u8]) -> io::Result<()> {
 fn append_recursively(archive: &mut Builder<File>, roots: &[PathBuf]) -> Result<(), DockerError> {
     let mut appended = BTreeSet::new();
     for root in roots {
-        let absolute =
-            place(root).map_err(|cause| DockerError::Unreadable { path: root.clone(), cause })?;
+        let absolute = path_in_container(root)
+            .map_err(|cause| DockerError::Unreadable { path: root.clone(), cause })?;
 
         let mut pending = vec![absolute];
         while let Some(path) = pending.pop() {

@@ -10,9 +10,9 @@ mod files;
 mod node_image;
 mod sweep;
 
-use crate::targets::image::{INSIDE, NODE_IMAGE};
-use container::Container;
+use crate::targets::image::{IN_DOCKER_VARIABLE, NODE_IMAGE};
 pub(crate) use container::Conversation;
+use container::DockerContainer;
 pub use error::DockerError;
 pub(crate) use node_image::NodeImage;
 use std::{env, ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
@@ -52,7 +52,7 @@ pub struct ContainerCommand {
 /// otherwise.
 #[must_use]
 pub fn container() -> Option<String> {
-    env::var(INSIDE).ok()
+    env::var(IN_DOCKER_VARIABLE).ok()
 }
 
 /// Runs the command in a temporary container and returns its exit code. Returns `None` if the run
@@ -61,7 +61,7 @@ pub fn container() -> Option<String> {
 /// # Errors
 /// [`DockerError`], whose message includes the remedy.
 pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
-    run_in(NodeImage::OfVersion, container_command, &[], None)
+    run_in(NodeImage::PerVersion, container_command, &[], None)
 }
 
 /// Fails if Docker does not answer.
@@ -99,12 +99,12 @@ async fn run_in_container(
 
     let environment = container.environment(&command.variables, extra_environment);
     let exit_code =
-        container.command(&command.arguments, environment, conversation, &mut signals).await;
+        container.run_command(&command.arguments, environment, conversation, &mut signals).await;
 
     let mut copied_back = Ok(());
     if exit_code.is_ok() {
         for path in &command.writes {
-            copied_back = copied_back.and(container.fetch(path).await);
+            copied_back = copied_back.and(container.copy_out(path).await);
         }
     }
     let removed = container.remove().await;
@@ -122,21 +122,21 @@ async fn prepare_container(
     image: NodeImage,
     command: &ContainerCommand,
     abandoned: &CancellationToken,
-) -> Result<Option<Container>, DockerError> {
+) -> Result<Option<DockerContainer>, DockerError> {
     let docker = connect().await?;
 
     // Only the build watches the token, because it may take minutes. Once the command runs, the end
     // of its input stops it.
-    let Some(built) = abandoned.run_until_cancelled(image.provide(&docker)).await else {
+    let Some(built) = abandoned.run_until_cancelled(image.build_if_needed(&docker)).await else {
         return Ok(None);
     };
     let image_lock = built?;
-    let container = Container::start(docker, &image.name()).await?;
+    let container = DockerContainer::start(docker, &image.name()).await?;
     drop(image_lock);
 
-    let images = container.images(&command.images).await?;
+    let images = container.export_images(&command.images).await?;
     let archive = files::pack(&command.reads, &command.input, images)?;
-    container.bring(archive).await?;
+    container.copy_in(archive).await?;
     Ok(Some(container))
 }
 
@@ -149,7 +149,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
 }
 
 /// Returns the name of the image for this version of the program.
-fn image() -> String {
+fn image_name() -> String {
     format!("{NODE_IMAGE}:{}", crate::base::build::VERSION)
 }
 

@@ -25,16 +25,16 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeImage {
     /// Built once for each version of this program.
-    OfVersion,
+    PerVersion,
     /// Built for each test run, because a test program changes without getting a new version.
-    OfTestProgram,
+    PerTestRun,
 }
 
 impl NodeImage {
     pub(super) fn name(self) -> String {
         match self {
-            Self::OfVersion => super::image(),
-            Self::OfTestProgram => format!("{NODE_IMAGE}:cargo-test"),
+            Self::PerVersion => super::image_name(),
+            Self::PerTestRun => format!("{NODE_IMAGE}:cargo-test"),
         }
     }
 
@@ -42,14 +42,17 @@ impl NodeImage {
     ///
     /// Returns the lock file: no other run replaces the image while that file is open. Returns
     /// `None` if the image of this version exists already, because it is never replaced.
-    pub(super) async fn provide(self, docker: &Docker) -> Result<Option<File>, DockerError> {
+    pub(super) async fn build_if_needed(
+        self,
+        docker: &Docker,
+    ) -> Result<Option<File>, DockerError> {
         let name = self.name();
-        if self == Self::OfVersion && exists(docker, &name).await? {
+        if self == Self::PerVersion && exists(docker, &name).await? {
             return Ok(None);
         }
 
         let lock = acquire_lock().await?;
-        if self == Self::OfTestProgram {
+        if self == Self::PerTestRun {
             remove_if_outdated(docker, &name, &lock).await?;
         }
         if !exists(docker, &name).await?
@@ -66,7 +69,7 @@ async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
     match docker.inspect_image(name).await {
         Ok(_) => Ok(true),
         Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => Ok(false),
-        Err(other) => Err(DockerError::of("to look for the image", other)),
+        Err(other) => Err(DockerError::from_request("to look for the image", other)),
     }
 }
 
@@ -90,7 +93,10 @@ async fn remove_if_outdated(
     match docker.remove_image(name, Some(options), None).await {
         Ok(_) | Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => {}
         Err(error) => {
-            return Err(DockerError::of("to remove the image of the last test run", error));
+            return Err(DockerError::from_request(
+                "to remove the image of the last test run",
+                error,
+            ));
         }
     }
 

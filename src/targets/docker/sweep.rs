@@ -34,7 +34,7 @@ pub fn sweep() -> Result<Vec<String>, DockerError> {
 }
 
 async fn remove_abandoned_containers(docker: &Docker) -> Result<Vec<String>, DockerError> {
-    let refused = |error| DockerError::of("to clean up", error);
+    let refused = |error| DockerError::from_request("to clean up", error);
     let filters = HashMap::from([("label", vec![LABEL])]);
     let list_options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

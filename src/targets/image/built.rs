@@ -1,9 +1,9 @@
 //! Support for running the images that `docker compose build` has left in Docker. This module
 //! builds nothing itself.
 
-use super::{Programs, WITHOUT, is_without_registries, skeleton::below_root};
+use super::{Programs, WITHOUT_REGISTRY_VARIABLE, is_without_registries, skeleton::below_root};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{Object, compose::BuiltImage, json::text},
 };
 use serde_json::Value;
@@ -13,18 +13,18 @@ use std::{fs, path::Path};
 const CONTAINER: &str = "/spec/template/spec/containers/0";
 
 /// Returns the message for a built image that is not available, including what to do about it.
-pub(super) fn why_missing(image: &BuiltImage) -> String {
+pub(super) fn missing_image_message(image: &BuiltImage) -> String {
     if is_without_registries() {
         return format!(
-            "Docker is not asked for the image {}; unset {WITHOUT} and {}",
+            "Docker is not asked for the image {}; unset {WITHOUT_REGISTRY_VARIABLE} and {}",
             image.name(),
             image.remedy()
         );
     }
-    not_in_docker(image)
+    not_in_docker_message(image)
 }
 
-pub(super) fn not_in_docker(image: &BuiltImage) -> String {
+pub(super) fn not_in_docker_message(image: &BuiltImage) -> String {
     format!("Docker has no image {}; {}", image.name(), image.remedy())
 }
 
@@ -61,8 +61,9 @@ impl Programs {
             service.subject()
         );
         let subject = format!("with the image's own {folders}");
-        let assumption = Assumption::new(Kind::Caveat, Effect::Helps, subject, reason);
-        Some(assumption.about(Topic::Applications))
+        let assumption =
+            Assumption::new(AssumptionKind::Caveat, VerdictEffect::Helps, subject, reason);
+        Some(assumption.about(VerdictTopic::Applications))
     }
 }
 

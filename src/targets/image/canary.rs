@@ -26,7 +26,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs the greeter until the process is killed.
-pub(super) fn greet() -> ExitCode {
+pub(super) fn run_greeter() -> ExitCode {
     block_on(async {
         // Fall back to IPv4 on a network without IPv6.
         let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, GREETER_PORT)).await {
@@ -38,7 +38,7 @@ pub(super) fn greet() -> ExitCode {
 }
 
 /// Runs the visitor: connects to `address` in an endless loop and logs each result.
-pub(super) fn visit(address: &str) -> ExitCode {
+pub(super) fn run_visitor(address: &str) -> ExitCode {
     block_on(async {
         loop {
             match expect_greeting(address).await {

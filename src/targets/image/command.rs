@@ -5,7 +5,7 @@
 
 use super::Programs;
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{Container, Object, Workload, json},
 };
 use serde_json::Value;
@@ -50,8 +50,9 @@ impl Programs {
                 "{program} of `images:` ran in place of the command {first_word} of {}",
                 object.subject()
             );
-            let assumption = Assumption::new(Kind::OwnProgram, Effect::Helps, image, text);
-            assumptions.push(assumption.about(Topic::Applications));
+            let assumption =
+                Assumption::new(AssumptionKind::OwnProgram, VerdictEffect::Helps, image, text);
+            assumptions.push(assumption.about(VerdictTopic::Applications));
             *first_word = program.into();
         }
         assumptions
@@ -60,7 +61,7 @@ impl Programs {
     /// Returns the file name of the program that is configured for the container's image. `None` if
     /// there is none, if it is a Redis server, or if the image is published.
     fn configured_program_name(&self, container: &Container<'_>) -> Option<&str> {
-        let configured = self.chosen_for(&container.image())?;
+        let configured = self.configured_for(&container.image())?;
 
         // A cluster pulls a published image, whatever stands in for it here.
         let image = json::text(container.json, "/image");

@@ -1,7 +1,7 @@
 //! A stand-in for the image of the usual Redis metrics exporter, made from this machine's copy of
 //! the exporter.
 
-use super::{Image, base, lacking, reference::repository};
+use super::{Image, base_image, image_unavailable, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -20,11 +20,11 @@ pub(super) fn is_exporter(image: &ImageRef) -> bool {
 ///
 /// # Errors
 /// If `program` is `None`. The error says how to install it.
-pub(super) fn exporter(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
+pub(super) fn build_stand_in(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
     let Some(program) = program else {
         let reason =
             format!("there is no {PROGRAM} in PATH (Debian, Ubuntu: apt-get install {PROGRAM})");
-        return Err(lacking(image, reason));
+        return Err(image_unavailable(image, reason));
     };
 
     let path_in_image = "/redis_exporter".to_owned();
@@ -32,7 +32,7 @@ pub(super) fn exporter(image: &str, program: Option<PathBuf>) -> Result<Image, U
         programs: BTreeMap::from([(path_in_image.clone(), program)]),
         entrypoint: vec![path_in_image],
         user: (USER, USER),
-        ..base()
+        ..base_image()
     })
 }
 
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn without_a_program_the_package_is_named() {
-        let refused = exporter("oliver006/redis_exporter", None).expect_err("nothing");
+        let refused = build_stand_in("oliver006/redis_exporter", None).expect_err("nothing");
         assert!(
             refused.to_string().contains("apt-get install prometheus-redis-exporter"),
             "{refused}"

@@ -1,6 +1,6 @@
 //! A stand-in for the official HAProxy image, made from this machine's `haproxy`.
 
-use super::{Image, base, lacking, reference::repository};
+use super::{Image, base_image, image_unavailable, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -24,15 +24,15 @@ pub(super) fn is_haproxy(image: &ImageRef) -> bool {
 }
 
 /// Finds this machine's `haproxy`. Debian installs it in a folder that is not in a user's `PATH`.
-pub(super) fn program() -> Option<PathBuf> {
+pub(super) fn find_program() -> Option<PathBuf> {
     ["haproxy", "/usr/sbin/haproxy"].into_iter().find_map(|name| which::which(name).ok())
 }
 
 /// Builds the stand-in around `program`. If that is `None`, the error says how to install it.
-pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
+pub(super) fn build_stand_in(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
     let Some(program) = program else {
         let reason = "there is no haproxy in PATH (Debian, Ubuntu: apt-get install haproxy)";
-        return Err(lacking(image, reason.into()));
+        return Err(image_unavailable(image, reason.into()));
     };
 
     let mut stand_in = Image {
@@ -45,7 +45,7 @@ pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Un
             (HOME.into(), (0o755, USER, USER)),
             ("/usr/local/etc/haproxy".into(), (0o755, 0, 0)),
         ]),
-        ..base()
+        ..base_image()
     };
 
     let passwd = format!(
@@ -76,7 +76,7 @@ mod tests {
     fn the_user_depends_on_the_tag(#[case] image: &str, #[case] user: u32) {
         assert!(is_haproxy(&ImageRef::parse(image)));
         assert_eq!(
-            haproxy(image, Some("/usr/sbin/haproxy".into())).expect("a stand-in").user,
+            build_stand_in(image, Some("/usr/sbin/haproxy".into())).expect("a stand-in").user,
             (user, user)
         );
     }
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn without_a_program_the_package_is_named() {
         assert!(
-            haproxy("haproxy", None)
+            build_stand_in("haproxy", None)
                 .expect_err("no program")
                 .to_string()
                 .contains("apt-get install haproxy")

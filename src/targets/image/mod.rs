@@ -29,7 +29,7 @@ pub(in crate::targets) mod skeleton;
 pub(crate) mod supply;
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{ImageRef, compose::BuiltImage},
     plan::{built_in::BuiltIns, example_server::ExampleServer},
     targets::{
@@ -42,11 +42,11 @@ pub use canary::{GREETED, GREETER_PORT};
 pub(crate) use multicall::ADMISSION;
 pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
-pub(crate) use node::PROGRAMS;
-use redis::Redis;
+pub(crate) use node::NODE_PROGRAMS;
+use redis::RedisServer;
 pub(crate) use registry::pull_policy;
+use registry::{ImagePuller, PullResult};
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};
-use registry::{PullResult, Source};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -59,14 +59,14 @@ pub const CLIENT_IMAGE: &str = "redis-conformance-client";
 
 /// An environment variable that is set inside the container of `--target docker`. Its value is the
 /// container's id.
-pub(in crate::targets) const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
+pub(in crate::targets) const IN_DOCKER_VARIABLE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
 
 /// An environment variable that turns off registries and the image cache. Stand-ins then run for
 /// all images.
-pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
+pub(crate) const WITHOUT_REGISTRY_VARIABLE: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
 
 /// The uid of `redis` in the official images.
-const REDIS: u32 = 999;
+const REDIS_UID: u32 = 999;
 /// The `PATH` of a container whose image sets no other.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The path of the real server in a stand-in, relative to `/usr/local/bin`. The `redis-server` in
@@ -126,15 +126,15 @@ impl Image {
 #[derive(Clone, Debug)]
 pub struct Programs {
     /// The path of this program.
-    own: PathBuf,
+    own_program: PathBuf,
     built_ins: BuiltIns,
     /// The installed Redis servers, or why none can be used.
-    redis: Result<Vec<Redis>, String>,
-    chosen: Vec<ConfiguredProgram>,
+    redis: Result<Vec<RedisServer>, String>,
+    configured: Vec<ConfiguredProgram>,
     /// The first Redis version that has all settings of the manifests.
     needed_version: Option<(u32, u32)>,
     /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
-    source: Option<Arc<Source>>,
+    source: Option<Arc<ImagePuller>>,
     /// The replacements that were reported so far. All clones share them.
     replacements: Arc<Mutex<BTreeSet<Replacement>>>,
 }
@@ -154,7 +154,7 @@ struct ConfiguredProgram {
     pattern: String,
     program: PathBuf,
     /// Set if the program is a Redis or Valkey server. An error says why its version is unknown.
-    redis: Option<Result<Redis, String>>,
+    redis: Option<Result<RedisServer, String>>,
 }
 
 impl Programs {
@@ -164,10 +164,11 @@ impl Programs {
     /// `images` is the config file's map from image patterns to programs. It takes precedence.
     pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
         let mut programs = Self {
-            own: std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe")),
+            own_program: std::env::current_exe()
+                .unwrap_or_else(|_| PathBuf::from("/proc/self/exe")),
             built_ins,
-            redis: Redis::find(),
-            chosen: Vec::new(),
+            redis: RedisServer::find_all(),
+            configured: Vec::new(),
             needed_version: None,
             source: None,
             replacements: Arc::default(),
@@ -181,17 +182,17 @@ impl Programs {
 
     /// Whether the `images` of a config file name a program for the image.
     pub(crate) fn is_configured(images: &BTreeMap<String, PathBuf>, image: &str) -> bool {
-        images.keys().any(|pattern| reference::fits(&ImageRef::parse(image), pattern))
+        images.keys().any(|pattern| reference::matches_pattern(&ImageRef::parse(image), pattern))
     }
 
     /// Returns an instance without Redis servers, registries or configured programs.
     #[cfg(test)]
     pub(super) fn none() -> Self {
         Self {
-            own: PathBuf::new(),
+            own_program: PathBuf::new(),
             built_ins: BuiltIns::default(),
             redis: Err("none".into()),
-            chosen: Vec::new(),
+            configured: Vec::new(),
             needed_version: None,
             source: None,
             replacements: Arc::default(),
@@ -214,9 +215,9 @@ impl Programs {
         let is_server = program
             .file_name()
             .is_some_and(|name| name == redis::SERVER || name == "valkey-server");
-        let redis = is_server.then(|| Redis::at(&program));
+        let redis = is_server.then(|| RedisServer::from_path(&program));
 
-        self.chosen.push(ConfiguredProgram { pattern: pattern.into(), program, redis });
+        self.configured.push(ConfiguredProgram { pattern: pattern.into(), program, redis });
         self
     }
 
@@ -235,11 +236,12 @@ impl Programs {
     ) -> io::Result<Self> {
         // The container of `--target docker` has no daemon. Docker's images were loaded into its
         // cache.
-        let is_in_container = std::env::var_os(INSIDE).is_some();
+        let is_in_container = std::env::var_os(IN_DOCKER_VARIABLE).is_some();
         let docker =
             if is_in_container { None } else { which::which("docker").ok().map(Docker::by) };
 
-        self.source = Some(Arc::new(Source::open(cache, registries, limit, docker, listener)?));
+        self.source =
+            Some(Arc::new(ImagePuller::open(cache, registries, limit, docker, listener)?));
         Ok(self)
     }
 
@@ -262,7 +264,7 @@ impl Programs {
     /// Whether the image is neither ours nor replaced in the config file.
     pub(crate) fn needs_pull(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
-        self.chosen_for(&reference).is_none() && !self.is_ours(&reference)
+        self.configured_for(&reference).is_none() && !self.is_ours(&reference)
     }
 
     /// Returns the outcome of [`Self::fetch`]: the image's name with its digest, or why the pull
@@ -278,7 +280,7 @@ impl Programs {
 
     /// `None` if registries are turned off, or if no pull of the image has finished.
     fn pull_result(&self, image: &str) -> Option<PullResult> {
-        self.source.as_ref()?.found(image)
+        self.source.as_ref()?.result_for(image)
     }
 
     /// Returns the version (`7.0.15`) and path of each installed Redis server.
@@ -286,7 +288,8 @@ impl Programs {
     /// # Errors
     /// If there is none. The error says how to install one.
     pub fn redis_servers(&self) -> Result<Vec<(&str, &Path)>, Unsupported> {
-        let servers = self.redis.as_ref().map_err(|reason| lacking("redis", reason.clone()))?;
+        let servers =
+            self.redis.as_ref().map_err(|reason| image_unavailable("redis", reason.clone()))?;
         Ok(servers.iter().map(|redis| (redis.version.as_str(), redis.server.as_path())).collect())
     }
 
@@ -324,11 +327,11 @@ impl Programs {
     }
 
     /// Like [`Self::replacement`], but returns the remark as an assumption.
-    pub(in crate::targets) fn record(&self, image: &str) -> Option<Assumption> {
+    pub(in crate::targets) fn replacement_assumption(&self, image: &str) -> Option<Assumption> {
         let kind = if self.redis_for(&ImageRef::parse(image)).is_some() {
-            Kind::OtherVersion
+            AssumptionKind::OtherVersion
         } else {
-            Kind::StandIn
+            AssumptionKind::StandIn
         };
         Some(Assumption::harmless(kind, image, self.replacement(image)?))
     }
@@ -339,7 +342,7 @@ impl Programs {
 
     fn replacement_remark(&self, image: &str, pull_error: Option<&str>) -> Option<String> {
         let reference = ImageRef::parse(image);
-        let is_configured = self.chosen_for(&reference).is_some();
+        let is_configured = self.configured_for(&reference).is_some();
         let pull_failed = pull_error.is_some();
         let because = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
 
@@ -350,7 +353,7 @@ impl Programs {
         }
 
         if haproxy::is_haproxy(&reference) && !is_configured {
-            let is_installed = haproxy::program().is_some();
+            let is_installed = haproxy::find_program().is_some();
             return is_installed.then(|| {
                 format!("{image}: the HAProxy of this machine runs in its place{because}")
             });
@@ -365,22 +368,24 @@ impl Programs {
         let redis = self.redis_for(&reference)?.ok()?;
         let tag = reference.tag.as_deref().unwrap_or_default();
         // A Valkey tag is not a Redis version, so it only counts for a configured server.
-        let is_same_version = redis.is(tag) && (Self::is_redis(image) || is_configured);
+        let is_same_version = redis.matches_tag(tag) && (Self::is_redis(image) || is_configured);
         if is_same_version && !pull_failed {
             return None;
         }
         Some(format!("{image}: Redis {} runs in its place{because}", redis.version))
     }
 
-    fn chosen_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
-        self.chosen.iter().find(|configured| reference::fits(image, &configured.pattern))
+    fn configured_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
+        self.configured
+            .iter()
+            .find(|configured| reference::matches_pattern(image, &configured.pattern))
     }
 
     /// Returns the server that stands in for an official Redis or Valkey image, or why none can.
     ///
     /// `None` for any other image, and if the configured program is not a server.
-    pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&Redis, &String>> {
-        if let Some(configured) = self.chosen_for(image) {
+    pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&RedisServer, &String>> {
+        if let Some(configured) = self.configured_for(image) {
             let is_server_image = reference::repository(image) == "redis" || image.is_official();
             if !is_server_image {
                 return None;
@@ -456,11 +461,12 @@ impl Programs {
         let may_fall_back =
             !failure.is_docker_error && (failure.unasked || self.may_be_own_server(image));
         if !may_fall_back {
-            return Err(lacking(image, failure.reason));
+            return Err(image_unavailable(image, failure.reason));
         }
 
-        self.stand_in(image)
-            .map_err(|error| lacking(image, format!("{}; {}", failure.reason, error.reason)))
+        self.stand_in(image).map_err(|error| {
+            image_unavailable(image, format!("{}; {}", failure.reason, error.reason))
+        })
     }
 
     /// Builds a stand-in for the image from the programs of this machine.
@@ -468,20 +474,20 @@ impl Programs {
         let reference = ImageRef::parse(image);
 
         if let Some(server) = self.redis_for(&reference) {
-            let server = server.map_err(|reason| lacking(image, reason.clone()))?;
+            let server = server.map_err(|reason| image_unavailable(image, reason.clone()))?;
             if reference::is_valkey(&reference) {
-                return Ok(official::valkey_stand_in(server, &self.own, &reference));
+                return Ok(official::valkey_stand_in(server, &self.own_program, &reference));
             }
             let tag = reference.tag.as_deref().unwrap_or_default();
-            return Ok(official::redis_stand_in(server, &self.own, tag));
+            return Ok(official::redis_stand_in(server, &self.own_program, tag));
         }
 
-        if let Some(configured) = self.chosen_for(&reference) {
+        if let Some(configured) = self.configured_for(&reference) {
             return configured_stand_in(image, &configured.program);
         }
 
-        if let Some(built) = BuiltImage::of(image) {
-            return Err(lacking(image, built::why_missing(&built)));
+        if let Some(built) = BuiltImage::from_reference(image) {
+            return Err(image_unavailable(image, built::missing_image_message(&built)));
         }
 
         self.built_in_stand_in(image, &reference)
@@ -491,30 +497,35 @@ impl Programs {
     fn built_in_stand_in(&self, image: &str, reference: &ImageRef) -> Result<Image, Unsupported> {
         let repository = reference::repository(reference);
         if repository == CLIENT_IMAGE {
-            return Ok(single_program_image("redis-conformance", &self.own, vec![PAUSE.into()]));
+            return Ok(single_program_image(
+                "redis-conformance",
+                &self.own_program,
+                vec![PAUSE.into()],
+            ));
         }
         if repository == NODE_IMAGE {
-            let servers = self.redis.as_ref().map_err(|reason| lacking(image, reason.clone()))?;
-            return Ok(node::node(&self.own, servers));
+            let servers =
+                self.redis.as_ref().map_err(|reason| image_unavailable(image, reason.clone()))?;
+            return Ok(node::build_node_image(&self.own_program, servers));
         }
 
         if exporter::is_exporter(reference) {
-            return exporter::exporter(image, which::which(exporter::PROGRAM).ok());
+            return exporter::build_stand_in(image, which::which(exporter::PROGRAM).ok());
         }
         if haproxy::is_haproxy(reference) {
-            return haproxy::haproxy(image, haproxy::program());
+            return haproxy::build_stand_in(image, haproxy::find_program());
         }
         if postgres::is_postgres(reference) {
-            return postgres::postgres(image);
+            return postgres::build_stand_in(image);
         }
         if shell::is_shell(reference) {
-            return Ok(shell::shell(reference));
+            return Ok(shell::build_stand_in(reference));
         }
 
         if let Some((server, arguments)) = self.example_server(repository) {
             return Ok(Image {
                 fixture: Some(server.name),
-                ..single_program_image(server.program, &self.own, arguments)
+                ..single_program_image(server.program, &self.own_program, arguments)
             });
         }
 
@@ -522,7 +533,7 @@ impl Programs {
             "nothing here stands for it; name a program in redis-conformance.yaml:\n  \
                  images:\n    \"{image}\": /path/to/program"
         );
-        Err(lacking(image, reason))
+        Err(image_unavailable(image, reason))
     }
 }
 
@@ -534,7 +545,7 @@ fn configured_stand_in(image: &str, program: &Path) -> Result<Image, Unsupported
             "{} is an archive, and `images:` takes a program; use `docker load` instead",
             program.display()
         );
-        return Err(lacking(image, reason));
+        return Err(image_unavailable(image, reason));
     }
 
     let name = program.file_name().unwrap_or_default().to_string_lossy();
@@ -542,12 +553,12 @@ fn configured_stand_in(image: &str, program: &Path) -> Result<Image, Unsupported
 }
 
 /// The error for an image that cannot run here. `reason` should include what to do about it.
-fn lacking(image: &str, reason: String) -> Unsupported {
+fn image_unavailable(image: &str, reason: String) -> Unsupported {
     Unsupported { capability: Capability::Program(image.to_owned()), reason }
 }
 
 /// Returns an image that has only the default `PATH` and working directory.
-fn base() -> Image {
+fn base_image() -> Image {
     Image {
         environment: vec![("PATH".into(), PATH.into())],
         directory: PathBuf::from("/"),
@@ -561,13 +572,13 @@ fn single_program_image(name: &str, program: &Path, command: Vec<String>) -> Ima
         programs: BTreeMap::from([(name.to_owned(), program.to_owned())]),
         entrypoint: vec![name.to_owned()],
         command,
-        ..base()
+        ..base_image()
     }
 }
 
 /// Whether the environment turns off registries, so that only stand-ins run.
 pub(crate) fn is_without_registries() -> bool {
-    std::env::var_os(WITHOUT).is_some_and(|value| !value.is_empty())
+    std::env::var_os(WITHOUT_REGISTRY_VARIABLE).is_some_and(|value| !value.is_empty())
 }
 
 #[cfg(test)]
@@ -577,16 +588,16 @@ mod tests {
     use rstest::rstest;
 
     fn programs() -> Programs {
-        let redis = Redis {
+        let redis = RedisServer {
             server: "/usr/bin/redis-server".into(),
             version: "7.0.15".into(),
-            others: BTreeMap::new(),
+            tools: BTreeMap::new(),
         };
         Programs {
-            own: "/opt/x/redis-conformance".into(),
+            own_program: "/opt/x/redis-conformance".into(),
             built_ins: BUILT_INS,
             redis: Ok(vec![redis]),
-            chosen: Vec::new(),
+            configured: Vec::new(),
             needed_version: None,
             source: None,
             replacements: Arc::default(),
@@ -615,7 +626,7 @@ mod tests {
         #[case] since_8: bool,
     ) {
         let image = programs().image(image).expect("stands");
-        assert_eq!(image.files.contains_key(Path::new(entrypoint::SINCE_8)), since_8);
+        assert_eq!(image.files.contains_key(Path::new(entrypoint::SINCE_8_MARKER)), since_8);
     }
 
     #[rstest]
@@ -626,7 +637,7 @@ mod tests {
     #[case("redis:alpine", false)]
     fn save_points_go_by_the_tag(#[case] image: &str, #[case] before: bool) {
         let image = programs().image(image).expect("stands");
-        assert_eq!(image.files.contains_key(Path::new(entrypoint::BEFORE_6_2)), before);
+        assert_eq!(image.files.contains_key(Path::new(entrypoint::BEFORE_6_2_MARKER)), before);
     }
 
     #[rstest::rstest]

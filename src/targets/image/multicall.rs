@@ -41,12 +41,14 @@ pub fn multicall() -> Option<ExitCode> {
 
     match name {
         entrypoint::NAME => Some(entrypoint::entrypoint(arguments)),
-        "redis-server" | "valkey-server" => Some(entrypoint::server("redis-server", &arguments)),
+        "redis-server" | "valkey-server" => {
+            Some(entrypoint::exec_server("redis-server", &arguments))
+        }
         "redis-sentinel" | "valkey-sentinel" => {
-            Some(entrypoint::server("redis-sentinel", &arguments))
+            Some(entrypoint::exec_server("redis-sentinel", &arguments))
         }
         "redis-cli" | "valkey-cli" if Path::new(entrypoint::REAL_CLI).exists() => {
-            Some(entrypoint::valkey_cli(&arguments))
+            Some(entrypoint::exec_valkey_cli(&arguments))
         }
         grep::NAME => Some(grep::grep(&arguments)),
         _ => run_hidden_command(&arguments),
@@ -58,10 +60,10 @@ fn run_hidden_command(arguments: &[OsString]) -> Option<ExitCode> {
     match arguments.first()?.to_str()? {
         PAUSE => Some(wait_for_termination()),
         GLUTTON => Some(exceed_memory_limit()),
-        GREETER => Some(canary::greet()),
+        GREETER => Some(canary::run_greeter()),
         VISITOR => {
             let address = arguments.get(1)?.to_str()?;
-            Some(canary::visit(address))
+            Some(canary::run_visitor(address))
         }
         ADMISSION => {
             let host = arguments.get(1)?.to_str()?;

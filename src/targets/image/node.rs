@@ -1,7 +1,7 @@
 //! The image in which `--target docker` runs. It contains this program and every program of this
 //! machine that a run may start.
 
-use super::{Image, base, haproxy, postgres, redis::Redis};
+use super::{Image, base_image, haproxy, postgres, redis::RedisServer};
 use crate::targets::image_store::machine_certificates;
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ pub const NODE_IMAGE: &str = "redis-conformance-node";
 
 /// The programs that a run starts besides Redis and PostgreSQL. The image gets those that are
 /// installed on this machine.
-pub(crate) const PROGRAMS: [&str; 9] = [
+pub(crate) const NODE_PROGRAMS: [&str; 9] = [
     "bash",
     "helm",
     "kubectl",
@@ -44,17 +44,17 @@ basicConstraints = critical, CA:true
 const CERTIFICATES_PATH: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Builds the image from this program and the given Redis servers.
-pub(super) fn node(own_program: &Path, servers: &[Redis]) -> Image {
+pub(super) fn build_node_image(own_program: &Path, servers: &[RedisServer]) -> Image {
     let mut image = Image {
         programs: collect_programs(own_program, servers),
         entrypoint: vec!["redis-conformance".into()],
         directory: "/work".into(),
-        ..base()
+        ..base_image()
     };
 
     // Guarantees about tenants need PostgreSQL. If this machine lacks it, they stay unproven in the
     // container too.
-    if let Ok(database) = postgres::postgres("postgres") {
+    if let Ok(database) = postgres::build_stand_in("postgres") {
         image.programs.extend(database.programs);
         image.opened = database.opened;
         image.files = database.files;
@@ -66,24 +66,24 @@ pub(super) fn node(own_program: &Path, servers: &[Redis]) -> Image {
 }
 
 /// Returns a map from each program's path in the image to its path on this machine.
-fn collect_programs(own_program: &Path, servers: &[Redis]) -> BTreeMap<String, PathBuf> {
+fn collect_programs(own_program: &Path, servers: &[RedisServer]) -> BTreeMap<String, PathBuf> {
     let mut programs = BTreeMap::new();
 
     // Each Redis keeps the path that it has on this machine, because a run looks for it there.
     for redis in servers {
-        for path in redis.others.values().chain([&redis.server]) {
+        for path in redis.tools.values().chain([&redis.server]) {
             programs.insert(path.display().to_string(), path.clone());
         }
     }
 
-    for name in PROGRAMS {
+    for name in NODE_PROGRAMS {
         if let Ok(path) = which::which(name) {
             programs.insert(format!("/usr/bin/{name}"), path);
         }
     }
 
     programs.insert("/usr/bin/redis-conformance".to_owned(), own_program.to_owned());
-    if let Some(path) = haproxy::program() {
+    if let Some(path) = haproxy::find_program() {
         programs.insert("/usr/bin/haproxy".to_owned(), path);
     }
     programs

@@ -5,8 +5,8 @@
 //! version of the image to imitate.
 
 use super::{
-    Image, REAL_SENTINEL, REAL_SERVER, REDIS, base, entrypoint, grep,
-    redis::{Redis, is_before, major},
+    Image, REAL_SENTINEL, REAL_SERVER, REDIS_UID, base_image, entrypoint, grep,
+    redis::{RedisServer, is_before, major},
 };
 use crate::manifest::ImageRef;
 use std::{
@@ -20,7 +20,7 @@ const DEBIAN_GROUP: u32 = 999;
 
 /// Builds the stand-in for the Redis image with this tag: its entry point, a server without
 /// protected mode, and `/data`.
-pub(super) fn redis_stand_in(redis: &Redis, own_program: &Path, tag: &str) -> Image {
+pub(super) fn redis_stand_in(redis: &RedisServer, own_program: &Path, tag: &str) -> Image {
     let is_alpine = tag.contains("alpine");
     let group = if is_alpine { ALPINE_GROUP } else { DEBIAN_GROUP };
 
@@ -29,8 +29,8 @@ pub(super) fn redis_stand_in(redis: &Redis, own_program: &Path, tag: &str) -> Im
         entrypoint: vec![entrypoint::NAME.into()],
         command: vec!["redis-server".into()],
         directory: "/data".into(),
-        directories: BTreeMap::from([("/data".into(), (0o755, REDIS, group))]),
-        ..base()
+        directories: BTreeMap::from([("/data".into(), (0o755, REDIS_UID, group))]),
+        ..base_image()
     };
     image.environment.push(("REDIS_VERSION".into(), redis.version.clone()));
     if is_alpine {
@@ -39,7 +39,7 @@ pub(super) fn redis_stand_in(redis: &Redis, own_program: &Path, tag: &str) -> Im
 
     let passwd = format!(
         "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/sbin/nologin\nredis:x:\
-         {REDIS}:{group}::/home/redis:/bin/sh\n"
+         {REDIS_UID}:{group}::/home/redis:/bin/sh\n"
     );
     let groups = format!("root:x:0:root\nnobody:x:65534:\nredis:x:{group}:\n");
     image.add_root_owned_file("/etc/passwd", passwd, 0o644);
@@ -49,8 +49,8 @@ pub(super) fn redis_stand_in(redis: &Redis, own_program: &Path, tag: &str) -> Im
     image
 }
 
-fn redis_programs(redis: &Redis, own_program: &Path) -> BTreeMap<String, PathBuf> {
-    let mut programs = redis.others.clone();
+fn redis_programs(redis: &RedisServer, own_program: &Path) -> BTreeMap<String, PathBuf> {
+    let mut programs = redis.tools.clone();
     for name in [entrypoint::NAME, "redis-server", "redis-sentinel"] {
         programs.insert(name.to_owned(), own_program.to_owned());
     }
@@ -63,11 +63,13 @@ fn redis_programs(redis: &Redis, own_program: &Path) -> BTreeMap<String, PathBuf
 fn add_version_markers(image: &mut Image, tag: &str, server_version: &str) {
     let major_version = major(tag).or_else(|| major(server_version));
     if major_version.is_some_and(|version| version >= 8) {
-        add_marker(image, entrypoint::SINCE_8);
+        add_marker(image, entrypoint::SINCE_8_MARKER);
     }
 
     // Old behaviour needs to be imitated only if the server is too new to have it.
-    for (version, marker) in [((6, 2), entrypoint::BEFORE_6_2), ((7, 0), entrypoint::BEFORE_7)] {
+    for (version, marker) in
+        [((6, 2), entrypoint::BEFORE_6_2_MARKER), ((7, 0), entrypoint::BEFORE_7_MARKER)]
+    {
         if is_before(tag, version) && !is_before(server_version, version) {
             add_marker(image, marker);
         }
@@ -80,7 +82,11 @@ fn add_marker(image: &mut Image, path: &str) {
 
 /// Builds the stand-in for a Valkey image. It is like the Redis image, but also has the programs
 /// and the user under Valkey's names.
-pub(super) fn valkey_stand_in(redis: &Redis, own_program: &Path, reference: &ImageRef) -> Image {
+pub(super) fn valkey_stand_in(
+    redis: &RedisServer,
+    own_program: &Path,
+    reference: &ImageRef,
+) -> Image {
     let tag = reference.tag.as_deref().unwrap_or_default();
     let mut image = redis_stand_in(redis, own_program, tag);
 
@@ -98,9 +104,9 @@ pub(super) fn valkey_stand_in(redis: &Redis, own_program: &Path, reference: &Ima
     image.command = vec!["valkey-server".into()];
 
     // Valkey's entry point still drops root the old way, and its tags are not Redis versions.
-    image.files.remove(Path::new(entrypoint::SINCE_8));
-    image.files.remove(Path::new(entrypoint::BEFORE_6_2));
-    add_marker(&mut image, entrypoint::OF_VALKEY);
+    image.files.remove(Path::new(entrypoint::SINCE_8_MARKER));
+    image.files.remove(Path::new(entrypoint::BEFORE_6_2_MARKER));
+    add_marker(&mut image, entrypoint::VALKEY_MARKER);
     image
 }
 

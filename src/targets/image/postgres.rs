@@ -2,7 +2,7 @@
 //!
 //! Scenarios start it for applications that need a database.
 
-use super::{Image, PATH, base, lacking, reference::repository};
+use super::{Image, PATH, base_image, image_unavailable, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};
 use std::{
     collections::BTreeMap,
@@ -37,12 +37,12 @@ pub(super) fn is_postgres(image: &ImageRef) -> bool {
 ///
 /// # Errors
 /// If PostgreSQL is not installed. The error says how to install it.
-pub(super) fn postgres(image: &str) -> Result<Image, Unsupported> {
+pub(super) fn build_stand_in(image: &str) -> Result<Image, Unsupported> {
     let Some(installation) = newest_installation() else {
         let reason = format!(
             "there is no PostgreSQL in {INSTALL_ROOT} (Debian, Ubuntu: apt-get install postgresql)"
         );
-        return Err(lacking(image, reason));
+        return Err(image_unavailable(image, reason));
     };
 
     let bin = installation.join("bin");
@@ -60,7 +60,7 @@ pub(super) fn postgres(image: &str) -> Result<Image, Unsupported> {
         ],
         entrypoint: vec![ENTRYPOINT.into()],
         command: vec!["postgres".into()],
-        ..base()
+        ..base_image()
     };
 
     // `initdb` looks up the name of the user that starts it.

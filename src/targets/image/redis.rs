@@ -19,16 +19,16 @@ const TOOLS: [&str; 3] = ["redis-cli", "redis-benchmark", "flock"];
 
 /// A Redis server that is installed on this machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Redis {
+pub(crate) struct RedisServer {
     pub(super) server: PathBuf,
     pub(crate) version: String,
     /// The programs that accompany the server, such as `redis-cli`: name → path.
-    pub(super) others: BTreeMap<String, PathBuf>,
+    pub(super) tools: BTreeMap<String, PathBuf>,
 }
 
-impl Redis {
+impl RedisServer {
     /// Asks the server at this path for its version.
-    pub(super) fn at(server: &Path) -> Result<Self, String> {
+    pub(super) fn from_path(server: &Path) -> Result<Self, String> {
         let query = start_version_query(server);
         Self::from_version_query(server.to_path_buf(), query)
     }
@@ -36,7 +36,7 @@ impl Redis {
     /// Returns all installed servers, starting with those in `PATH`.
     ///
     /// Fails if there is none, or if one does not report its version.
-    pub(super) fn find() -> Result<Vec<Self>, String> {
+    pub(super) fn find_all() -> Result<Vec<Self>, String> {
         let paths = installed_server_paths();
         if paths.is_empty() {
             return Err("there is no redis-server in PATH (Debian, Ubuntu: apt-get install \
@@ -70,7 +70,7 @@ impl Redis {
             ));
         };
 
-        Ok(Self { others: find_tools(&server), server, version: version.to_owned() })
+        Ok(Self { tools: find_tools(&server), server, version: version.to_owned() })
     }
 
     /// Whether the server refuses to start with this setting. Blocks for a few milliseconds.
@@ -83,7 +83,7 @@ impl Redis {
     }
 
     /// Whether the server's version matches the image tag. A tag without a number matches any.
-    pub(crate) fn is(&self, tag: &str) -> bool {
+    pub(crate) fn matches_tag(&self, tag: &str) -> bool {
         common_prefix_length(&self.version, tag) == version_numbers(tag).len()
     }
 }
@@ -156,10 +156,10 @@ fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
 /// manifests. If the image is that new and the nearest server is not, the oldest server that is new
 /// enough is chosen instead.
 pub(super) fn choose<'a>(
-    servers: &'a [Redis],
+    servers: &'a [RedisServer],
     tag: &str,
     needed: Option<(u32, u32)>,
-) -> Option<&'a Redis> {
+) -> Option<&'a RedisServer> {
     let nearest = nearest(servers, tag)?;
     let Some(needed) = needed else { return Some(nearest) };
 
@@ -178,7 +178,7 @@ pub(super) fn choose<'a>(
 
 /// Returns the server whose version shares the longest prefix with the tag; the newest if several
 /// do. A tag whose major version is older than all servers gets the oldest one.
-fn nearest<'a>(servers: &'a [Redis], tag: &str) -> Option<&'a Redis> {
+fn nearest<'a>(servers: &'a [RedisServer], tag: &str) -> Option<&'a RedisServer> {
     let oldest = servers.iter().min_by_key(|redis| version_numbers(&redis.version))?;
     if let Some(tag_major) = major(tag)
         && let Some(oldest_major) = major(&oldest.version)
@@ -226,11 +226,11 @@ mod tests {
     use super::*;
     use rstest::rstest;
 
-    fn redis(version: &str) -> Redis {
-        Redis {
+    fn redis(version: &str) -> RedisServer {
+        RedisServer {
             server: format!("/opt/{version}/redis-server").into(),
             version: version.into(),
-            others: BTreeMap::new(),
+            tools: BTreeMap::new(),
         }
     }
 
@@ -268,6 +268,6 @@ mod tests {
     ) {
         let all = [redis("7.0.15"), redis("8.2.3"), redis("7.2.5")];
         let nearest = nearest(&all, tag).expect("there are some");
-        assert_eq!((nearest.version.as_str(), nearest.is(tag)), (version, is));
+        assert_eq!((nearest.version.as_str(), nearest.matches_tag(tag)), (version, is));
     }
 }

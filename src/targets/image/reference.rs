@@ -3,7 +3,7 @@
 
 use crate::{
     base::glob::Glob,
-    manifest::{Family, ImageRef, compose::BuiltImage},
+    manifest::{ImageFamily, ImageRef, compose::BuiltImage},
 };
 
 const MAX_TAG_LENGTH: usize = 128;
@@ -19,17 +19,17 @@ pub(super) fn repository(image: &ImageRef) -> &str {
 
 /// Whether this is the official Redis image, from Docker Hub or from a mirror.
 pub(super) fn is_official_redis(image: &ImageRef) -> bool {
-    image.family() == Some(Family::Redis)
+    image.family() == Some(ImageFamily::Redis)
 }
 
 /// Whether this is the official Valkey image, which is laid out like the Redis image.
 pub(super) fn is_valkey(image: &ImageRef) -> bool {
-    image.family() == Some(Family::Valkey)
+    image.family() == Some(ImageFamily::Valkey)
 }
 
 /// The names under which an archive stores its image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Names {
+pub(super) struct ImageNames {
     /// The form that containerd and the kubelet use: `docker.io/library/redis:7-alpine`.
     pub(super) full: String,
     /// The form that Docker and people use: `redis:7-alpine`.
@@ -39,7 +39,7 @@ pub(super) struct Names {
 }
 
 /// Parses the reference for an image that we build. The error says why it is not a valid name.
-pub(super) fn names(reference: &str) -> Result<Names, &'static str> {
+pub(super) fn parse_names(reference: &str) -> Result<ImageNames, &'static str> {
     let mut image = ImageRef::parse(reference);
     if image.digest.is_some() {
         return Err(
@@ -58,7 +58,7 @@ pub(super) fn names(reference: &str) -> Result<Names, &'static str> {
         );
     }
 
-    Ok(Names { full: image.full(), familiar: image.to_string(), tag })
+    Ok(ImageNames { full: image.full(), familiar: image.to_string(), tag })
 }
 
 fn is_valid_tag(tag: &str) -> bool {
@@ -81,9 +81,9 @@ fn is_lowercase_or_digit(letter: char) -> bool {
 
 /// Whether a pattern of the config file matches the image. The pattern may omit the registry, the
 /// tag or both.
-pub(super) fn fits(image: &ImageRef, pattern: &str) -> bool {
+pub(super) fn matches_pattern(image: &ImageRef, pattern: &str) -> bool {
     let pattern = Glob::stars(pattern);
-    if let Some(built) = BuiltImage::of(&image.to_string()) {
+    if let Some(built) = BuiltImage::from_reference(&image.to_string()) {
         return built.config_keys().iter().any(|key| pattern.matches(key));
     }
 
@@ -139,7 +139,10 @@ mod tests {
         #[case] familiar: &str,
     ) {
         let tag = full.rsplit(':').next().unwrap_or_default().to_owned();
-        assert_eq!(names(text), Ok(Names { full: full.into(), familiar: familiar.into(), tag }));
+        assert_eq!(
+            parse_names(text),
+            Ok(ImageNames { full: full.into(), familiar: familiar.into(), tag })
+        );
     }
 
     #[rstest]
@@ -156,7 +159,7 @@ mod tests {
         #[case] text: &str,
         #[case] reason: &str,
     ) {
-        let message = names(text).expect_err("refused");
+        let message = parse_names(text).expect_err("refused");
         assert!(message.contains(reason), "{message}");
     }
 
@@ -170,6 +173,6 @@ mod tests {
         #[case] pattern: &str,
         #[case] matches: bool,
     ) {
-        assert_eq!(fits(&ImageRef::parse(image), pattern), matches);
+        assert_eq!(matches_pattern(&ImageRef::parse(image), pattern), matches);
     }
 }

@@ -3,14 +3,14 @@
 //! Each image is pulled once per run, however many containers use it. Whether a stand-in runs after
 //! a failed pull is decided in the parent module.
 
-use super::{Image, PATH, base, built};
+use super::{Image, PATH, base_image, built};
 use crate::{
     manifest::{ImageRef, compose::BuiltImage, json::text},
     targets::{
         image_store,
         image_store::{
-            Account, AccountError, Config, Docker, ImageError, Lookup, Progress, Pull, Registries,
-            Stage, Store, account,
+            Account, AccountError, Config, Docker, DockerLookup, ImageError, Progress, Pull,
+            Registries, Stage, Store, account,
         },
     },
 };
@@ -29,14 +29,14 @@ use tokio::sync::OnceCell;
 const INIT_TOOLS: [&str; 7] = ["sh", "chmod", "chown", "cp", "ls", "mkdir", "stat"];
 
 /// An environment variable that is set in the container of `--target docker`. Its value is a
-/// [`Supplied`] as JSON.
-pub(super) const SUPPLIED: &str = "REDIS_CONFORMANCE_SUPPLIED_IMAGES";
+/// [`SuppliedImages`] as JSON.
+pub(super) const SUPPLIED_IMAGES_VARIABLE: &str = "REDIS_CONFORMANCE_SUPPLIED_IMAGES";
 
 /// The images that the host tried to get for the container of `--target docker`, each with its
 /// failure. `None` means that the image is in the container's cache.
-pub(super) type Supplied = BTreeMap<String, Option<Missing>>;
+pub(super) type SuppliedImages = BTreeMap<String, Option<PullFailure>>;
 
-pub(super) type PullResult = Result<Image, Missing>;
+pub(super) type PullResult = Result<Image, PullFailure>;
 
 /// A callback for the progress of pulls. It gets the image's name as written in the manifests, and
 /// its progress. `None` means that the pull has finished or failed.
@@ -44,7 +44,7 @@ pub type Listener = Box<dyn Fn(&str, Option<Progress>) + Send + Sync>;
 
 /// The reason why an image could not be pulled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Missing {
+pub(super) struct PullFailure {
     /// A message that says what happened and what to do.
     pub(super) reason: String,
     /// Whether the registry could not be asked, so that nothing is known about the image.
@@ -55,7 +55,7 @@ pub(super) struct Missing {
     may_be_own_build: bool,
 }
 
-impl From<ImageError> for Missing {
+impl From<ImageError> for PullFailure {
     fn from(error: ImageError) -> Self {
         let unasked = error.is_outage() || matches!(error, ImageError::NotCached { .. });
         let is_docker_error = matches!(error, ImageError::Docker { .. });
@@ -66,13 +66,13 @@ impl From<ImageError> for Missing {
             ImageError::Login { known: false, .. } => true,
             _ => false,
         };
-        Self { unasked, is_docker_error, may_be_own_build, ..missing(error) }
+        Self { unasked, is_docker_error, may_be_own_build, ..pull_failure(error) }
     }
 }
 
 /// Wraps any error as a failed pull, with none of the flags set.
-pub(super) fn missing(error: impl Into<anyhow::Error>) -> Missing {
-    Missing {
+pub(super) fn pull_failure(error: impl Into<anyhow::Error>) -> PullFailure {
+    PullFailure {
         reason: format!("{:#}", error.into()),
         unasked: false,
         is_docker_error: false,
@@ -102,7 +102,7 @@ pub(crate) fn pull_policy(container: &Value) -> Pull {
 }
 
 /// Pulls the images of a run and remembers the results.
-pub(super) struct Source {
+pub(super) struct ImagePuller {
     store: Store,
     registries: Registries,
     /// The size in bytes to which the cache is shrunk after a pull.
@@ -114,16 +114,16 @@ pub(super) struct Source {
     /// The availability of each registry. The first pull holds the inner lock until it has an
     /// answer, so the run waits only once for a registry that is down.
     availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
-    supplied: Supplied,
+    supplied: SuppliedImages,
 }
 
-impl fmt::Debug for Source {
+impl fmt::Debug for ImagePuller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Source").field("registries", &self.registries).finish_non_exhaustive()
     }
 }
 
-impl Source {
+impl ImagePuller {
     pub(super) fn open(
         cache: &Path,
         registries: Registries,
@@ -132,7 +132,7 @@ impl Source {
         listener: Listener,
     ) -> io::Result<Self> {
         let store = Store::open(cache)?;
-        let supplied: Supplied = match env::var(SUPPLIED) {
+        let supplied: SuppliedImages = match env::var(SUPPLIED_IMAGES_VARIABLE) {
             Ok(json) => serde_json::from_str(&json)?,
             Err(_) => BTreeMap::new(),
         };
@@ -156,22 +156,22 @@ impl Source {
     }
 
     /// Returns the result of the image's pull; `None` if no pull has finished yet.
-    pub(super) fn found(&self, image: &str) -> Option<PullResult> {
+    pub(super) fn result_for(&self, image: &str) -> Option<PullResult> {
         lock(&self.pulls).get(image)?.get().cloned()
     }
 
     async fn pull_on_thread(self: &Arc<Self>, image: &str, policy: Pull) -> PullResult {
         let puller = Arc::clone(self);
         let image = image.to_owned();
-        tokio::task::spawn_blocking(move || puller.pull(&image, policy))
-            .await
-            .unwrap_or_else(|error| Err(missing(anyhow::anyhow!("pulling it failed: {error}"))))
+        tokio::task::spawn_blocking(move || puller.pull(&image, policy)).await.unwrap_or_else(
+            |error| Err(pull_failure(anyhow::anyhow!("pulling it failed: {error}"))),
+        )
     }
 
     /// Gets the image from Docker if Docker has it, and otherwise from the cache or its registry.
     /// With [`Pull::Always`], the registry comes first.
     fn pull(&self, image: &str, policy: Pull) -> PullResult {
-        if let Some(built) = BuiltImage::of(image) {
+        if let Some(built) = BuiltImage::from_reference(image) {
             return self.take_compose_build(&built);
         }
 
@@ -192,10 +192,10 @@ impl Source {
 
         let lookup = self.look_up_in_docker(image)?;
         let docker_note = match &lookup {
-            Lookup::Taken => return self.use_image_from_docker(image),
-            Lookup::Absent => String::new(),
-            Lookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
-            Lookup::Unreachable(message) => {
+            DockerLookup::Taken => return self.use_image_from_docker(image),
+            DockerLookup::Absent => String::new(),
+            DockerLookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
+            DockerLookup::Unreachable(message) => {
                 note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref())
             }
         };
@@ -203,7 +203,7 @@ impl Source {
         match first_attempt.unwrap_or_else(|| self.pull_from_registry(image, policy)) {
             Ok(pulled) => runnable_image(pulled, docker_note),
             Err(mut failure) => {
-                let has_no_daemon = docker_note.is_empty() && lookup != Lookup::Absent;
+                let has_no_daemon = docker_note.is_empty() && lookup != DockerLookup::Absent;
                 if failure.may_be_own_build && has_no_daemon {
                     failure.reason.push_str(". If you have built it here, start Docker");
                 } else {
@@ -218,32 +218,38 @@ impl Source {
     /// it may have an unrelated image with the same name.
     fn take_compose_build(&self, image: &BuiltImage) -> PullResult {
         match self.pull(&image.name(), Pull::Never) {
-            Err(failure) if failure.unasked => {
-                Err(Missing { reason: built::why_missing(image), unasked: false, ..failure })
-            }
+            Err(failure) if failure.unasked => Err(PullFailure {
+                reason: built::missing_image_message(image),
+                unasked: false,
+                ..failure
+            }),
             result => result,
         }
     }
 
     /// Asks Docker for the image. If Docker has it, it is copied into the cache.
-    fn look_up_in_docker(&self, image: &str) -> Result<Lookup, Missing> {
-        let Some(docker) = &self.docker else { return Ok(Lookup::Absent) };
+    fn look_up_in_docker(&self, image: &str) -> Result<DockerLookup, PullFailure> {
+        let Some(docker) = &self.docker else { return Ok(DockerLookup::Absent) };
         self.store
             .look_up(docker, image)
-            .map_err(|error| Missing { is_docker_error: true, ..missing(error) })
+            .map_err(|error| PullFailure { is_docker_error: true, ..pull_failure(error) })
     }
 
     /// Opens an image that was just copied from Docker into the cache.
     fn use_image_from_docker(&self, image: &str) -> PullResult {
         // Open the image first: shrinking the cache does not remove an image that is in use.
-        let copied = self.cached(image).map_err(missing)?;
+        let copied = self.cached(image).map_err(pull_failure)?;
         self.shrink_cache();
         runnable_image(copied, String::new())
     }
 
     /// Gets the image from the cache or from its registry. A registry that is known to be down is
     /// not asked again.
-    fn pull_from_registry(&self, image: &str, policy: Pull) -> Result<image_store::Image, Missing> {
+    fn pull_from_registry(
+        &self,
+        image: &str,
+        policy: Pull,
+    ) -> Result<image_store::Image, PullFailure> {
         // A cached image does not wait for other pulls.
         if policy == Pull::IfNotPresent
             && let Ok(cached) = self.cached(image)
@@ -276,7 +282,7 @@ impl Source {
         match (pulled, outage) {
             // The outage is the real reason why only the cache was searched.
             (Err(error @ ImageError::NotCached { .. }), Some(reason)) if policy != Pull::Never => {
-                Err(Missing { reason, ..error.into() })
+                Err(PullFailure { reason, ..error.into() })
             }
             (pulled, _) => Ok(pulled?),
         }
@@ -367,7 +373,7 @@ fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
 fn runnable_image(pulled: image_store::Image, docker_note: String) -> PullResult {
     let Config { entrypoint, command, mut environment, directory, user, .. } =
         pulled.config.clone();
-    let account = account(&pulled.tree, &user).map_err(missing)?;
+    let account = account(&pulled.tree, &user).map_err(pull_failure)?;
 
     let has_path = environment.iter().any(|(name, _)| name == "PATH");
     if !has_path {
@@ -466,7 +472,7 @@ impl Image {
         {
             directories.insert(directory.to_owned(), attributes);
         }
-        Self { directories, user: self.user, ..base() }
+        Self { directories, user: self.user, ..base_image() }
     }
 }
 
@@ -544,12 +550,13 @@ mod tests {
         let host = silent.local_addr().unwrap();
         let registries = Registries { silence: Duration::from_secs(1), ..Registries::default() };
         let source = Arc::new(
-            Source::open(folder.path(), registries, u64::MAX, None, Box::new(|_, _| ())).unwrap(),
+            ImagePuller::open(folder.path(), registries, u64::MAX, None, Box::new(|_, _| ()))
+                .unwrap(),
         );
         let reason = async |tag: &str| {
             let image = format!("{host}/x:{tag}");
             source.fetch(&image, Pull::IfNotPresent).await;
-            source.found(&image).unwrap().unwrap_err().reason
+            source.result_for(&image).unwrap().unwrap_err().reason
         };
         let (one, other) = tokio::join!(reason("1"), reason("2"));
         assert_eq!(

@@ -3,7 +3,7 @@
 
 use super::Programs;
 use crate::{
-    base::assumption::{Assumption, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictTopic},
     manifest::{ImageRef, json::every_text},
 };
 use serde_json::Value;
@@ -46,7 +46,10 @@ impl Programs {
             "`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with \
              access to the registry"
         );
-        Some(Assumption::hindering(Kind::StandIn, DEFRAG, text).about(Topic::Capacity))
+        Some(
+            Assumption::hindering(AssumptionKind::StandIn, DEFRAG, text)
+                .about(VerdictTopic::Capacity),
+        )
     }
 
     fn lacks_defrag(&self, image: &str) -> bool {

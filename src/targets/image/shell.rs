@@ -4,10 +4,10 @@
 //! That BusyBox lacks some options that the images have, so this module also finds the affected
 //! tools and hides them, which lets the machine's full versions run.
 
-use super::{Image, archive, base, reference::repository};
+use super::{Image, archive, base_image, reference::repository};
 use crate::manifest::{
-    Container, ImageRef, Index,
-    roles::{Command, Script},
+    Container, ImageRef, ObjectIndex,
+    roles::{Script, ScriptCommand},
 };
 use std::{
     collections::BTreeMap,
@@ -61,14 +61,17 @@ fn short_name(image: &ImageRef) -> &str {
 }
 
 /// Builds the stand-in. It lacks any tool that this machine lacks, even if the real image has it.
-pub(super) fn shell(image: &ImageRef) -> Image {
+pub(super) fn build_stand_in(image: &ImageRef) -> Image {
     let programs = if is_busybox(image) { applets().clone() } else { BTreeMap::new() };
-    Image { programs, command: vec!["sh".into()], ..base() }
+    Image { programs, command: vec!["sh".into()], ..base_image() }
 }
 
 /// Returns the BusyBox tools that would not work for the container's commands. This machine's
 /// versions run instead.
-pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<&'static str> {
+pub(crate) fn replaced_tools(
+    set: &ObjectIndex<'_>,
+    container: &Container<'_>,
+) -> Vec<&'static str> {
     incomplete_tools(&Script::possible_commands(set, container))
 }
 
@@ -76,8 +79,8 @@ pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<
 ///
 /// Also searches arguments and standard input, because `trap`, `xargs` or a shell may run them. A
 /// false match only adds a needless assumption to the report.
-fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
-    let lines: Vec<_> = commands.iter().flat_map(Command::lines).collect();
+fn incomplete_tools(commands: &[ScriptCommand]) -> Vec<&'static str> {
+    let lines: Vec<_> = commands.iter().flat_map(ScriptCommand::lines).collect();
     let script = lines.join("\n").replace("\\\n", " ");
     let mut tools = Vec::new();
 
@@ -257,7 +260,7 @@ mod tests {
         let redis = Workload::of(&set.objects[1])
             .and_then(|pod| pod.containers().last())
             .expect("a container");
-        assert_eq!(replaced_tools(&Index::of(&set), &redis) == ["find"], expected);
+        assert_eq!(replaced_tools(&ObjectIndex::new(&set), &redis) == ["find"], expected);
     }
 
     #[rstest::rstest]

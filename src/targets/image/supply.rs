@@ -5,12 +5,12 @@
 
 use super::{
     cache, is_without_registries,
-    registry::{Listener, Missing, missing},
+    registry::{Listener, PullFailure, pull_failure},
 };
 use crate::{
     base::host::find_program,
     manifest::ImageRef,
-    targets::image_store::{Downloaded, ImageError, Progress, Pull, Registries, Stage, Store},
+    targets::image_store::{DownloadedImage, ImageError, Progress, Pull, Registries, Stage, Store},
 };
 use anyhow::{Context as _, anyhow, ensure};
 use std::{process::Stdio, sync::Arc, thread};
@@ -20,14 +20,14 @@ use tokio::{process::Command, sync::oneshot};
 const REFUSALS: [&str; 4] = ["manifest unknown", "not found", "denied", "no matching manifest"];
 
 /// Gets the images that Docker lacks.
-pub(crate) struct Supplier {
+pub(crate) struct ImageSupplier {
     registries: Registries,
     /// The image cache. Without it, only Docker can pull.
     store: Option<Store>,
     listener: Arc<Listener>,
 }
 
-impl Supplier {
+impl ImageSupplier {
     /// Creates a supplier that also uses the image cache. The cache is first shrunk to `limit`
     /// bytes.
     pub(crate) fn new(registries: Registries, limit: u64, listener: Listener) -> Self {
@@ -43,14 +43,14 @@ impl Supplier {
 
     /// Reports to the listener that Docker is pulling an image, until the returned guard is
     /// dropped.
-    pub(crate) fn announce<'a>(&'a self, image: &'a str) -> Announced<'a> {
+    pub(crate) fn announce<'a>(&'a self, image: &'a str) -> PullProgressGuard<'a> {
         (self.listener)(image, Some(Progress { stage: Stage::Download, done: 0, total: 0 }));
-        Announced { listener: &self.listener, image }
+        PullProgressGuard { listener: &self.listener, image }
     }
 
     /// Gets an image that Docker lacks. Returns the image if it is in our cache, or `None` if
     /// Docker has pulled it.
-    async fn pull(&self, image: &str) -> Result<Option<Downloaded>, Missing> {
+    async fn pull(&self, image: &str) -> Result<Option<DownloadedImage>, PullFailure> {
         if let Ok(cached) = self.download(image, Pull::Never).await {
             return Ok(Some(cached));
         }
@@ -64,7 +64,7 @@ impl Supplier {
         };
         drop(announced);
         if self.store.is_none() {
-            return Err(missing(docker_error));
+            return Err(pull_failure(docker_error));
         }
 
         // Docker may lack a CA certificate or a proxy that we have.
@@ -72,13 +72,13 @@ impl Supplier {
         let was_refused = REFUSALS.iter().any(|refusal| docker_message.contains(refusal));
         match self.download(image, Pull::IfNotPresent).await {
             // Docker has reached the registry, so no stand-in may run.
-            Err(failure) if failure.unasked && was_refused => Err(missing(docker_error)),
+            Err(failure) if failure.unasked && was_refused => Err(pull_failure(docker_error)),
             downloaded => downloaded.map(Some),
         }
     }
 
     /// Gets an image into our cache, without Docker.
-    async fn download(&self, image: &str, policy: Pull) -> Result<Downloaded, Missing> {
+    async fn download(&self, image: &str, policy: Pull) -> Result<DownloadedImage, PullFailure> {
         let Some(store) = self.store.clone() else {
             let reason = "no registry may be asked";
             return Err(ImageError::NotCached { reference: image.to_owned(), reason }.into());
@@ -95,18 +95,18 @@ impl Supplier {
             downloaded
         });
 
-        let downloaded = task.await.map_err(missing)?;
-        downloaded.map_err(Missing::from)
+        let downloaded = task.await.map_err(pull_failure)?;
+        downloaded.map_err(PullFailure::from)
     }
 }
 
 /// A guard that reports the end of a pull to the listener when it is dropped.
-pub(crate) struct Announced<'a> {
+pub(crate) struct PullProgressGuard<'a> {
     listener: &'a Listener,
     image: &'a str,
 }
 
-impl Drop for Announced<'_> {
+impl Drop for PullProgressGuard<'_> {
     fn drop(&mut self) {
         (self.listener)(self.image, None);
     }
@@ -160,7 +160,7 @@ async fn run_docker(arguments: &[&str]) -> anyhow::Result<()> {
 
 /// For kind and k3d, whose nodes get their images from Docker.
 #[cfg(feature = "kube")]
-impl Supplier {
+impl ImageSupplier {
     /// Creates a supplier without a cache or registry settings, so only Docker pulls.
     pub(in crate::targets) fn without_settings() -> Self {
         Self {
@@ -176,7 +176,7 @@ impl Supplier {
 
     /// Returns an error message if the image has a digest and its registry may not be asked. An
     /// archive cannot carry a name with a digest, so only that registry can provide the image.
-    pub(in crate::targets) fn refusal_of_digest(&self, image: &str) -> Option<String> {
+    pub(in crate::targets) fn digest_error(&self, image: &str) -> Option<String> {
         if !has_digest(image) || !self.is_redirected(image) {
             return None;
         }
@@ -190,10 +190,10 @@ impl Supplier {
     /// Gets an image that Docker lacks, and stores it in Docker. The error says why that failed.
     pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
         // No registry is asked, because it may have an unrelated image with the same name.
-        if let Some(built) = crate::manifest::compose::BuiltImage::of(image) {
-            return Err(super::built::not_in_docker(&built));
+        if let Some(built) = crate::manifest::compose::BuiltImage::from_reference(image) {
+            return Err(super::built::not_in_docker_message(&built));
         }
-        if let Some(refusal) = self.refusal_of_digest(image) {
+        if let Some(refusal) = self.digest_error(image) {
             return Err(refusal);
         }
 
@@ -214,7 +214,7 @@ impl Supplier {
 }
 
 #[cfg(feature = "kube")]
-async fn load_into_docker(image: Downloaded) -> anyhow::Result<()> {
+async fn load_into_docker(image: DownloadedImage) -> anyhow::Result<()> {
     let archive = tempfile::NamedTempFile::new()?;
     let file = archive.reopen()?;
     on_thread(move || image.save(file))
@@ -227,9 +227,9 @@ async fn load_into_docker(image: Downloaded) -> anyhow::Result<()> {
 /// The images that the host has prepared for the container of `--target docker`.
 #[cfg(feature = "docker")]
 #[derive(Default)]
-pub(crate) struct Delivery {
+pub(crate) struct ImageDelivery {
     /// The images to export from Docker, if it has them.
-    pub(crate) of_docker: Vec<String>,
+    pub(crate) docker_images: Vec<String>,
     /// The files of the images that come from the cache.
     pub(crate) files: Vec<std::path::PathBuf>,
     /// Environment variables that tell the command in the container where the images are, and why
@@ -238,26 +238,31 @@ pub(crate) struct Delivery {
 }
 
 #[cfg(feature = "docker")]
-impl Supplier {
+impl ImageSupplier {
     /// Gets these images concurrently. This happens on the host, because the container lacks the
     /// user's logins, CA certificates and cache.
-    pub(crate) async fn deliver(&self, images: Vec<(String, Pull)>) -> anyhow::Result<Delivery> {
+    pub(crate) async fn deliver(
+        &self,
+        images: Vec<(String, Pull)>,
+    ) -> anyhow::Result<ImageDelivery> {
         let searches = images.iter().map(|(image, policy)| self.find(image, *policy));
         let results = futures::future::join_all(searches).await;
 
-        let mut delivery = Delivery::default();
-        let mut supplied = super::registry::Supplied::new();
+        let mut delivery = ImageDelivery::default();
+        let mut supplied = super::registry::SuppliedImages::new();
         for ((image, _), result) in images.into_iter().zip(results) {
             match &result {
                 Ok(Some(downloaded)) => delivery.files.extend(downloaded.files()),
-                Ok(None) => delivery.of_docker.push(image.clone()),
+                Ok(None) => delivery.docker_images.push(image.clone()),
                 Err(_) => {}
             }
             supplied.insert(image, result.err());
         }
 
         let supplied_json = serde_json::to_string(&supplied)?;
-        delivery.environment.push((super::registry::SUPPLIED.to_owned(), supplied_json));
+        delivery
+            .environment
+            .push((super::registry::SUPPLIED_IMAGES_VARIABLE.to_owned(), supplied_json));
 
         if !delivery.files.is_empty() {
             // The cache is `$XDG_CACHE_HOME/redis-conformance/images`.
@@ -272,7 +277,11 @@ impl Supplier {
 
     /// Tries the sources in the same order as a local run. Returns the image if it is in our cache,
     /// or `None` if it comes from Docker.
-    async fn find(&self, image: &str, policy: Pull) -> Result<Option<Downloaded>, Missing> {
+    async fn find(
+        &self,
+        image: &str,
+        policy: Pull,
+    ) -> Result<Option<DownloadedImage>, PullFailure> {
         // An image that Docker saves by its digest has no name.
         if has_digest(image) {
             return self.download(image, policy).await.map(Some);
@@ -289,7 +298,7 @@ impl Supplier {
         let name = image.to_owned();
         let client = find_program("docker").map(crate::targets::image_store::Docker::by);
         let lookup = on_thread(move || client.is_none_or(|client| client.may_have(&name)));
-        let docker_may_have_it = lookup.await.map_err(missing)?;
+        let docker_may_have_it = lookup.await.map_err(pull_failure)?;
         if docker_may_have_it {
             return Ok(None);
         }
@@ -316,9 +325,9 @@ mod tests {
         #[case] image: String,
         #[case] expected: &str,
     ) {
-        let supplier = Supplier {
+        let supplier = ImageSupplier {
             registries: Registries { offline: true, ..Registries::default() },
-            ..Supplier::without_settings()
+            ..ImageSupplier::without_settings()
         };
         let reason = supplier.give_to_docker(&image).await.unwrap_err();
         assert!(reason.contains(expected), "{reason}");

@@ -20,13 +20,13 @@ pub(super) struct Blobs<'a> {
 }
 
 /// Why a blob was not stored.
-pub(super) enum Failure {
+pub(super) enum BlobError {
     /// Its source could not be read to the end.
-    Received(io::Error),
+    Read(io::Error),
     /// Its size or digest is wrong.
     Damaged(String),
     /// The cache could not be written.
-    Written(io::Error),
+    Write(io::Error),
 }
 
 /// A blob that was added to the cache.
@@ -60,12 +60,12 @@ impl Blobs<'_> {
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
         let Ok(mut file) = File::open(self.path(digest)) else { return false };
         let mut hasher = Sha256::new();
-        io::copy(&mut file, &mut hasher).is_ok() && Digest::finished(hasher) == *digest
+        io::copy(&mut file, &mut hasher).is_ok() && Digest::from_hasher(hasher) == *digest
     }
 
     /// Removes the damaged ones of `blobs`, so that they are pulled again. Returns whether all were
     /// intact.
-    pub(super) fn check(&self, blobs: &[Descriptor]) -> io::Result<bool> {
+    pub(super) fn verify_or_remove(&self, blobs: &[Descriptor]) -> io::Result<bool> {
         let mut are_intact = true;
         for blob in blobs {
             if self.is_intact(&blob.digest) {
@@ -83,7 +83,7 @@ impl Blobs<'_> {
     }
 
     /// Stores a small blob whose digest the caller has computed.
-    pub(super) fn keep(&self, digest: &Digest, content: &[u8]) -> io::Result<()> {
+    pub(super) fn insert(&self, digest: &Digest, content: &[u8]) -> io::Result<()> {
         let mut file = self.temporary_file()?;
         file.write_all(content)?;
         file.persist(self.path(digest))?;
@@ -99,9 +99,9 @@ impl Blobs<'_> {
         blob: &Descriptor,
         content: impl Read,
         mut on_bytes: impl FnMut(u64),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), BlobError> {
         let lock_file = self.cache.join("locks").join(blob.digest.hex());
-        let _lock = lock::exclusive(&lock_file).map_err(Failure::Written)?;
+        let _lock = lock::exclusive(&lock_file).map_err(BlobError::Write)?;
         if self.is_intact(&blob.digest) {
             on_bytes(blob.size);
             return Ok(());
@@ -111,7 +111,7 @@ impl Blobs<'_> {
         received.verify(blob)?;
 
         let path = self.path(&blob.digest);
-        received.file.persist(path).map_err(|error| Failure::Written(error.error))?;
+        received.file.persist(path).map_err(|error| BlobError::Write(error.error))?;
         Ok(())
     }
 
@@ -119,8 +119,8 @@ impl Blobs<'_> {
     pub(super) fn add(&self, content: impl Read) -> io::Result<StoredBlob> {
         let ReceivedBlob { file, digest, size } = match self.receive(content, u64::MAX, |_| ()) {
             Ok(received) => received,
-            Err(Failure::Received(error) | Failure::Written(error)) => return Err(error),
-            Err(Failure::Damaged(reason)) => return Err(io::Error::other(reason)),
+            Err(BlobError::Read(error) | BlobError::Write(error)) => return Err(error),
+            Err(BlobError::Damaged(reason)) => return Err(io::Error::other(reason)),
         };
         file.persist(self.path(&digest))?;
         Ok(StoredBlob { digest, size })
@@ -132,8 +132,8 @@ impl Blobs<'_> {
         mut content: impl Read,
         max_size: u64,
         mut on_bytes: impl FnMut(u64),
-    ) -> Result<ReceivedBlob, Failure> {
-        let mut file = self.temporary_file().map_err(Failure::Written)?;
+    ) -> Result<ReceivedBlob, BlobError> {
+        let mut file = self.temporary_file().map_err(BlobError::Write)?;
         let mut hasher = Sha256::new();
         let mut size = 0;
         let mut buffer = vec![0; BUFFER_SIZE];
@@ -143,14 +143,14 @@ impl Blobs<'_> {
                 Ok(0) => break,
                 Ok(length) => &buffer[..length],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => return Err(Failure::Received(error)),
+                Err(error) => return Err(BlobError::Read(error)),
             };
             hasher.update(chunk);
-            file.write_all(chunk).map_err(Failure::Written)?;
+            file.write_all(chunk).map_err(BlobError::Write)?;
             size += chunk.len() as u64;
             on_bytes(chunk.len() as u64);
         }
-        Ok(ReceivedBlob { file, digest: Digest::finished(hasher), size })
+        Ok(ReceivedBlob { file, digest: Digest::from_hasher(hasher), size })
     }
 
     /// Creates a file in the cache that is removed on drop, unless it was persisted.
@@ -161,11 +161,11 @@ impl Blobs<'_> {
 
 impl ReceivedBlob {
     /// Checks that the blob has the expected size and digest.
-    fn verify(&self, expected: &Descriptor) -> Result<(), Failure> {
+    fn verify(&self, expected: &Descriptor) -> Result<(), BlobError> {
         if self.size != expected.size {
             // A blob that is too large was not read to its end, so its real size is unknown.
             let more = if self.size > expected.size { "more than " } else { "" };
-            return Err(Failure::Damaged(format!(
+            return Err(BlobError::Damaged(format!(
                 "{} has {more}{} bytes instead of {}",
                 expected.digest,
                 self.size.min(expected.size),
@@ -174,7 +174,7 @@ impl ReceivedBlob {
         }
         if self.digest != expected.digest {
             let reason = format!("the content of {} has another digest", expected.digest);
-            return Err(Failure::Damaged(reason));
+            return Err(BlobError::Damaged(reason));
         }
         Ok(())
     }

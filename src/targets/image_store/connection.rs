@@ -3,8 +3,8 @@
 
 use super::{
     ImageError, proxy,
-    reference::Reference,
-    registries::{Endpoint, Registries, is_loopback},
+    reference::CheckedImageRef,
+    registries::{Registries, RepositoryEndpoint, is_loopback},
 };
 use crate::base::wait;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -31,7 +31,7 @@ const MAX_ERROR_CODE_LENGTH: usize = 40;
 const BYTES_PER_PEM_LINE: usize = 48;
 
 /// An HTTP client for the pull of one image. Its errors name the registry and the image.
-pub(super) struct Connection {
+pub(super) struct RegistryConnection {
     agent: Agent,
     /// The registry's name in messages.
     pub(super) host: String,
@@ -49,12 +49,12 @@ pub(super) enum Method {
     Head,
 }
 
-impl Connection {
+impl RegistryConnection {
     /// Sets up the client, without connecting yet.
     pub(super) fn new(
         registries: &Registries,
-        endpoint: &Endpoint,
-        reference: &Reference,
+        endpoint: &RepositoryEndpoint,
+        reference: &CheckedImageRef,
     ) -> Result<Self, ImageError> {
         // This machine is never behind a proxy, nor is a mirror without encryption.
         let bypasses_proxy = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
@@ -89,7 +89,7 @@ impl Connection {
 
     /// Sends a request, and returns the response whatever its status is. The request is repeated
     /// if the host is busy for a moment.
-    pub(super) fn ask(
+    pub(super) fn send(
         &self,
         method: Method,
         url: &str,
@@ -152,7 +152,7 @@ impl Connection {
         if self.bypasses_proxy {
             return Ok(None);
         }
-        match proxy::of(url, |name| std::env::var(name).ok()) {
+        match proxy::for_url(url, |name| std::env::var(name).ok()) {
             Some(address) => {
                 Proxy::new(&address).map(Some).map_err(|error| self.transport_error(&error))
             }
@@ -161,7 +161,7 @@ impl Connection {
     }
 
     /// Returns the error for a response whose status is not a success.
-    pub(super) fn refusal(&self, mut response: Response<Body>, has_login: bool) -> ImageError {
+    pub(super) fn status_error(&self, mut response: Response<Body>, has_login: bool) -> ImageError {
         let host = self.host.clone();
         let reference = self.reference.clone();
         match response.status() {
@@ -183,7 +183,7 @@ impl Connection {
     /// because it may contain a signed URL.
     fn transport_error(&self, error: &Error) -> ImageError {
         match error {
-            Error::Io(error) => self.interruption(error),
+            Error::Io(error) => self.io_error(error),
             Error::Timeout(Timeout::Connect | Timeout::Resolve) => {
                 self.network_error("no connection was opened in time")
             }
@@ -193,15 +193,15 @@ impl Connection {
             Error::HostNotFound => self.network_error("there is no such host"),
             Error::ConnectionFailed => self.network_error("nothing answers at its address"),
             Error::InvalidProxyUrl | Error::ConnectProxyFailed(_) => {
-                self.unreachable("the proxy does not connect; check HTTPS_PROXY and NO_PROXY")
+                self.unreachable_error("the proxy does not connect; check HTTPS_PROXY and NO_PROXY")
             }
             Error::Rustls(error) => self.tls_error(error),
-            _ => self.unreachable("what answers there is not a registry; check its address"),
+            _ => self.unreachable_error("what answers there is not a registry; check its address"),
         }
     }
 
     /// Returns the error for a failed read or write, such as a response that was cut off.
-    pub(super) fn interruption(&self, error: &io::Error) -> ImageError {
+    pub(super) fn io_error(&self, error: &io::Error) -> ImageError {
         let inner = error.get_ref();
         if let Some(error) = inner.and_then(|inner| inner.downcast_ref::<Error>()) {
             return self.transport_error(error);
@@ -216,38 +216,38 @@ impl Connection {
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::ConnectionAborted
             | io::ErrorKind::BrokenPipe => ImageError::Interrupted { host: self.host.clone() },
-            _ => self.unreachable(&format!("{error}; check the network")),
+            _ => self.unreachable_error(&format!("{error}; check the network")),
         }
     }
 
     fn network_error(&self, reason: &str) -> ImageError {
-        self.unreachable(&format!(
+        self.unreachable_error(&format!(
             "{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"
         ))
     }
 
     fn tls_error(&self, error: &rustls::Error) -> ImageError {
-        let outage = self.unreachable(&explain_tls_error(error));
+        let outage = self.unreachable_error(&explain_tls_error(error));
         match error {
             // An untrusted certificate must not count as an outage, which would allow a
             // substitute for the image.
-            rustls::Error::InvalidCertificate(_) => self.unusable(outage.to_string()),
+            rustls::Error::InvalidCertificate(_) => self.unsupported_error(outage.to_string()),
             _ => outage,
         }
     }
 
     /// Returns the error for a registry that cannot be reached. It counts as an outage.
-    pub(super) fn unreachable(&self, reason: &str) -> ImageError {
+    pub(super) fn unreachable_error(&self, reason: &str) -> ImageError {
         ImageError::Unreachable { host: self.host.clone(), reason: reason.to_owned() }
     }
 
     /// Returns the error for an image that cannot be used. It does not count as an outage.
-    pub(super) fn unusable(&self, reason: String) -> ImageError {
+    pub(super) fn unsupported_error(&self, reason: String) -> ImageError {
         ImageError::Unsupported { reference: self.reference.clone(), reason }
     }
 
     /// Returns the error for data that has the wrong size or digest.
-    pub(super) fn damaged(&self, reason: String) -> ImageError {
+    pub(super) fn damaged_error(&self, reason: String) -> ImageError {
         ImageError::Damaged { host: self.host.clone(), reference: self.reference.clone(), reason }
     }
 }

@@ -25,12 +25,12 @@ impl Digest {
     }
 
     /// Computes the digest of `content`.
-    pub(super) fn of(content: &[u8]) -> Self {
-        Self::finished(Sha256::new_with_prefix(content))
+    pub(super) fn from_content(content: &[u8]) -> Self {
+        Self::from_hasher(Sha256::new_with_prefix(content))
     }
 
     /// Returns the digest of all bytes that were written to `hasher`.
-    pub(super) fn finished(hasher: Sha256) -> Self {
+    pub(super) fn from_hasher(hasher: Sha256) -> Self {
         Self(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
@@ -66,12 +66,12 @@ mod tests {
 
     #[test]
     fn only_a_whole_digest_in_small_letters_is_one() {
-        let whole = Digest::of(b"").to_string();
+        let whole = Digest::from_content(b"").to_string();
         assert_eq!(
             whole,
             "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
         );
-        assert_eq!(Digest::parse(&whole), Some(Digest::of(b"")));
+        assert_eq!(Digest::parse(&whole), Some(Digest::from_content(b"")));
         for other in [
             "sha256:",
             "sha256:ab",

@@ -1,7 +1,7 @@
 //! Copies images from the Docker on this machine into the cache, such as those that were built
 //! here. It runs the `docker` client, because that knows how to reach the daemon.
 
-use super::{ImageError, Store, digest::Digest, reference::Reference, store::Record};
+use super::{ImageError, Store, digest::Digest, reference::CheckedImageRef, store::ImageRecord};
 use serde_json::Value;
 use std::{
     io::{self, Read as _},
@@ -37,7 +37,7 @@ pub struct Docker {
 
 /// The result of asking Docker for an image.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Lookup {
+pub(crate) enum DockerLookup {
     /// The cache now has Docker's image.
     Taken,
     /// Docker has no such image.
@@ -95,7 +95,7 @@ impl Docker {
 
     /// Returns the id of the image that Docker has under this name, unless that is a stand-in.
     pub(crate) fn id_of(&self, image: &str) -> Option<String> {
-        let name = Reference::parse(image).ok()?.to_string();
+        let name = CheckedImageRef::parse(image).ok()?.to_string();
         let Ok(Ok(description)) = self.inspect(&name, INSPECT_TIMEOUT) else { return None };
         if Self::describes_stand_in(&name, &description) {
             return None;
@@ -112,7 +112,7 @@ impl Docker {
     /// Whether `image` is a stand-in, given the value of its label [`STANDS_FOR`]. Having the label
     /// is not enough: an image that is built from a stand-in inherits it.
     pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
-        match (Reference::parse(label), Reference::parse(image)) {
+        match (CheckedImageRef::parse(label), CheckedImageRef::parse(image)) {
             (Ok(label), Ok(image)) => image == label,
             _ => false,
         }
@@ -207,18 +207,22 @@ impl Store {
     /// [`ImageError`] when Docker answers with an error or hangs, or its image cannot be used.
     pub fn take_from(&self, docker: &Docker, reference: &str) -> Result<Option<bool>, ImageError> {
         Ok(match self.look_up(docker, reference)? {
-            Lookup::Taken => Some(true),
-            Lookup::Absent | Lookup::Foreign(_) => Some(false),
-            Lookup::Unreachable(_) => None,
+            DockerLookup::Taken => Some(true),
+            DockerLookup::Absent | DockerLookup::Foreign(_) => Some(false),
+            DockerLookup::Unreachable(_) => None,
         })
     }
 
     /// Like [`Store::take_from`], but also returns the reason why Docker's image is not used.
-    pub(crate) fn look_up(&self, docker: &Docker, reference: &str) -> Result<Lookup, ImageError> {
-        let reference = Reference::parse(reference)?;
+    pub(crate) fn look_up(
+        &self,
+        docker: &Docker,
+        reference: &str,
+    ) -> Result<DockerLookup, ImageError> {
+        let reference = CheckedImageRef::parse(reference)?;
         // An image that Docker saves by its digest has no name, and its registry has it anyway.
         if reference.digest.is_some() {
-            return Ok(Lookup::Absent);
+            return Ok(DockerLookup::Absent);
         }
 
         let name = reference.to_string();
@@ -231,24 +235,24 @@ impl Store {
                 ));
             }
             Err(DockerCommandError::Failed(message)) if Docker::lacks_image(&message) => {
-                return Ok(Lookup::Absent);
+                return Ok(DockerLookup::Absent);
             }
             Err(DockerCommandError::Failed(message)) if !is_from_daemon(&message) => {
-                return Ok(Lookup::Unreachable(message));
+                return Ok(DockerLookup::Unreachable(message));
             }
             Err(error) => return Err(docker_error(&name, error.into_message())),
         };
         if Docker::describes_stand_in(&name, &description) {
-            return Ok(Lookup::Absent);
+            return Ok(DockerLookup::Absent);
         }
 
         let Some(id) = image_id(&description) else {
             return Err(docker_error(&name, "its description has no id".to_owned()));
         };
         let record_file = self.record_file(&name);
-        let cached = self.record(&record_file);
+        let cached = self.read_record(&record_file);
         if cached.is_some_and(|record| record.is_saved && record.digest == id) {
-            return Ok(Lookup::Taken);
+            return Ok(DockerLookup::Taken);
         }
         self.copy_from_docker(docker, &name, id, &record_file)
     }
@@ -260,14 +264,14 @@ impl Store {
         name: &str,
         id: Digest,
         record_file: &Path,
-    ) -> Result<Lookup, ImageError> {
+    ) -> Result<DockerLookup, ImageError> {
         let store = self.clone();
         let output = docker
             .run("save", name, SAVE_TIMEOUT, move |archive| store.load(archive))
             .map_err(|error| docker_error(name, error.into_message()))?;
         let loaded_names = match (output.value, output.error_message) {
             (Err(error @ ImageError::Platform { .. }), _) => {
-                return Ok(Lookup::Foreign(error.to_string()));
+                return Ok(DockerLookup::Foreign(error.to_string()));
             }
             // Docker's message says why the archive is incomplete.
             (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => {
@@ -277,16 +281,16 @@ impl Store {
         };
 
         let was_loaded = loaded_names.iter().any(|loaded| loaded == name);
-        let record = match self.record(record_file) {
+        let record = match self.read_record(record_file) {
             Some(record) if was_loaded => record,
             _ => return Err(docker_error(name, "its archive does not name it".to_owned())),
         };
 
         // Loading has recorded the digest of the configuration. With the containerd image store,
         // Docker's id is the digest of an index instead.
-        self.write_record(record_file, &Record { digest: id, ..record })
-            .map_err(|cause| ImageError::writing(&name, &self.directory, cause))?;
-        Ok(Lookup::Taken)
+        self.write_record(record_file, &ImageRecord { digest: id, ..record })
+            .map_err(|cause| ImageError::from_cache_io(&name, &self.directory, cause))?;
+        Ok(DockerLookup::Taken)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{
     ImageError,
     manifest::Descriptor,
-    registry::{PAUSES, Registry},
+    registry::{RECONNECT_PAUSES, Registry},
 };
 use crate::base::wait;
 use std::io::{self, Read};
@@ -33,7 +33,7 @@ impl<'a> Download<'a> {
         // A registry that ignores the range sends the blob from its start.
         let mut already_received = body.by_ref().take(self.received - response.offset);
         io::copy(&mut already_received, &mut io::sink())
-            .map_err(|error| self.registry.connection.interruption(&error))?;
+            .map_err(|error| self.registry.connection.io_error(&error))?;
         Ok(body)
     }
 
@@ -50,7 +50,7 @@ impl<'a> Download<'a> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // Only the end of the response is missing. The digest shows if the blob is intact.
                 Err(_) if self.received >= self.blob.size => break 0,
-                Err(error) => return Err(self.registry.connection.interruption(&error)),
+                Err(error) => return Err(self.registry.connection.io_error(&error)),
             }
         };
 
@@ -79,7 +79,7 @@ impl Read for Download<'_> {
     /// up.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut attempt = self.read_once(buffer);
-        for pause in PAUSES {
+        for pause in RECONNECT_PAUSES {
             if !self.may_resume(&attempt) {
                 break;
             }
@@ -102,20 +102,21 @@ mod tests {
     use crate::targets::image_store::{
         Registries,
         digest::Digest,
-        fake::{Fake, Request},
-        login::Login,
-        reference::Reference,
+        fake::{FakeRegistry, RecordedRequest},
+        login::RegistryLogin,
+        reference::CheckedImageRef,
     };
     use rstest::rstest;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     const CONTENT: &[u8] = b"0123456789";
 
-    fn download(fake: &Fake) -> io::Result<Vec<u8>> {
-        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
-        let registry = Registry::new(&Registries::default(), &reference, Login::default()).unwrap();
+    fn download(fake: &FakeRegistry) -> io::Result<Vec<u8>> {
+        let reference = CheckedImageRef::parse(&format!("{}/x:1", fake.host)).unwrap();
+        let registry =
+            Registry::new(&Registries::default(), &reference, RegistryLogin::default()).unwrap();
         let blob = serde_json::from_value(
-            serde_json::json!({ "digest": Digest::of(CONTENT), "size": CONTENT.len() }),
+            serde_json::json!({ "digest": Digest::from_content(CONTENT), "size": CONTENT.len() }),
         )
         .unwrap();
         let mut content = Vec::new();
@@ -123,7 +124,7 @@ mod tests {
         Ok(content)
     }
 
-    fn offset(request: &Request) -> usize {
+    fn offset(request: &RecordedRequest) -> usize {
         request.headers.get("range").map_or(0, |range| {
             range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap()
         })
@@ -133,8 +134,8 @@ mod tests {
     fn a_download_that_makes_progress_is_resumed_however_often_it_breaks(
         #[values(1, 4, 9)] piece: usize,
     ) {
-        let fake = Fake::start();
-        fake.answers(move |request| {
+        let fake = FakeRegistry::start();
+        fake.respond_with(move |request| {
             let rest = &CONTENT[offset(request)..];
             Some((
                 206,
@@ -144,15 +145,15 @@ mod tests {
         });
         assert_eq!(download(&fake).unwrap(), CONTENT);
         assert_eq!(
-            Vec::from_iter(fake.asked().iter().map(offset)),
+            Vec::from_iter(fake.take_requests().iter().map(offset)),
             Vec::from_iter((0..CONTENT.len()).step_by(piece))
         );
     }
 
     #[test]
     fn a_registry_that_ignores_the_range_sends_all_again() {
-        let (fake, requests) = (Fake::start(), AtomicUsize::new(0));
-        fake.answers(move |_| {
+        let (fake, requests) = (FakeRegistry::start(), AtomicUsize::new(0));
+        fake.respond_with(move |_| {
             let length =
                 if requests.fetch_add(1, Ordering::Relaxed) == 0 { 5 } else { CONTENT.len() };
             Some((
@@ -166,12 +167,12 @@ mod tests {
 
     #[test]
     fn a_download_without_progress_is_given_up() {
-        let fake = Fake::start();
-        fake.answers(|_| {
+        let fake = FakeRegistry::start();
+        fake.respond_with(|_| {
             Some((200, vec![("Content-Length", CONTENT.len().to_string())], CONTENT[..5].to_vec()))
         });
         let error = download(&fake).unwrap_err().downcast::<ImageError>().unwrap();
         assert!(matches!(error, ImageError::Interrupted { .. }), "{error}");
-        assert_eq!(fake.lines().len(), 1 + PAUSES.len());
+        assert_eq!(fake.take_request_lines().len(), 1 + RECONNECT_PAUSES.len());
     }
 }

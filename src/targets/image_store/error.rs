@@ -242,7 +242,7 @@ pub enum ImageError {
 
 impl ImageError {
     /// Converts an I/O error in the cache: to `Full` if space ran out, and otherwise to `Cache`.
-    pub(super) fn writing(reference: &impl ToString, cache: &Path, cause: io::Error) -> Self {
+    pub(super) fn from_cache_io(reference: &impl ToString, cache: &Path, cause: io::Error) -> Self {
         match cause.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 Self::Full { reference: reference.to_string(), directory: cache.to_owned() }

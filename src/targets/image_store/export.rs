@@ -2,15 +2,15 @@
 //! load`. Nothing is unpacked, so this also works on macOS.
 
 use super::{
-    ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest, reference::Reference,
-    store::Record,
+    ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest,
+    reference::CheckedImageRef, store::ImageRecord,
 };
 use std::{io, iter, path::PathBuf};
 
 /// An image whose blobs are in the cache and intact.
-pub(crate) struct Downloaded {
+pub(crate) struct DownloadedImage {
     store: Store,
-    record: Record,
+    record: ImageRecord,
     manifest: Manifest,
     /// Keeps other processes from removing the image.
     _lock: lock::Lock,
@@ -24,9 +24,9 @@ impl Store {
         policy: Pull,
         registries: &Registries,
         progress: &dyn Fn(Progress),
-    ) -> Result<Downloaded, ImageError> {
-        let reference = Reference::parse(reference)?;
-        let cache_error = |cause| ImageError::writing(&reference, &self.directory, cause);
+    ) -> Result<DownloadedImage, ImageError> {
+        let reference = CheckedImageRef::parse(reference)?;
+        let cache_error = |cause| ImageError::from_cache_io(&reference, &self.directory, cause);
         self.remove_leftovers().map_err(cache_error)?;
         let lock = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
@@ -34,16 +34,17 @@ impl Store {
         for _ in 0..2 {
             let record = self.resolve(&reference, policy, registries, progress)?.record;
             let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
-            let are_layers_intact = self.blobs().check(&manifest.layers).map_err(cache_error)?;
+            let are_layers_intact =
+                self.blobs().verify_or_remove(&manifest.layers).map_err(cache_error)?;
             if are_layers_intact {
-                return Ok(Downloaded { store: self.clone(), record, manifest, _lock: lock });
+                return Ok(DownloadedImage { store: self.clone(), record, manifest, _lock: lock });
             }
         }
         Err(cache_error(io::Error::other("its files change after they are written")))
     }
 }
 
-impl Downloaded {
+impl DownloadedImage {
     /// Returns the paths of the image's configuration and then of its layers.
     fn blob_paths(&self) -> impl Iterator<Item = PathBuf> {
         iter::once(&self.manifest.config)
@@ -114,7 +115,8 @@ mod tests {
     fn in_docker_an_image_of_a_mirror_is_loaded_under_its_own_name() {
         let (registry, folder) = (Registry::start(false), tempfile::tempdir().unwrap());
         let layer = layer(&[("file", tar::EntryType::Regular, "text")]);
-        let rootfs = serde_json::json!({ "type": "layers", "diff_ids": [Digest::of(&layer)] });
+        let rootfs =
+            serde_json::json!({ "type": "layers", "diff_ids": [Digest::from_content(&layer)] });
         registry.push(
             "shop/mirrored",
             "1",

@@ -14,7 +14,7 @@ use tar::{Builder, EntryType, Header};
 
 /// A request that the fake registry has received.
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(super) struct RecordedRequest {
     /// The method and the path: `GET /v2/…`.
     pub(super) line: String,
     /// The headers, by their names in lower case.
@@ -23,28 +23,28 @@ pub(super) struct Request {
 
 /// A response: the status, the headers and the body. With a header named `Silence`, the connection
 /// stays open after the body.
-pub(super) type Answer = (u16, Vec<(&'static str, String)>, Vec<u8>);
+pub(super) type FakeResponse = (u16, Vec<(&'static str, String)>, Vec<u8>);
 
 /// Returns a response for a request, or `None` to let the registry respond as usual.
-type ResponseRule = Box<dyn Fn(&Request) -> Option<Answer> + Send>;
+type ResponseRule = Box<dyn Fn(&RecordedRequest) -> Option<FakeResponse> + Send>;
 
 #[derive(Default)]
 struct FakeRegistryState {
     /// The bodies to serve, by path.
     contents: BTreeMap<String, Vec<u8>>,
     rule: Option<ResponseRule>,
-    requests: Vec<Request>,
+    requests: Vec<RecordedRequest>,
 }
 
 /// A handle to a fake registry. The registry runs until the test process exits.
 #[derive(Clone)]
-pub(super) struct Fake {
+pub(super) struct FakeRegistry {
     /// `127.0.0.1:PORT`.
     pub(super) host: String,
     state: Arc<Mutex<FakeRegistryState>>,
 }
 
-impl Fake {
+impl FakeRegistry {
     pub(super) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let fake = Self { host: listener.local_addr().unwrap().to_string(), state: Arc::default() };
@@ -57,7 +57,7 @@ impl Fake {
     pub(super) fn push(&self, name: &str, tag: &str, layers: &[Vec<u8>]) -> Digest {
         let config = json!({
             "os": "linux",
-            "architecture": Platform::here().architecture,
+            "architecture": Platform::host().architecture,
             "config": { "User": "7", "Cmd": [tag] }
         });
         let config = self.push_blob(name, config.to_string().as_bytes());
@@ -67,7 +67,7 @@ impl Fake {
 
     /// Serves a blob in the repository `name`. Returns its descriptor.
     fn push_blob(&self, name: &str, content: &[u8]) -> Value {
-        let digest = Digest::of(content);
+        let digest = Digest::from_content(content);
         self.serve(&format!("/v2/{name}/blobs/{digest}"), content);
         json!({ "digest": digest, "size": content.len() })
     }
@@ -75,7 +75,7 @@ impl Fake {
     /// Serves a manifest or an index under its tag and its digest. Returns the digest.
     pub(super) fn push_manifest(&self, name: &str, tag: &str, manifest: &Value) -> Digest {
         let text = manifest.to_string();
-        let digest = Digest::of(text.as_bytes());
+        let digest = Digest::from_content(text.as_bytes());
         for version in [tag, &digest.to_string()] {
             self.serve(&format!("/v2/{name}/manifests/{version}"), text.as_bytes());
         }
@@ -87,18 +87,21 @@ impl Fake {
     }
 
     /// Sets a rule whose responses take precedence over the served content.
-    pub(super) fn answers(&self, rule: impl Fn(&Request) -> Option<Answer> + Send + 'static) {
+    pub(super) fn respond_with(
+        &self,
+        rule: impl Fn(&RecordedRequest) -> Option<FakeResponse> + Send + 'static,
+    ) {
         self.state().rule = Some(Box::new(rule));
     }
 
     /// Returns the recorded requests, and forgets them.
-    pub(super) fn asked(&self) -> Vec<Request> {
+    pub(super) fn take_requests(&self) -> Vec<RecordedRequest> {
         std::mem::take(&mut self.state().requests)
     }
 
     /// Returns the method and path of each recorded request, and forgets the requests.
-    pub(super) fn lines(&self) -> Vec<String> {
-        self.asked().into_iter().map(|request| request.line).collect()
+    pub(super) fn take_request_lines(&self) -> Vec<String> {
+        self.take_requests().into_iter().map(|request| request.line).collect()
     }
 
     fn state(&self) -> MutexGuard<'_, FakeRegistryState> {
@@ -137,7 +140,7 @@ impl Fake {
         }
     }
 
-    fn record_and_respond(&self, request: &Request, path: &str) -> Answer {
+    fn record_and_respond(&self, request: &RecordedRequest, path: &str) -> FakeResponse {
         let mut state = self.state();
         state.requests.push(request.clone());
 
@@ -147,13 +150,13 @@ impl Fake {
             return response;
         }
         let Some(content) = state.contents.get(path) else { return (404, Vec::new(), Vec::new()) };
-        let headers = vec![("Docker-Content-Digest", Digest::of(content).to_string())];
+        let headers = vec![("Docker-Content-Digest", Digest::from_content(content).to_string())];
         (200, headers, content.clone())
     }
 }
 
 /// Reads the request line and the headers. A body is ignored.
-fn read_request(stream: &TcpStream) -> Request {
+fn read_request(stream: &TcpStream) -> RecordedRequest {
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     let first_line = lines.next().unwrap_or_default();
     let line = first_line.strip_suffix(" HTTP/1.1").unwrap_or(&first_line).to_owned();
@@ -164,7 +167,7 @@ fn read_request(stream: &TcpStream) -> Request {
             headers.insert(name.to_lowercase(), value.to_owned());
         }
     }
-    Request { line, headers }
+    RecordedRequest { line, headers }
 }
 
 /// Builds a layer. Each entry has a path, a type, and the file's content or the link's target.

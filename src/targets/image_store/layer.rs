@@ -1,12 +1,12 @@
 //! Unpacks one layer of an image: reads its tar archive, checks it against size limits, and passes
-//! each entry to a [`Tree`], which writes the files.
+//! each entry to a [`TreeWriter`], which writes the files.
 //!
 //! Extended attributes are left out. An overlay file system uses some of them for its own state,
 //! and a hostile image could set those.
 
 use super::{
     compression::decompressed,
-    tree::{Attributes, Tree},
+    tree::{Attributes, TreeWriter},
 };
 use std::{
     borrow::Cow,
@@ -33,27 +33,27 @@ const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
 /// Limits for an unpacked image. The defaults are far more than an image needs, and less than it
 /// takes to fill a machine.
 #[derive(Clone, Debug)]
-pub(super) struct Limits {
+pub(super) struct UnpackLimits {
     /// The number of entries in all layers.
     pub(super) entries: u64,
     /// The size of all layers.
     pub(super) bytes: u64,
     /// The size of one file.
-    pub(super) file: u64,
+    pub(super) bytes_per_file: u64,
 }
 
-impl Default for Limits {
+impl Default for UnpackLimits {
     fn default() -> Self {
-        Self { entries: 1_000_000, bytes: 20 << 30, file: 8 << 30 }
+        Self { entries: 1_000_000, bytes: 20 << 30, bytes_per_file: 8 << 30 }
     }
 }
 
-impl Limits {
+impl UnpackLimits {
     /// Subtracts one entry of this size. `name` is for the error message.
     fn consume(&mut self, name: &str, size: u64) -> io::Result<()> {
         self.entries = self.entries.checked_sub(1).ok_or_else(|| too_many("entries"))?;
         self.bytes = self.bytes.checked_sub(size).ok_or_else(|| too_many("bytes"))?;
-        if size > self.file {
+        if size > self.bytes_per_file {
             return Err(too_many(&format!("bytes in {name}")));
         }
         Ok(())
@@ -64,8 +64,8 @@ impl Limits {
 /// `remaining`.
 pub(super) fn unpack(
     layer: impl BufRead,
-    tree: &mut Tree,
-    remaining: &mut Limits,
+    tree: &mut TreeWriter,
+    remaining: &mut UnpackLimits,
 ) -> io::Result<()> {
     tree.next_layer();
     let allowance = Cell::new(0);
@@ -89,7 +89,7 @@ pub(super) fn unpack(
     }
 }
 
-fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
+fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut TreeWriter) -> io::Result<()> {
     let path = relative_path(&entry.path_bytes())?;
     let name = path.file_name().unwrap_or_default().as_bytes();
     if name == OPAQUE_WHITEOUT {
@@ -107,20 +107,22 @@ fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<
     let attributes = read_attributes(entry.header())?;
     let entry_type = entry.header().entry_type();
     match entry_type {
-        EntryType::Directory => tree.folder(&path, attributes),
+        EntryType::Directory => tree.add_folder(&path, attributes),
         // The oldest archives mark a folder only by a trailing slash.
-        EntryType::Regular if entry.path_bytes().ends_with(b"/") => tree.folder(&path, attributes),
+        EntryType::Regular if entry.path_bytes().ends_with(b"/") => {
+            tree.add_folder(&path, attributes)
+        }
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            tree.file(&path, attributes, entry)?;
+            tree.add_file(&path, attributes, entry)?;
             Ok(())
         }
         EntryType::Symlink => {
             let target = link_target(entry)?;
-            tree.link(&path, Path::new(OsStr::from_bytes(&target)), attributes)
+            tree.add_symlink(&path, Path::new(OsStr::from_bytes(&target)), attributes)
         }
         EntryType::Link => {
             let target = relative_path(&link_target(entry)?)?;
-            tree.hard_link(&path, &target)
+            tree.add_hard_link(&path, &target)
         }
         // A container gets its own devices and pipes. The remaining types are not files.
         _ => Ok(()),
@@ -205,8 +207,8 @@ mod tests {
 
     type Entries<'a> = &'a [(&'a str, EntryType, &'a str)];
 
-    fn limits() -> Limits {
-        Limits { entries: 100, bytes: 1000, file: 500 }
+    fn limits() -> UnpackLimits {
+        UnpackLimits { entries: 100, bytes: 1000, bytes_per_file: 500 }
     }
 
     /// Every path beneath `folder`, with the content or the target.
@@ -236,7 +238,7 @@ mod tests {
         let root = around.path().join("root");
         fs::create_dir(&root).unwrap();
         fs::write(around.path().join("secret"), "of this machine").unwrap();
-        let (mut tree, mut left) = (Tree::new(&root).unwrap(), limits());
+        let (mut tree, mut left) = (TreeWriter::new(&root).unwrap(), limits());
         let result = layers
             .iter()
             .try_for_each(|entries| unpack(&layer(entries)[..], &mut tree, &mut left))
@@ -389,7 +391,7 @@ mod tests {
     fn a_last_block_may_be_short() {
         let whole = layer(&[("x", Regular, "text")]);
         let root = TempDir::new().unwrap();
-        unpack(&whole[..516], &mut Tree::new(root.path()).unwrap(), &mut limits()).unwrap();
+        unpack(&whole[..516], &mut TreeWriter::new(root.path()).unwrap(), &mut limits()).unwrap();
         assert_eq!(fs::read_to_string(root.path().join("x")).unwrap(), "text");
     }
 }

@@ -3,9 +3,9 @@
 
 use super::{
     ImageError,
-    connection::{Connection, Method},
-    redirects::follow,
-    registries::{Endpoint, is_loopback},
+    connection::{Method, RegistryConnection},
+    redirects::follow_redirects,
+    registries::{RepositoryEndpoint, is_loopback},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use docker_credential::{
@@ -19,14 +19,14 @@ const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
 /// The authentication that a registry asks for. The variants are in rising order of preference: a
 /// token is used if the registry accepts both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Challenge {
+pub(super) enum AuthChallenge {
     /// A user name and a password.
     Basic,
     /// A token for `service` and `scope`, from the token service at the URL `realm`.
     Bearer { realm: String, service: Option<String>, scope: Option<String> },
 }
 
-impl Challenge {
+impl AuthChallenge {
     /// Parses a `WWW-Authenticate` header. `None` if it is malformed or has another scheme.
     pub(super) fn parse(header: &str) -> Option<Self> {
         let header = header.trim();
@@ -65,31 +65,31 @@ impl Challenge {
 
 /// The state of the login to one registry.
 #[derive(Default)]
-pub(super) struct Login {
+pub(super) struct RegistryLogin {
     /// Whether the user's files were already searched for a credential.
     searched: bool,
     credential: Option<DockerCredential>,
     authorization: Option<String>,
 }
 
-impl Login {
+impl RegistryLogin {
     /// Returns the `Authorization` header for each request, once the registry has asked for one.
     pub(super) fn authorization(&self) -> Option<&str> {
         self.authorization.as_deref()
     }
 
     /// Whether a credential of the user was found. Always `false` before the first challenge.
-    pub(super) fn is_known(&self) -> bool {
+    pub(super) fn has_credential(&self) -> bool {
         self.credential.is_some()
     }
 
     /// Obtains the `Authorization` header that `challenge` asks for. The user's credential is
     /// looked up only now, because most images need none.
-    pub(super) fn answer(
+    pub(super) fn answer_challenge(
         &mut self,
-        connection: &Connection,
-        endpoint: &Endpoint,
-        challenge: &Challenge,
+        connection: &RegistryConnection,
+        endpoint: &RepositoryEndpoint,
+        challenge: &AuthChallenge,
     ) -> Result<(), ImageError> {
         if !self.searched {
             self.credential = find_credential(&connection.host)?;
@@ -97,8 +97,8 @@ impl Login {
         }
 
         self.authorization = match challenge {
-            Challenge::Basic => self.basic_authorization(),
-            Challenge::Bearer { realm, service, scope } => {
+            AuthChallenge::Basic => self.basic_authorization(),
+            AuthChallenge::Bearer { realm, service, scope } => {
                 let mut query = Vec::new();
                 if let Some(service) = service {
                     query.push(("service", service.as_str()));
@@ -125,8 +125,8 @@ impl Login {
     /// Requests a token from the service at `realm`, and returns the `Authorization` header for it.
     fn bearer_authorization(
         &self,
-        connection: &Connection,
-        endpoint: &Endpoint,
+        connection: &RegistryConnection,
+        endpoint: &RepositoryEndpoint,
         realm: &str,
         query: &[(&str, &str)],
     ) -> Result<String, ImageError> {
@@ -135,8 +135,8 @@ impl Login {
         let realm_origin = format!("{scheme}://{host}");
         let may_get_login =
             scheme == "https" || is_loopback(host) || endpoint.origin == realm_origin;
-        if self.is_known() && !may_get_login {
-            return Err(connection.unreachable("it wants the login sent without encryption"));
+        if self.has_credential() && !may_get_login {
+            return Err(connection.unreachable_error("it wants the login sent without encryption"));
         }
 
         let response = match &self.credential {
@@ -146,7 +146,7 @@ impl Login {
             _ => self.request_token(connection, realm, &realm_origin, query)?,
         };
         if !response.status().is_success() {
-            return Err(connection.refusal(response, self.is_known()));
+            return Err(connection.status_error(response, self.has_credential()));
         }
 
         let token = read_token(connection, response)?;
@@ -157,7 +157,7 @@ impl Login {
     /// a redirect leaves `realm_origin`.
     fn request_token(
         &self,
-        connection: &Connection,
+        connection: &RegistryConnection,
         realm: &str,
         realm_origin: &str,
         query: &[(&str, &str)],
@@ -168,7 +168,8 @@ impl Login {
         let basic = self.basic_authorization();
         let authorization_for =
             |url: &str| if has_origin(url, realm_origin) { basic.as_deref() } else { None };
-        let last = follow(connection, Method::Get, &url, "application/json", authorization_for)?;
+        let last =
+            follow_redirects(connection, Method::Get, &url, "application/json", authorization_for)?;
         Ok(last.response)
     }
 }
@@ -179,7 +180,7 @@ fn has_origin(url: &str, origin: &str) -> bool {
 
 /// Requests a token in exchange for the user's identity token, which is an OAuth refresh token.
 fn exchange_identity_token(
-    connection: &Connection,
+    connection: &RegistryConnection,
     realm: &str,
     query: &[(&str, &str)],
     identity_token: &str,
@@ -192,7 +193,10 @@ fn exchange_identity_token(
 }
 
 /// Reads the token from a successful response of the token service.
-fn read_token(connection: &Connection, mut response: Response<Body>) -> Result<String, ImageError> {
+fn read_token(
+    connection: &RegistryConnection,
+    mut response: Response<Body>,
+) -> Result<String, ImageError> {
     // Some services send both fields.
     #[derive(Default, Deserialize)]
     struct TokenBody {
@@ -205,9 +209,11 @@ fn read_token(connection: &Connection, mut response: Response<Body>) -> Result<S
         .with_config()
         .limit(MAX_TOKEN_RESPONSE_BYTES)
         .read_to_string()
-        .map_err(|error| connection.interruption(&error.into_io()))?;
+        .map_err(|error| connection.io_error(&error.into_io()))?;
     let body: TokenBody = serde_json::from_str(&text).unwrap_or_default();
-    body.token.or(body.access_token).ok_or_else(|| connection.unreachable("it gives no token"))
+    body.token
+        .or(body.access_token)
+        .ok_or_else(|| connection.unreachable_error("it gives no token"))
 }
 
 /// Encodes names and values for the query of a URL, or for a form.
@@ -254,22 +260,22 @@ fn find_credential(host: &str) -> Result<Option<DockerCredential>, ImageError> {
 mod tests {
     use super::*;
     use crate::targets::image_store::{
-        fake::{Answer, Fake, Request},
-        reference::Reference,
+        fake::{FakeRegistry, FakeResponse, RecordedRequest},
+        reference::CheckedImageRef,
         registries::Registries,
         registry::Registry,
     };
 
-    fn login(credential: Option<DockerCredential>) -> Login {
-        Login { searched: true, credential, authorization: None }
+    fn login(credential: Option<DockerCredential>) -> RegistryLogin {
+        RegistryLogin { searched: true, credential, authorization: None }
     }
 
     fn password() -> Option<DockerCredential> {
         Some(DockerCredential::UsernamePassword("me".into(), "secret".into()))
     }
 
-    fn registry(fake: &Fake, credential: Option<DockerCredential>) -> Registry {
-        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
+    fn registry(fake: &FakeRegistry, credential: Option<DockerCredential>) -> Registry {
+        let reference = CheckedImageRef::parse(&format!("{}/x:1", fake.host)).unwrap();
         Registry::new(&Registries::default(), &reference, login(credential)).unwrap()
     }
 
@@ -277,7 +283,7 @@ mod tests {
     fn wants(
         authorization: &'static str,
         challenge: String,
-    ) -> impl Fn(&Request) -> Option<Answer> {
+    ) -> impl Fn(&RecordedRequest) -> Option<FakeResponse> {
         move |request| {
             let known =
                 request.headers.get("authorization").is_some_and(|sent| sent == authorization);
@@ -291,17 +297,21 @@ mod tests {
         let header = r#"Bearer realm="https://auth.example/token",service="registry",scope="repository:x:pull,push""#;
         let (service, scope) = (Some("registry".into()), Some("repository:x:pull,push".into()));
         assert_eq!(
-            Challenge::parse(header),
-            Some(Challenge::Bearer { realm: "https://auth.example/token".into(), service, scope })
+            AuthChallenge::parse(header),
+            Some(AuthChallenge::Bearer {
+                realm: "https://auth.example/token".into(),
+                service,
+                scope
+            })
         );
-        assert_eq!(Challenge::parse("BASIC realm=\"x\""), Some(Challenge::Basic));
-        assert_eq!(Challenge::parse("Negotiate"), None);
+        assert_eq!(AuthChallenge::parse("BASIC realm=\"x\""), Some(AuthChallenge::Basic));
+        assert_eq!(AuthChallenge::parse("Negotiate"), None);
     }
 
     #[test]
     fn a_token_is_asked_for_with_a_login_or_without() {
         for (credential, sent) in [(None, None), (password(), Some("Basic bWU6c2VjcmV0"))] {
-            let fake = Fake::start();
+            let fake = FakeRegistry::start();
             fake.push("x", "1", &[]);
             fake.serve(
                 "/token?service=a%20b&scope=repository%3Ax%3Apull",
@@ -311,9 +321,9 @@ mod tests {
                 r#"Bearer realm="http://{}/token",service="a b",scope="repository:x:pull""#,
                 fake.host
             );
-            fake.answers(wants("Bearer t1", challenge));
+            fake.respond_with(wants("Bearer t1", challenge));
             registry(&fake, credential).manifest("1").unwrap();
-            let asked = fake.asked();
+            let asked = fake.take_requests();
             let lines: Vec<_> =
                 asked.iter().map(|request| request.line.split('?').next().unwrap()).collect();
             assert_eq!(lines, ["GET /v2/x/manifests/1", "GET /token", "GET /v2/x/manifests/1"]);
@@ -323,11 +333,11 @@ mod tests {
 
     #[test]
     fn an_identity_token_is_exchanged_by_a_form() {
-        let fake = Fake::start();
+        let fake = FakeRegistry::start();
         fake.push("x", "1", &[]);
         let challenge = format!(r#"Bearer realm="http://{}/token",service="s""#, fake.host);
         let wanted = wants("Bearer t2", challenge);
-        fake.answers(move |request| {
+        fake.respond_with(move |request| {
             let exchanged = request.line == "POST /token";
             exchanged
                 .then(|| (200, Vec::new(), br#"{"access_token":"t2"}"#.to_vec()))
@@ -340,14 +350,14 @@ mod tests {
 
     #[test]
     fn a_password_is_sent_only_when_asked_for_and_never_to_where_a_redirect_leads() {
-        let (fake, storage) = (Fake::start(), Fake::start());
-        let blob = crate::targets::image_store::digest::Digest::of(b"content");
+        let (fake, storage) = (FakeRegistry::start(), FakeRegistry::start());
+        let blob = crate::targets::image_store::digest::Digest::from_content(b"content");
         storage.serve("/signed", b"content");
         let (place, wanted) = (
             format!("http://{}/signed", storage.host),
             wants("Basic bWU6c2VjcmV0", "Basic realm=\"x\"".into()),
         );
-        fake.answers(move |request| {
+        fake.respond_with(move |request| {
             wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new())))
         });
         assert_eq!(
@@ -355,18 +365,18 @@ mod tests {
             "content"
         );
         let sent: Vec<_> = fake
-            .asked()
+            .take_requests()
             .iter()
             .map(|request| request.headers.contains_key("authorization"))
             .collect();
         assert_eq!(sent, [false, true]);
-        assert!(!storage.asked()[0].headers.contains_key("authorization"));
+        assert!(!storage.take_requests()[0].headers.contains_key("authorization"));
     }
 
     #[test]
     fn a_refused_login_is_reported_without_the_password() {
-        let fake = Fake::start();
-        fake.answers(wants("another", "Basic realm=\"x\"".into()));
+        let fake = FakeRegistry::start();
+        fake.respond_with(wants("another", "Basic realm=\"x\"".into()));
         let message =
             |credential| registry(&fake, credential).manifest("1").unwrap_err().to_string();
         let (host, rest) = (&fake.host, "or check the image's name");

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use std::{env::consts, fmt};
 
 /// The media types that we understand, as the value of an `Accept` header.
-pub(super) const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, \
+pub(super) const ACCEPTED_MEDIA_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
                                    application/vnd.docker.distribution.manifest.list.v2+json, \
                                    application/vnd.oci.image.manifest.v1+json, \
                                    application/vnd.docker.distribution.manifest.v2+json";
@@ -46,14 +46,14 @@ pub(super) struct Manifest {
 
 /// The document that a registry sends for a tag or a digest.
 #[derive(Debug)]
-pub(super) enum Document {
+pub(super) enum ManifestOrIndex {
     /// The same image for several platforms.
     Index(Vec<Descriptor>),
     /// One image.
     Image(Manifest),
 }
 
-impl Document {
+impl ManifestOrIndex {
     /// Parses an index or a manifest. The error is a reason for the user.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         /// The fields of any kind of document. Those that are present show which kind it is.
@@ -96,7 +96,7 @@ fn is_image_config(media_type: &str) -> bool {
 
 impl Platform {
     /// Returns the platform of this machine, with the names that registries use.
-    pub(super) fn here() -> Self {
+    pub(super) fn host() -> Self {
         let (architecture, variant) = match consts::ARCH {
             "x86_64" => ("amd64", None),
             "x86" => ("386", None),
@@ -148,7 +148,7 @@ impl fmt::Display for Platform {
 
 /// Returns the entry of an index that fits `machine` best. If none runs there, the error lists the
 /// platforms that the index has.
-pub(super) fn choose<'a>(
+pub(super) fn choose_image<'a>(
     images: &'a [Descriptor],
     machine: &Platform,
 ) -> Result<&'a Descriptor, Vec<String>> {
@@ -194,7 +194,7 @@ mod tests {
             };
             Descriptor {
                 media_type: String::new(),
-                digest: Digest::of(text.as_bytes()),
+                digest: Digest::from_content(text.as_bytes()),
                 size: 0,
                 platform: Some(platform),
             }
@@ -217,7 +217,7 @@ mod tests {
         let machine = images(&[machine]).remove(0).platform.unwrap();
         let images = images(there);
         assert_eq!(
-            choose(&images, &machine)
+            choose_image(&images, &machine)
                 .ok()
                 .map(|image| image.platform.as_ref().unwrap().to_string())
                 .as_deref(),
@@ -229,18 +229,18 @@ mod tests {
     fn platforms_that_there_are_do_not_include_attestations() {
         let machine = Platform { os: "linux".into(), architecture: "amd64".into(), variant: None };
         assert_eq!(
-            choose(&images(&["linux/arm64/v8", "unknown/unknown"]), &machine),
+            choose_image(&images(&["linux/arm64/v8", "unknown/unknown"]), &machine),
             Err(vec!["linux/arm64/v8".to_owned()])
         );
     }
 
     #[test]
     fn what_is_no_image_is_refused_with_what_it_is() {
-        let reason = |text: &str| Document::parse(text.as_bytes()).unwrap_err();
+        let reason = |text: &str| ManifestOrIndex::parse(text.as_bytes()).unwrap_err();
         assert!(reason(r#"{"schemaVersion":1,"fsLayers":[]}"#).contains("schema 1"));
         let chart = format!(
             r#"{{"layers":[],"config":{{"mediaType":"application/vnd.cncf.helm.config.v1+json","digest":"{}","size":1}}}}"#,
-            Digest::of(b"")
+            Digest::from_content(b"")
         );
         assert!(reason(&chart).contains("holds application/vnd.cncf.helm.config.v1+json"));
         assert!(reason("<html>").contains("cannot be read"));

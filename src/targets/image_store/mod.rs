@@ -41,11 +41,11 @@ mod upkeep;
 pub use account::{Account, AccountError, account};
 pub use config::Config;
 pub(crate) use connection::machine_certificates;
-pub(crate) use docker::Lookup;
+pub(crate) use docker::DockerLookup;
 pub use docker::{Docker, STANDS_FOR};
 pub use error::ImageError;
 #[cfg(any(feature = "docker", feature = "kube"))]
-pub(crate) use export::Downloaded;
+pub(crate) use export::DownloadedImage;
 pub use pull::{Progress, Stage};
 pub use registries::Registries;
 pub use store::{Image, Pull, Store};

@@ -6,7 +6,7 @@ const MAX_SUGGESTIONS: usize = 3;
 
 /// Returns those of `tags` that share the longest prefix with `wanted`, the best match first.
 /// `latest` is a candidate even without a common prefix.
-pub(super) fn near(wanted: &str, mut tags: Vec<String>) -> Vec<String> {
+pub(super) fn similar_tags(wanted: &str, mut tags: Vec<String>) -> Vec<String> {
     tags.retain(|tag| common_prefix_length(wanted, tag) > 0 || tag == "latest");
     tags.sort_by_cached_key(|tag| {
         (Reverse(common_prefix_length(wanted, tag)), tag.len(), tag.clone())
@@ -30,9 +30,9 @@ mod tests {
         let tags = || {
             ["7", "7.2", "7.2-alpine", "8-alpine", "8", "latest"].map(ToOwned::to_owned).to_vec()
         };
-        assert_eq!(near("8-alpin", tags()), ["8-alpine", "8", "latest"]);
-        assert_eq!(near("7.3", tags()), ["7.2", "7.2-alpine", "7"]);
-        assert_eq!(near("latset", tags()), ["latest"]);
-        assert_eq!(near("x", tags()), ["latest"]);
+        assert_eq!(similar_tags("8-alpin", tags()), ["8-alpine", "8", "latest"]);
+        assert_eq!(similar_tags("7.3", tags()), ["7.2", "7.2-alpine", "7"]);
+        assert_eq!(similar_tags("latset", tags()), ["latest"]);
+        assert_eq!(similar_tags("x", tags()), ["latest"]);
     }
 }

@@ -5,7 +5,7 @@ use ureq::http::Uri;
 
 /// Returns the address of the proxy for `url`, or `None` for a direct connection. `environment`
 /// returns the value of an environment variable.
-pub(super) fn of(url: &str, environment: impl Fn(&str) -> Option<String>) -> Option<String> {
+pub(super) fn for_url(url: &str, environment: impl Fn(&str) -> Option<String>) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let is_https = uri.scheme_str() == Some("https");
     let host = uri.host()?.trim_matches(['[', ']']).to_lowercase();
@@ -78,7 +78,7 @@ mod tests {
             ("ALL_PROXY", "socks5://other"),
             ("NO_PROXY", exceptions),
         ];
-        let found = of(url, |name| {
+        let found = for_url(url, |name| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         });
         found.inspect(|proxy| assert_eq!(proxy, "http://proxy:3128")).is_none()

@@ -3,13 +3,13 @@
 
 use super::{
     ImageError,
-    blobs::{Blobs, Failure},
+    blobs::{BlobError, Blobs},
     config::Config,
     digest::Digest,
     download::Download,
-    login::Login,
-    manifest::{Descriptor, Document, Manifest, Platform, choose},
-    reference::Reference,
+    login::RegistryLogin,
+    manifest::{Descriptor, Manifest, ManifestOrIndex, Platform, choose_image},
+    reference::CheckedImageRef,
     registries::Registries,
     registry::{FetchedManifest, Registry},
 };
@@ -52,14 +52,15 @@ pub(super) struct PulledDigests {
 pub(super) fn pull(
     blobs: &Blobs<'_>,
     registries: &Registries,
-    reference: &Reference,
+    reference: &CheckedImageRef,
     previous: Option<&PulledDigests>,
     progress: &dyn Fn(Progress),
 ) -> Result<PulledDigests, ImageError> {
-    let registry = Registry::new(registries, reference, Login::default())?;
-    let version = reference.version();
+    let registry = Registry::new(registries, reference, RegistryLogin::default())?;
+    let version = reference.digest_or_tag();
     let is_tag = reference.digest.is_none();
-    let suggest_tags = |error| if is_tag { registry.with_tags(error, &version) } else { error };
+    let suggest_tags =
+        |error| if is_tag { registry.with_similar_tags(error, &version) } else { error };
 
     if let Some(previous) = previous
         && registry.digest(&version).map_err(suggest_tags)? == previous.digest
@@ -70,13 +71,13 @@ pub(super) fn pull(
     let top_level = registry.manifest(&version).map_err(suggest_tags)?;
     let digest = top_level.digest.clone();
     let selected = follow_indexes(&registry, reference, top_level)?;
-    let Document::Image(manifest) = parse_document(reference, &selected)? else {
+    let ManifestOrIndex::Image(manifest) = parse_document(reference, &selected)? else {
         let reason = format!("its indexes are nested more than {MAX_INDEX_DEPTH} levels deep");
         return Err(unsupported(reference, reason));
     };
     blobs
-        .keep(&selected.digest, &selected.bytes)
-        .map_err(|cause| ImageError::writing(reference, blobs.cache, cause))?;
+        .insert(&selected.digest, &selected.bytes)
+        .map_err(|cause| ImageError::from_cache_io(reference, blobs.cache, cause))?;
 
     download_blobs(blobs, &registry, reference, &manifest, progress)?;
     Ok(PulledDigests { digest, manifest: selected.digest })
@@ -86,12 +87,12 @@ pub(super) fn pull(
 /// nested too deeply.
 fn follow_indexes(
     registry: &Registry,
-    reference: &Reference,
+    reference: &CheckedImageRef,
     mut current: FetchedManifest,
 ) -> Result<FetchedManifest, ImageError> {
     for _ in 0..MAX_INDEX_DEPTH {
-        let Document::Index(images) = parse_document(reference, &current)? else { break };
-        let chosen = choose(&images, &Platform::here())
+        let ManifestOrIndex::Index(images) = parse_document(reference, &current)? else { break };
+        let chosen = choose_image(&images, &Platform::host())
             .map_err(|available| wrong_platform(reference, available))?;
         current = registry.manifest(&chosen.digest.to_string())?;
     }
@@ -99,17 +100,17 @@ fn follow_indexes(
 }
 
 fn parse_document(
-    reference: &Reference,
+    reference: &CheckedImageRef,
     fetched: &FetchedManifest,
-) -> Result<Document, ImageError> {
-    Document::parse(&fetched.bytes).map_err(|reason| unsupported(reference, reason))
+) -> Result<ManifestOrIndex, ImageError> {
+    ManifestOrIndex::parse(&fetched.bytes).map_err(|reason| unsupported(reference, reason))
 }
 
 /// Downloads the configuration and the layers that the cache lacks.
 fn download_blobs(
     blobs: &Blobs<'_>,
     registry: &Registry,
-    reference: &Reference,
+    reference: &CheckedImageRef,
     manifest: &Manifest,
     progress: &dyn Fn(Progress),
 ) -> Result<(), ImageError> {
@@ -136,49 +137,51 @@ fn download_blobs(
 fn download_blob(
     blobs: &Blobs<'_>,
     registry: &Registry,
-    reference: &Reference,
+    reference: &CheckedImageRef,
     blob: &Descriptor,
     on_bytes: &mut dyn FnMut(u64),
 ) -> Result<(), ImageError> {
     match blobs.fetch(blob, Download::new(registry, blob), on_bytes) {
         Ok(()) => Ok(()),
-        Err(Failure::Received(error)) => match error.downcast::<ImageError>() {
+        Err(BlobError::Read(error)) => match error.downcast::<ImageError>() {
             Ok(image_error) => Err(image_error),
-            Err(io_error) => Err(registry.connection.interruption(&io_error)),
+            Err(io_error) => Err(registry.connection.io_error(&io_error)),
         },
-        Err(Failure::Damaged(reason)) => Err(registry.connection.damaged(reason)),
-        Err(Failure::Written(cause)) => Err(ImageError::writing(reference, blobs.cache, cause)),
+        Err(BlobError::Damaged(reason)) => Err(registry.connection.damaged_error(reason)),
+        Err(BlobError::Write(cause)) => {
+            Err(ImageError::from_cache_io(reference, blobs.cache, cause))
+        }
     }
 }
 
 /// Fails if the downloaded configuration names a platform that this machine cannot run.
 fn check_platform(
     blobs: &Blobs<'_>,
-    reference: &Reference,
+    reference: &CheckedImageRef,
     config: &Descriptor,
 ) -> Result<(), ImageError> {
     let content = fs::read(blobs.path(&config.digest))
-        .map_err(|cause| ImageError::writing(reference, blobs.cache, cause))?;
+        .map_err(|cause| ImageError::from_cache_io(reference, blobs.cache, cause))?;
     let (_, platform) = Config::parse(&content).map_err(|error| {
         unsupported(reference, format!("its configuration cannot be read: {error}"))
     })?;
 
     if let Some(platform) = platform
-        && !Platform::here().can_run(&platform)
+        && !Platform::host().can_run(&platform)
     {
         return Err(wrong_platform(reference, vec![platform.to_string()]));
     }
     Ok(())
 }
 
-fn unsupported(reference: &Reference, reason: String) -> ImageError {
+fn unsupported(reference: &CheckedImageRef, reason: String) -> ImageError {
     ImageError::Unsupported { reference: reference.to_string(), reason }
 }
 
-fn wrong_platform(reference: &Reference, available: Vec<String>) -> ImageError {
+fn wrong_platform(reference: &CheckedImageRef, available: Vec<String>) -> ImageError {
     ImageError::Platform {
         reference: reference.to_string(),
-        wanted: Platform::here().to_string(),
+        wanted: Platform::host().to_string(),
         there: available,
     }
 }
@@ -186,12 +189,12 @@ fn wrong_platform(reference: &Reference, available: Vec<String>) -> ImageError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::Fake;
+    use crate::targets::image_store::fake::FakeRegistry;
     use serde_json::json;
     use std::path::Path;
 
-    fn failure(fake: &Fake) -> String {
-        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
+    fn failure(fake: &FakeRegistry) -> String {
+        let reference = CheckedImageRef::parse(&format!("{}/x:1", fake.host)).unwrap();
         let error = pull(
             &Blobs { cache: Path::new("/nowhere") },
             &Registries::default(),
@@ -205,18 +208,18 @@ mod tests {
 
     #[test]
     fn an_image_for_other_machines_is_refused_with_their_names() {
-        let fake = Fake::start();
-        let image = |architecture| json!({ "digest": Digest::of(b""), "size": 0, "platform": { "os": "linux", "architecture": architecture } });
+        let fake = FakeRegistry::start();
+        let image = |architecture| json!({ "digest": Digest::from_content(b""), "size": 0, "platform": { "os": "linux", "architecture": architecture } });
         fake.push_manifest("x", "1", &json!({ "manifests": [image("pdp11"), image("vax")] }));
         assert_eq!(
             failure(&fake),
-            format!("x:1 has no image for {}, only for linux/pdp11, linux/vax", Platform::here())
+            format!("x:1 has no image for {}, only for linux/pdp11, linux/vax", Platform::host())
         );
     }
 
     #[test]
     fn what_is_no_image_is_refused() {
-        let fake = Fake::start();
+        let fake = FakeRegistry::start();
         fake.push_manifest("x", "1", &json!({ "schemaVersion": 1, "fsLayers": [] }));
         let reason = "its format (schema 1) is out of use since 2019; push it again with a \
                       current Docker or skopeo";
@@ -225,14 +228,14 @@ mod tests {
 
     #[test]
     fn an_index_may_lead_to_another_index() {
-        let (fake, cache) = (Fake::start(), tempfile::tempdir().unwrap());
+        let (fake, cache) = (FakeRegistry::start(), tempfile::tempdir().unwrap());
         crate::targets::image_store::Store::open(cache.path()).unwrap();
         let image = fake.push("x", "image", &[]);
         let inner =
             fake.push_manifest("x", "inner", &json!({"manifests": [{"digest": image, "size": 1}]}));
         let outer =
             fake.push_manifest("x", "1", &json!({"manifests": [{"digest": inner, "size": 1}]}));
-        let reference = Reference::parse(&format!("{}/x:1", fake.host)).unwrap();
+        let reference = CheckedImageRef::parse(&format!("{}/x:1", fake.host)).unwrap();
         assert_eq!(
             pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ())
                 .unwrap(),

@@ -2,7 +2,7 @@
 
 use super::{
     ImageError,
-    connection::{Connection, Method},
+    connection::{Method, RegistryConnection},
 };
 use ureq::{
     Body,
@@ -21,8 +21,8 @@ pub(super) struct FinalResponse {
 
 /// Sends a request and follows its redirects. `authorization_for` returns the `Authorization`
 /// header for each URL, so that the caller decides which hosts get the login.
-pub(super) fn follow<'a>(
-    connection: &Connection,
+pub(super) fn follow_redirects<'a>(
+    connection: &RegistryConnection,
     method: Method,
     url: &str,
     accept: &str,
@@ -30,7 +30,7 @@ pub(super) fn follow<'a>(
 ) -> Result<FinalResponse, ImageError> {
     let mut url = url.to_owned();
     for _ in 0..=MAX_REDIRECTS {
-        let response = connection.ask(method, &url, accept, authorization_for(&url))?;
+        let response = connection.send(method, &url, accept, authorization_for(&url))?;
         if !response.status().is_redirection() {
             return Ok(FinalResponse { response, url });
         }
@@ -38,11 +38,13 @@ pub(super) fn follow<'a>(
         let location =
             response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
         let Some(next_url) = location.and_then(|location| resolve_location(&url, location)) else {
-            return Err(connection.unreachable("it redirects to an address that cannot be used"));
+            return Err(
+                connection.unreachable_error("it redirects to an address that cannot be used")
+            );
         };
         url = next_url;
     }
-    Err(connection.unreachable("it redirects in a circle"))
+    Err(connection.unreachable_error("it redirects in a circle"))
 }
 
 /// Returns the absolute URL for the `Location` header in a response from `url`. `None` for a

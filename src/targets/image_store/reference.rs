@@ -10,7 +10,7 @@ const MAX_TAG_LENGTH: usize = 128;
 
 /// The validated name of an image in a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Reference {
+pub(super) struct CheckedImageRef {
     /// The default is `docker.io`.
     pub(super) registry: String,
     /// `library/redis` for the image `redis`.
@@ -21,7 +21,7 @@ pub(super) struct Reference {
     pub(super) digest: Option<Digest>,
 }
 
-impl Reference {
+impl CheckedImageRef {
     /// Parses the `image` of a container.
     pub(super) fn parse(text: &str) -> Result<Self, ImageError> {
         let invalid = |reason| ImageError::Reference { reference: text.to_owned(), reason };
@@ -55,7 +55,7 @@ impl Reference {
     }
 
     /// Returns the name under which the registry has the manifest: the digest, or else the tag.
-    pub(super) fn version(&self) -> String {
+    pub(super) fn digest_or_tag(&self) -> String {
         match &self.digest {
             Some(digest) => digest.to_string(),
             None => self.tag.clone().unwrap_or_default(),
@@ -63,7 +63,7 @@ impl Reference {
     }
 }
 
-impl fmt::Display for Reference {
+impl fmt::Display for CheckedImageRef {
     /// Writes the full name, such as `docker.io/library/redis:7`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.registry, self.repository)?;
@@ -141,18 +141,18 @@ mod tests {
     #[case("localhost:5000/x", "localhost:5000/x:latest")]
     #[case("[::1]:5000/a__b/c-d.e:V1.2", "[::1]:5000/a__b/c-d.e:V1.2")]
     fn a_reference_is_read_as_docker_reads_it(#[case] text: &str, #[case] full: &str) {
-        assert_eq!(Reference::parse(text).unwrap().to_string(), full);
+        assert_eq!(CheckedImageRef::parse(text).unwrap().to_string(), full);
     }
 
     #[test]
     fn a_digest_decides_where_there_is_a_tag_too() {
-        let digest = Digest::of(b"");
-        let reference = Reference::parse(&format!("ghcr.io/x/y:3@{digest}")).unwrap();
+        let digest = Digest::from_content(b"");
+        let reference = CheckedImageRef::parse(&format!("ghcr.io/x/y:3@{digest}")).unwrap();
         assert_eq!(
-            (reference.version(), reference.to_string()),
+            (reference.digest_or_tag(), reference.to_string()),
             (digest.to_string(), format!("ghcr.io/x/y:3@{digest}"))
         );
-        assert_eq!(Reference::parse(&format!("ghcr.io/x/y@{digest}")).unwrap().tag, None);
+        assert_eq!(CheckedImageRef::parse(&format!("ghcr.io/x/y@{digest}")).unwrap().tag, None);
     }
 
     #[rstest]
@@ -167,7 +167,7 @@ mod tests {
     #[case("https://ghcr.io/x", "its registry is not")]
     #[case("${image}", "its repository may have")]
     fn what_is_no_reference_is_refused_with_the_reason(#[case] text: &str, #[case] reason: &str) {
-        let message = Reference::parse(text).unwrap_err().to_string();
+        let message = CheckedImageRef::parse(text).unwrap_err().to_string();
         assert!(
             message.starts_with(&format!("`{text}` is not the name of an image: {reason}")),
             "{message}"
@@ -197,17 +197,17 @@ mod tests {
             "]",
             "\n",
         ];
-        let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::of(b"")));
+        let (accepted, digest) = (Cell::new(0), format!("@{}", Digest::from_content(b"")));
         let config = crate::seeded(20000);
         proptest!(config, |(parts in vec(select(PARTS), 1..8), has_digest in prop::bool::weighted(0.25))| {
             let text = parts.concat() + if has_digest { digest.as_str() } else { "" };
-            if let Ok(reference) = Reference::parse(&text) {
+            if let Ok(reference) = CheckedImageRef::parse(&text) {
                 accepted.update(|count| count + 1);
                 let full = reference.to_string();
-                let path = format!("/{}/{}/", reference.repository, reference.version());
+                let path = format!("/{}/{}/", reference.repository, reference.digest_or_tag());
                 prop_assert!(full.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"./:@_-[]".contains(&byte)), "{full:?}");
                 prop_assert!(!path.contains("/../"), "{full:?}");
-                prop_assert_eq!(Reference::parse(&full).unwrap(), reference);
+                prop_assert_eq!(CheckedImageRef::parse(&full).unwrap(), reference);
             }
         });
         assert!(accepted.get() > 500, "only {} of all were references", accepted.get());

@@ -1,7 +1,7 @@
 //! The settings for reaching registries (mirrors, CA certificates and timeouts), and the address
 //! from which an image is pulled under these settings. Nothing here sends a request.
 
-use super::{ImageError, reference::Reference};
+use super::{ImageError, reference::CheckedImageRef};
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, time::Duration};
 
 /// How registries are reached. The default behaves like Docker without mirrors.
@@ -38,7 +38,7 @@ impl Default for Registries {
 
 /// The location of one repository, in its registry or in a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub(super) struct RepositoryEndpoint {
     /// Scheme, host and port: `https://registry-1.docker.io`.
     pub(super) origin: String,
     /// The repository's name on this host.
@@ -55,7 +55,7 @@ impl Registries {
     pub fn check(&self) -> Result<(), ImageError> {
         for registry in self.mirrors.keys() {
             // A name is that of a registry if an image reference can begin with it.
-            let reference = match Reference::parse(&format!("{registry}/any/image")) {
+            let reference = match CheckedImageRef::parse(&format!("{registry}/any/image")) {
                 Ok(reference) if reference.registry == *registry => reference,
                 _ => return Err(ImageError::Mirrored { registry: registry.clone() }),
             };
@@ -65,7 +65,10 @@ impl Registries {
     }
 
     /// Returns the location from which `reference` is pulled.
-    pub(super) fn endpoint(&self, reference: &Reference) -> Result<Endpoint, ImageError> {
+    pub(super) fn endpoint(
+        &self,
+        reference: &CheckedImageRef,
+    ) -> Result<RepositoryEndpoint, ImageError> {
         let Some(mirror) = self.mirrors.get(&reference.registry) else {
             return Ok(registry_endpoint(reference));
         };
@@ -76,11 +79,11 @@ impl Registries {
 }
 
 /// Returns the location of an image in its own registry.
-fn registry_endpoint(reference: &Reference) -> Endpoint {
-    let Reference { registry, repository, .. } = reference;
+fn registry_endpoint(reference: &CheckedImageRef) -> RepositoryEndpoint {
+    let CheckedImageRef { registry, repository, .. } = reference;
     let host = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
     let scheme = if is_loopback(host) { "http" } else { "https" };
-    Endpoint {
+    RepositoryEndpoint {
         origin: format!("{scheme}://{host}"),
         repository: repository.clone(),
         host: registry.clone(),
@@ -89,7 +92,7 @@ fn registry_endpoint(reference: &Reference) -> Endpoint {
 
 /// Returns the location of a repository in a mirror. `None` if the mirror's address does not have
 /// the form `http[s]://HOST[:PORT][/FOLDER]`.
-fn mirror_endpoint(mirror: &str, repository: &str) -> Option<Endpoint> {
+fn mirror_endpoint(mirror: &str, repository: &str) -> Option<RepositoryEndpoint> {
     let (scheme, rest) = mirror.split_once("://")?;
     let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));
     let folder = folder.trim_matches('/');
@@ -102,7 +105,11 @@ fn mirror_endpoint(mirror: &str, repository: &str) -> Option<Endpoint> {
 
     let repository =
         if folder.is_empty() { repository.to_owned() } else { format!("{folder}/{repository}") };
-    Some(Endpoint { origin: format!("{scheme}://{host}"), repository, host: host.to_owned() })
+    Some(RepositoryEndpoint {
+        origin: format!("{scheme}://{host}"),
+        repository,
+        host: host.to_owned(),
+    })
 }
 
 /// Whether the text has only characters of a host, a port or a path, and so no login or query.
@@ -127,7 +134,7 @@ mod tests {
     use rstest::rstest;
 
     fn endpoint(mirror: Option<&str>, reference: &str) -> Result<(String, String), String> {
-        let reference = Reference::parse(reference).unwrap();
+        let reference = CheckedImageRef::parse(reference).unwrap();
         let mirrors = mirror
             .map(|mirror| (reference.registry.clone(), mirror.to_owned()))
             .into_iter()

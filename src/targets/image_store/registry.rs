@@ -3,14 +3,14 @@
 
 use super::{
     ImageError,
-    connection::{Connection, Method},
+    connection::{Method, RegistryConnection},
     digest::Digest,
-    login::{Challenge, Login},
-    manifest::ACCEPTED,
-    near::near,
-    redirects::{FinalResponse, follow},
-    reference::{Reference, is_tag},
-    registries::{Endpoint, Registries},
+    login::{AuthChallenge, RegistryLogin},
+    manifest::ACCEPTED_MEDIA_TYPES,
+    near::similar_tags,
+    redirects::{FinalResponse, follow_redirects},
+    reference::{CheckedImageRef, is_tag},
+    registries::{Registries, RepositoryEndpoint},
 };
 use crate::base::wait;
 use serde::Deserialize;
@@ -24,14 +24,14 @@ use ureq::{
 const MAX_MANIFEST_BYTES: u64 = 4 << 20;
 
 /// The pauses before each further attempt after a connection broke.
-pub(super) const PAUSES: [Duration; 3] =
+pub(super) const RECONNECT_PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 
 /// A client for the repository of one image reference.
 pub(super) struct Registry {
-    pub(super) connection: Connection,
-    endpoint: Endpoint,
-    login: RefCell<Login>,
+    pub(super) connection: RegistryConnection,
+    endpoint: RepositoryEndpoint,
+    login: RefCell<RegistryLogin>,
 }
 
 /// A manifest or an index, as the registry sent it.
@@ -52,12 +52,12 @@ impl Registry {
     /// Sets up the client, without connecting yet.
     pub(super) fn new(
         registries: &Registries,
-        reference: &Reference,
-        login: Login,
+        reference: &CheckedImageRef,
+        login: RegistryLogin,
     ) -> Result<Self, ImageError> {
         let endpoint = registries.endpoint(reference)?;
         Ok(Self {
-            connection: Connection::new(registries, &endpoint, reference)?,
+            connection: RegistryConnection::new(registries, &endpoint, reference)?,
             endpoint,
             login: RefCell::new(login),
         })
@@ -67,7 +67,8 @@ impl Registry {
     /// does not count as a pull.
     pub(super) fn digest(&self, version: &str) -> Result<Digest, ImageError> {
         let path = format!("manifests/{version}");
-        let response = retry_if_interrupted(|| self.request(Method::Head, &path, ACCEPTED))?;
+        let response =
+            retry_if_interrupted(|| self.request(Method::Head, &path, ACCEPTED_MEDIA_TYPES))?;
 
         let digest_header = response.headers().get("docker-content-digest");
         match digest_header.and_then(|value| Digest::parse(value.to_str().ok()?)) {
@@ -80,17 +81,18 @@ impl Registry {
     /// Fetches a manifest or an index. `version` is a tag, or a digest that the content must have.
     pub(super) fn manifest(&self, version: &str) -> Result<FetchedManifest, ImageError> {
         let bytes = retry_if_interrupted(|| self.read_manifest(version))?;
-        let digest = Digest::of(&bytes);
+        let digest = Digest::from_content(&bytes);
         if Digest::parse(version).is_some_and(|wanted| wanted != digest) {
-            return Err(self.connection.damaged(format!("its manifest is not {version}")));
+            return Err(self.connection.damaged_error(format!("its manifest is not {version}")));
         }
         Ok(FetchedManifest { digest, bytes })
     }
 
     fn read_manifest(&self, version: &str) -> Result<Vec<u8>, ImageError> {
-        let mut response = self.request(Method::Get, &format!("manifests/{version}"), ACCEPTED)?;
+        let mut response =
+            self.request(Method::Get, &format!("manifests/{version}"), ACCEPTED_MEDIA_TYPES)?;
         let bytes = response.body_mut().with_config().limit(MAX_MANIFEST_BYTES).read_to_vec();
-        bytes.map_err(|error| self.connection.interruption(&error.into_io()))
+        bytes.map_err(|error| self.connection.io_error(&error.into_io()))
     }
 
     /// Requests a blob from `offset` on. The registry may send the whole blob instead.
@@ -103,11 +105,11 @@ impl Registry {
 
     /// Adds the tags that are similar to `tag` to an error that says that there is no such image.
     /// Any other error is returned unchanged.
-    pub(super) fn with_tags(&self, error: ImageError, tag: &str) -> ImageError {
+    pub(super) fn with_similar_tags(&self, error: ImageError, tag: &str) -> ImageError {
         let ImageError::Unknown { host, reference, .. } = error else { return error };
         let mut tags = self.list_tags().unwrap_or_default();
         tags.retain(|tag| is_tag(tag));
-        ImageError::Unknown { host, reference, near: near(tag, tags) }
+        ImageError::Unknown { host, reference, near: similar_tags(tag, tags) }
     }
 
     /// Returns the tags of the repository, or `None` if the registry does not list them.
@@ -137,12 +139,18 @@ impl Registry {
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(challenge) = preferred_challenge(&response)
         {
-            self.login.borrow_mut().answer(&self.connection, &self.endpoint, &challenge)?;
+            self.login.borrow_mut().answer_challenge(
+                &self.connection,
+                &self.endpoint,
+                &challenge,
+            )?;
             response = self.send_with_redirects(method, &url, accept)?;
         }
 
         if !response.status().is_success() {
-            return Err(self.connection.refusal(response, self.login.borrow().is_known()));
+            return Err(self
+                .connection
+                .status_error(response, self.login.borrow().has_credential()));
         }
         Ok(response)
     }
@@ -159,14 +167,14 @@ impl Registry {
         let authorization_for =
             |url: &str| if self.is_own_api(url) { login.authorization() } else { None };
         let FinalResponse { response, url: final_url } =
-            follow(&self.connection, method, url, accept, authorization_for)?;
+            follow_redirects(&self.connection, method, url, accept, authorization_for)?;
 
         let is_other_host = !final_url.starts_with(&format!("{}/", self.endpoint.origin));
         if response.status() == StatusCode::FORBIDDEN && is_other_host {
             let registry = &self.connection.host;
             // Only the host is shown, because the rest of the URL may contain a signature.
             let host = final_url.split(['/', '?']).nth(2).unwrap_or_default();
-            return Err(self.connection.unusable(format!(
+            return Err(self.connection.unsupported_error(format!(
                 "{registry} redirects to {host}, which refuses (status 403); check your firewall \
                  or proxy"
             )));
@@ -180,14 +188,14 @@ impl Registry {
 }
 
 /// Returns the best of the ways to log in that a response offers.
-fn preferred_challenge(response: &Response<Body>) -> Option<Challenge> {
+fn preferred_challenge(response: &Response<Body>) -> Option<AuthChallenge> {
     let headers = response.headers().get_all(header::WWW_AUTHENTICATE);
-    headers.iter().filter_map(|value| Challenge::parse(value.to_str().ok()?)).max()
+    headers.iter().filter_map(|value| AuthChallenge::parse(value.to_str().ok()?)).max()
 }
 
 /// Sends a request, and repeats it a few times if its connection breaks.
 fn retry_if_interrupted<T>(request: impl Fn() -> Result<T, ImageError>) -> Result<T, ImageError> {
-    for pause in PAUSES {
+    for pause in RECONNECT_PAUSES {
         match request() {
             Err(ImageError::Interrupted { host }) => {
                 tracing::warn!(host, ?pause, "the connection broke; the request is repeated");
@@ -202,7 +210,7 @@ fn retry_if_interrupted<T>(request: impl Fn() -> Result<T, ImageError>) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::targets::image_store::fake::Fake;
+    use crate::targets::image_store::fake::FakeRegistry;
     use rstest::rstest;
     use std::time::Duration;
 
@@ -211,21 +219,21 @@ mod tests {
     }
 
     fn reached_by(registries: &Registries, host: &str) -> Registry {
-        let reference = Reference::parse(&format!("{host}/x:7.1")).unwrap();
-        Registry::new(registries, &reference, Login::default()).unwrap()
+        let reference = CheckedImageRef::parse(&format!("{host}/x:7.1")).unwrap();
+        Registry::new(registries, &reference, RegistryLogin::default()).unwrap()
     }
 
     fn message(registry: &Registry) -> String {
         registry
             .manifest("7.1")
-            .map_err(|error| registry.with_tags(error, "7.1"))
+            .map_err(|error| registry.with_similar_tags(error, "7.1"))
             .unwrap_err()
             .to_string()
     }
 
     #[test]
     fn an_unknown_tag_comes_with_those_that_there_are() {
-        let fake = Fake::start();
+        let fake = FakeRegistry::start();
         let (host, image) = (&fake.host, format!("{}/x:7.1", fake.host));
         assert_eq!(
             message(&registry(host)),
@@ -262,8 +270,8 @@ mod tests {
         #[case] body: &'static str,
         #[case] expected: &str,
     ) {
-        let fake = Fake::start();
-        fake.answers(move |_| Some((status, Vec::new(), body.into())));
+        let fake = FakeRegistry::start();
+        fake.respond_with(move |_| Some((status, Vec::new(), body.into())));
         assert_eq!(
             message(&registry(&fake.host)),
             format!("{} {}", fake.host, expected.replace("HOST", &fake.host))
@@ -279,23 +287,23 @@ mod tests {
         #[case] seconds: &'static str,
         #[case] succeeds: bool,
     ) {
-        let (fake, first) = (Fake::start(), std::sync::atomic::AtomicBool::new(true));
+        let (fake, first) = (FakeRegistry::start(), std::sync::atomic::AtomicBool::new(true));
         fake.push("x", "7.1", &[]);
-        fake.answers(move |_| {
+        fake.respond_with(move |_| {
             first
                 .swap(false, std::sync::atomic::Ordering::Relaxed)
                 .then(|| (status, vec![("Retry-After", seconds.into())], Vec::new()))
         });
         assert_eq!(registry(&fake.host).manifest("7.1").is_ok(), succeeds);
-        assert_eq!(fake.lines().len(), 1 + usize::from(succeeds));
+        assert_eq!(fake.take_request_lines().len(), 1 + usize::from(succeeds));
     }
 
     #[test]
     fn a_refusal_after_a_redirect_names_the_host_that_refuses() {
-        let (fake, other) = (Fake::start(), Fake::start());
+        let (fake, other) = (FakeRegistry::start(), FakeRegistry::start());
         let location = format!("http://{}/blob?signature=secret", other.host);
-        fake.answers(move |_| Some((307, vec![("Location", location.clone())], Vec::new())));
-        other.answers(|_| Some((403, Vec::new(), Vec::new())));
+        fake.respond_with(move |_| Some((307, vec![("Location", location.clone())], Vec::new())));
+        other.respond_with(|_| Some((403, Vec::new(), Vec::new())));
         let message = message(&registry(&fake.host));
         assert!(
             message.contains(&format!("redirects to {}, which refuses", other.host))
@@ -306,11 +314,11 @@ mod tests {
 
     #[test]
     fn the_token_endpoint_may_redirect() {
-        let fake = Fake::start();
+        let fake = FakeRegistry::start();
         fake.push("x", "7.1", &[]);
         fake.serve("/moved", br#"{"token":"t"}"#);
         let challenge = format!("Bearer realm=\"http://{}/token\"", fake.host);
-        fake.answers(move |request| match &request.line {
+        fake.respond_with(move |request| match &request.line {
             line if line.contains("/token") => {
                 Some((302, vec![("Location", "/moved".into())], Vec::new()))
             }
@@ -324,8 +332,8 @@ mod tests {
 
     #[test]
     fn a_registry_that_stops_to_answer_is_not_waited_for() {
-        let fake = Fake::start();
-        fake.answers(|_| {
+        let fake = FakeRegistry::start();
+        fake.respond_with(|_| {
             Some((
                 200,
                 vec![("Content-Length", "9".into()), ("Silence", "x".into())],
@@ -351,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_manifest_must_have_the_digest_that_it_was_asked_for_by() {
-        let (fake, digest) = (Fake::start(), Digest::of(b"one"));
+        let (fake, digest) = (FakeRegistry::start(), Digest::from_content(b"one"));
         fake.serve(&format!("/v2/x/manifests/{digest}"), b"two");
         assert!(matches!(
             registry(&fake.host).manifest(&digest.to_string()),

@@ -7,8 +7,8 @@ use super::{
     digest::Digest,
     lock,
     manifest::Platform,
-    reference::Reference,
-    store::Record,
+    reference::CheckedImageRef,
+    store::ImageRecord,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ impl Store {
     /// other platforms.
     pub fn load(&self, archive: impl Read) -> Result<Vec<String>, ImageError> {
         let _pulling = lock::shared(&self.lock_file())
-            .map_err(|cause| ImageError::writing(&"the archive", &self.directory, cause))?;
+            .map_err(|cause| ImageError::from_cache_io(&"the archive", &self.directory, cause))?;
         let unreadable = |cause| self.archive_error(cause);
         let blobs = self.blobs();
         let files = store_files(&blobs, archive).map_err(unreadable)?;
@@ -61,7 +61,7 @@ impl Store {
             let config = read_file(&blobs, &files, &image.config).map_err(unreadable)?;
             let (_, platform) = Config::parse(&config).map_err(|error| unreadable(error.into()))?;
             if let Some(platform) = platform
-                && !Platform::here().can_run(&platform)
+                && !Platform::host().can_run(&platform)
             {
                 first_platform_error.get_or_insert(wrong_platform(&image, &platform));
             } else {
@@ -88,15 +88,15 @@ impl Store {
     ) -> Result<Vec<String>, ImageError> {
         let unreadable = |cause| self.archive_error(cause);
         let manifest = build_manifest(files, image).map_err(unreadable)?;
-        let manifest_digest = Digest::of(manifest.as_bytes());
-        self.blobs().keep(&manifest_digest, manifest.as_bytes()).map_err(unreadable)?;
+        let manifest_digest = Digest::from_content(manifest.as_bytes());
+        self.blobs().insert(&manifest_digest, manifest.as_bytes()).map_err(unreadable)?;
 
         let mut names = Vec::new();
         for tag in image.tags() {
-            let name = Reference::parse(tag)?.to_string();
-            let record = Record {
+            let name = CheckedImageRef::parse(tag)?.to_string();
+            let record = ImageRecord {
                 reference: name.clone(),
-                digest: Digest::of(config),
+                digest: Digest::from_content(config),
                 manifest: manifest_digest.clone(),
                 is_saved: true,
             };
@@ -108,7 +108,7 @@ impl Store {
 
     /// Converts an I/O error during a load. Unless the disk is full, the archive gets the blame.
     fn archive_error(&self, cause: io::Error) -> ImageError {
-        match ImageError::writing(&"the archive", &self.directory, cause) {
+        match ImageError::from_cache_io(&"the archive", &self.directory, cause) {
             ImageError::Cache { cause, .. } => ImageError::Archive { reason: cause.to_string() },
             disk_full => disk_full,
         }
@@ -118,7 +118,7 @@ impl Store {
 fn wrong_platform(image: &Saved, platform: &Platform) -> ImageError {
     ImageError::Platform {
         reference: image.tags().first().map_or("the image", String::as_str).to_owned(),
-        wanted: Platform::here().to_string(),
+        wanted: Platform::host().to_string(),
         there: vec![platform.to_string()],
     }
 }
@@ -207,7 +207,7 @@ mod tests {
     /// An archive with one image that has one file.
     fn saved(name: &str, text: &str) -> Vec<u8> {
         let own = String::from_utf8(layer(&[("file", Regular, text)])).unwrap();
-        let config = json!({ "architecture": Platform::here().architecture, "os": "linux", "config": { "Cmd": [text] } }).to_string();
+        let config = json!({ "architecture": Platform::host().architecture, "os": "linux", "config": { "Cmd": [text] } }).to_string();
         let table = json!([{ "Config": "config.json", "RepoTags": [name], "Layers": ["one/layer.tar", "two/layer.tar"] }]).to_string();
         layer(&[
             ("one/layer.tar", Regular, &own),

@@ -14,13 +14,13 @@ use super::{
     blobs::Blobs,
     digest::Digest,
     lock,
-    manifest::{Document, Manifest},
+    manifest::{Manifest, ManifestOrIndex},
     pull::{Progress, PulledDigests, Stage, pull},
-    reference::Reference,
+    reference::CheckedImageRef,
     registries::Registries,
     survey::Directories,
     tree::{open_beneath, remove_all},
-    unpacked::{Refusal, Unpacked},
+    unpacked::{UnpackError, UnpackedImage},
 };
 use nix::fcntl::OFlag;
 use serde::{Deserialize, Serialize};
@@ -95,7 +95,7 @@ pub struct Store {
 
 /// The digests that an image name resolved to when it was pulled or loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct ImageRecord {
     pub(super) reference: String,
     /// The digest of the index or manifest that the registry sent for the reference.
     pub(super) digest: Digest,
@@ -108,7 +108,7 @@ pub(super) struct Record {
 
 /// An image whose blobs are in the cache.
 pub(super) struct ResolvedImage {
-    pub(super) record: Record,
+    pub(super) record: ImageRecord,
     /// See [`Image::unchecked`].
     unchecked: Option<String>,
 }
@@ -145,8 +145,8 @@ impl Store {
         registries: &Registries,
         progress: &dyn Fn(Progress),
     ) -> Result<Image, ImageError> {
-        let reference = Reference::parse(reference)?;
-        let cache_error = |cause| ImageError::writing(&reference, &self.directory, cause);
+        let reference = CheckedImageRef::parse(reference)?;
+        let cache_error = |cause| ImageError::from_cache_io(&reference, &self.directory, cause);
         self.remove_leftovers().map_err(cache_error)?;
         let _pulling = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
@@ -164,13 +164,13 @@ impl Store {
     /// the cache.
     pub(super) fn resolve(
         &self,
-        reference: &Reference,
+        reference: &CheckedImageRef,
         policy: Pull,
         registries: &Registries,
         progress: &dyn Fn(Progress),
     ) -> Result<ResolvedImage, ImageError> {
         let record_file = self.record_file(&reference.to_string());
-        let cached = self.record(&record_file);
+        let cached = self.read_record(&record_file);
         // An image that is named by its digest never changes.
         let wants_newest = policy == Pull::Always && reference.digest.is_none();
 
@@ -188,16 +188,16 @@ impl Store {
         };
 
         mark_as_used(&record_file)
-            .map_err(|cause| ImageError::writing(reference, &self.directory, cause))?;
+            .map_err(|cause| ImageError::from_cache_io(reference, &self.directory, cause))?;
         Ok(resolved)
     }
 
     /// Pulls an image and writes its record. If the pull fails, `cached` may be used instead.
     fn pull_and_record(
         &self,
-        reference: &Reference,
+        reference: &CheckedImageRef,
         record_file: &Path,
-        cached: Option<Record>,
+        cached: Option<ImageRecord>,
         registries: &Registries,
         progress: &dyn Fn(Progress),
     ) -> Result<ResolvedImage, ImageError> {
@@ -210,40 +210,45 @@ impl Store {
             Err(error) => return fall_back_to_cached(cached, error),
         };
 
-        let record = Record {
+        let record = ImageRecord {
             reference: reference.to_string(),
             digest: pulled.digest,
             manifest: pulled.manifest,
             is_saved: false,
         };
         self.write_record(record_file, &record)
-            .map_err(|cause| ImageError::writing(reference, &self.directory, cause))?;
+            .map_err(|cause| ImageError::from_cache_io(reference, &self.directory, cause))?;
         Ok(ResolvedImage { record, unchecked: None })
     }
 
     /// Unpacks an image, unless that was done before. `None` if a layer in the cache was damaged.
     fn unpack(
         &self,
-        reference: &Reference,
+        reference: &CheckedImageRef,
         resolved: ResolvedImage,
         progress: &dyn Fn(Progress),
     ) -> Result<Option<Image>, ImageError> {
         let ResolvedImage { record, unchecked } = resolved;
-        let cache_error = |cause| ImageError::writing(reference, &self.directory, cause);
+        let cache_error = |cause| ImageError::from_cache_io(reference, &self.directory, cause);
         let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
         let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(cache_error)?;
         let (config, _) = Config::parse(&config).map_err(|error| cache_error(error.into()))?;
 
         let on_progress = |done, total| progress(Progress { stage: Stage::Unpack, done, total });
-        let unpacked = match Unpacked::of(&self.blobs(), &record.manifest, &manifest, on_progress) {
+        let unpacked = match UnpackedImage::get_or_unpack(
+            &self.blobs(),
+            &record.manifest,
+            &manifest,
+            on_progress,
+        ) {
             Ok(unpacked) => unpacked,
-            Err(Refusal::Damaged) => return Ok(None),
-            Err(Refusal::Cache(cause)) => return Err(cache_error(cause)),
-            Err(Refusal::Layer(cause)) => return Err(self.reject_image(reference, cause)),
+            Err(UnpackError::Damaged) => return Ok(None),
+            Err(UnpackError::Cache(cause)) => return Err(cache_error(cause)),
+            Err(UnpackError::Layer(cause)) => return Err(self.reject_image(reference, cause)),
         };
 
-        let metadata = unpacked.about().map_err(cache_error)?;
-        let in_use_lock = unpacked.hold().map_err(cache_error)?;
+        let metadata = unpacked.metadata().map_err(cache_error)?;
+        let in_use_lock = unpacked.mark_in_use().map_err(cache_error)?;
         Ok(Some(Image {
             reference: record.reference,
             digest: record.digest.to_string(),
@@ -259,8 +264,8 @@ impl Store {
 
     /// Returns the error for a layer that cannot be unpacked. Unless the disk is full, this also
     /// removes the image's record, so that the next run asks the registry for a corrected image.
-    fn reject_image(&self, reference: &Reference, cause: io::Error) -> ImageError {
-        let cause = match ImageError::writing(reference, &self.directory, cause) {
+    fn reject_image(&self, reference: &CheckedImageRef, cause: io::Error) -> ImageError {
+        let cause = match ImageError::from_cache_io(reference, &self.directory, cause) {
             ImageError::Cache { cause, .. } => cause,
             disk_full => return disk_full,
         };
@@ -268,7 +273,7 @@ impl Store {
         if let Err(error) = fs::remove_file(self.record_file(&reference.to_string()))
             && error.kind() != io::ErrorKind::NotFound
         {
-            return ImageError::writing(reference, &self.directory, error);
+            return ImageError::from_cache_io(reference, &self.directory, error);
         }
         ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() }
     }
@@ -296,13 +301,13 @@ impl Store {
 
     /// Returns the path of the record for an image name on this machine's architecture.
     pub(super) fn record_file(&self, reference: &str) -> PathBuf {
-        let name = Digest::of(format!("{} {reference}", consts::ARCH).as_bytes());
+        let name = Digest::from_content(format!("{} {reference}", consts::ARCH).as_bytes());
         self.directory.join("references").join(format!("{}.json", name.hex()))
     }
 
     /// Reads a record. `None` if it is missing or unreadable, or the cache lacks one of its blobs.
-    pub(super) fn record(&self, file: &Path) -> Option<Record> {
-        let record: Record = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
+    pub(super) fn read_record(&self, file: &Path) -> Option<ImageRecord> {
+        let record: ImageRecord = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         let manifest = self.manifest(&record.manifest).ok()?;
 
         // The digests of the layers are checked later, when the layers are read.
@@ -314,7 +319,7 @@ impl Store {
     }
 
     /// Writes a record atomically.
-    pub(super) fn write_record(&self, file: &Path, record: &Record) -> io::Result<()> {
+    pub(super) fn write_record(&self, file: &Path, record: &ImageRecord) -> io::Result<()> {
         let temporary = NamedTempFile::new_in(self.directory.join("partial"))?;
         serde_json::to_writer(&temporary, record)?;
         temporary.persist(file)?;
@@ -324,8 +329,8 @@ impl Store {
     /// Reads a manifest from the cache.
     pub(super) fn manifest(&self, digest: &Digest) -> io::Result<Manifest> {
         let bytes = fs::read(self.blobs().path(digest))?;
-        match Document::parse(&bytes) {
-            Ok(Document::Image(manifest)) => Ok(manifest),
+        match ManifestOrIndex::parse(&bytes) {
+            Ok(ManifestOrIndex::Image(manifest)) => Ok(manifest),
             _ => Err(io::Error::other("a manifest in it is damaged")),
         }
     }
@@ -348,7 +353,7 @@ fn reason_not_to_pull(policy: Pull, registries: &Registries) -> Option<&'static 
 
 /// Returns the cached image after a failed pull, if the error allows that, and otherwise the error.
 fn fall_back_to_cached(
-    cached: Option<Record>,
+    cached: Option<ImageRecord>,
     error: ImageError,
 ) -> Result<ResolvedImage, ImageError> {
     match cached {
@@ -370,7 +375,7 @@ fn mark_as_used(record_file: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::targets::image_store::{
-        fake::{Fake, layer},
+        fake::{FakeRegistry, layer},
         real::Registry,
     };
     use serde_json::json;
@@ -451,20 +456,20 @@ mod tests {
 
     #[test]
     fn where_no_registry_answers_the_image_of_the_cache_is_used_and_says_so() {
-        let (fake, (_folder, store)) = (Fake::start(), cache());
+        let (fake, (_folder, store)) = (FakeRegistry::start(), cache());
         fake.push("x/y", "1", &[file("old")]);
         let registries = mirrored(&fake.host);
         get(&store, Pull::Always, &registries).unwrap();
         let offline =
             get(&store, Pull::Always, &Registries { offline: true, ..registries.clone() }).unwrap();
         assert_eq!(offline.unchecked.as_deref(), Some("no registry may be asked"));
-        fake.answers(|_| Some((503, Vec::new(), Vec::new())));
+        fake.respond_with(|_| Some((503, Vec::new(), Vec::new())));
         let outage = get(&store, Pull::Always, &registries).unwrap();
         let reason =
             format!("{} answers docker.io/x/y:1 with status 503; try again later", fake.host);
         assert_eq!((content(&outage).as_str(), outage.unchecked), ("old", Some(reason)));
         // A refusal is an answer.
-        fake.answers(|_| Some((403, Vec::new(), Vec::new())));
+        fake.respond_with(|_| Some((403, Vec::new(), Vec::new())));
         assert!(matches!(get(&store, Pull::Always, &registries), Err(ImageError::Login { .. })));
     }
 
@@ -521,8 +526,8 @@ mod tests {
 
     #[test]
     fn a_failed_pull_leaves_nothing_and_the_next_one_succeeds() {
-        let (fake, (folder, store)) = (Fake::start(), cache());
-        let digest = Digest::of(&file("text"));
+        let (fake, (folder, store)) = (FakeRegistry::start(), cache());
+        let digest = Digest::from_content(&file("text"));
         fake.push("x/y", "1", &[file("text")]);
         let cut = file("text").len() - 1;
         for (content, reason) in [
@@ -554,7 +559,7 @@ mod tests {
 
     #[test]
     fn a_changed_tree_is_unpacked_again_without_a_registry() {
-        let (fake, (_folder, store)) = (Fake::start(), cache());
+        let (fake, (_folder, store)) = (FakeRegistry::start(), cache());
         fake.push("x/y", "1", &[file("text")]);
         let tree = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap().tree;
         fs::remove_file(tree.join("file")).unwrap();
@@ -563,7 +568,7 @@ mod tests {
 
     #[test]
     fn each_damaged_blob_of_the_cache_is_pulled_again() {
-        let (fake, (folder, store)) = (Fake::start(), cache());
+        let (fake, (folder, store)) = (FakeRegistry::start(), cache());
         fake.push("x/y", "1", &[file("text")]);
         let tree = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap().tree;
         let blobs: Vec<_> = fs::read_dir(folder.path().join("cache/blobs"))
@@ -585,7 +590,7 @@ mod tests {
 
     #[test]
     fn a_layer_that_cannot_be_unpacked_leaves_no_tree() {
-        let (fake, (folder, store)) = (Fake::start(), cache());
+        let (fake, (folder, store)) = (FakeRegistry::start(), cache());
         fake.push("x/y", "1", &[file("text"), layer(&[("../file", Regular, "")])]);
         let error = get(&store, Pull::IfNotPresent, &mirrored(&fake.host)).unwrap_err();
         assert_eq!(

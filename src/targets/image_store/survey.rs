@@ -29,7 +29,7 @@ pub(super) fn fingerprint(root: &Path) -> io::Result<Digest> {
         hash_entry(&mut hasher, image_path, metadata);
         Ok(())
     })?;
-    Ok(Digest::finished(hasher))
+    Ok(Digest::from_hasher(hasher))
 }
 
 fn hash_entry(hasher: &mut Sha256, image_path: &Path, metadata: &Metadata) {

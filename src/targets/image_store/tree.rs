@@ -60,7 +60,7 @@ pub(super) struct Attributes {
 const IMPLIED_FOLDER: Attributes = Attributes { mode: 0o755, uid: 0, gid: 0, modified: 0 };
 
 /// Writes the root file system of an image, layer by layer.
-pub(super) struct Tree {
+pub(super) struct TreeWriter {
     root: OwnedFd,
     /// All folders, by inode.
     folders: HashMap<u64, PendingFolder>,
@@ -100,7 +100,7 @@ struct FolderEntry {
     file_type: Option<Type>,
 }
 
-impl Tree {
+impl TreeWriter {
     /// Starts a tree in the empty folder `root`.
     pub(super) fn new(root: &Path) -> io::Result<Self> {
         let root = OwnedFd::from(File::open(root)?);
@@ -125,7 +125,7 @@ impl Tree {
     }
 
     /// Creates a folder, or changes the attributes of an existing one. An empty path is the root.
-    pub(super) fn folder(&mut self, path: &Path, attributes: Attributes) -> io::Result<()> {
+    pub(super) fn add_folder(&mut self, path: &Path, attributes: Attributes) -> io::Result<()> {
         let folder = if path.as_os_str().is_empty() {
             self.root.try_clone()?
         } else {
@@ -142,7 +142,7 @@ impl Tree {
     }
 
     /// Writes a file, which replaces any existing entry. Returns the file's length.
-    pub(super) fn file(
+    pub(super) fn add_file(
         &mut self,
         path: &Path,
         attributes: Attributes,
@@ -163,7 +163,7 @@ impl Tree {
     }
 
     /// Creates a symbolic link, which replaces any existing entry. Its target is not checked.
-    pub(super) fn link(
+    pub(super) fn add_symlink(
         &mut self,
         path: &Path,
         target: &Path,
@@ -179,7 +179,7 @@ impl Tree {
     }
 
     /// Creates a hard link at `path` to the file at `target`.
-    pub(super) fn hard_link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
+    pub(super) fn add_hard_link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
         let (target_parent, target_name) = split_path(target).ok_or(Errno::EISDIR)?;
         let target_folder = self.open_folder(target_parent)?;
         let EntryLocation { folder, folder_inode, name } = self.claim(path)?;
@@ -625,7 +625,7 @@ mod tests {
     fn step(
         (kind, path, other, target): Step,
         number: usize,
-        tree: &mut Tree,
+        tree: &mut TreeWriter,
         model: &mut Model,
     ) -> (String, bool, bool) {
         let (name, parent) = path.split_last().unwrap();
@@ -670,7 +670,7 @@ mod tests {
                 });
                 (
                     format!("folder {path:?}"),
-                    tree.folder(&path, attributes(0o755)).is_ok(),
+                    tree.add_folder(&path, attributes(0o755)).is_ok(),
                     expected.is_some(),
                 )
             }
@@ -679,7 +679,7 @@ mod tests {
                     place(model).map(|folder| model.put(folder, name, Node::Link(target)));
                 (
                     format!("link {path:?} to {target}"),
-                    tree.link(&path, Path::new(target), attributes(0o777)).is_ok(),
+                    tree.add_symlink(&path, Path::new(target), attributes(0o777)).is_ok(),
                     expected.is_some(),
                 )
             }
@@ -700,7 +700,7 @@ mod tests {
                 });
                 (
                     format!("hard link {path:?} to {other_path:?}"),
-                    tree.hard_link(&path, &other_path).is_ok(),
+                    tree.add_hard_link(&path, &other_path).is_ok(),
                     expected.is_some(),
                 )
             }
@@ -710,7 +710,7 @@ mod tests {
                     place(model).map(|folder| model.put(folder, name, Node::File(text.clone())));
                 (
                     format!("{text} {path:?}"),
-                    tree.file(&path, attributes(0o644), &mut text.as_bytes()).is_ok(),
+                    tree.add_file(&path, attributes(0o644), &mut text.as_bytes()).is_ok(),
                     expected.is_some(),
                 )
             }
@@ -728,7 +728,7 @@ mod tests {
             NAMES.iter().for_each(|name| fs::write(around.path().join(name), "outside").unwrap());
             let root = around.path().join("root");
             fs::create_dir(&root).unwrap();
-            let mut tree = Tree::new(&root).unwrap();
+            let mut tree = TreeWriter::new(&root).unwrap();
             let mut model = Model { nodes: vec![Node::Folder(BTreeMap::new())], ..Model::default() };
             for (number, next) in steps.into_iter().enumerate() {
                 let (what, done, expected) = step(next, number, &mut tree, &mut model);
@@ -750,11 +750,11 @@ mod tests {
         let around = TempDir::new().unwrap();
         let root = around.path().join("root");
         fs::create_dir(&root).unwrap();
-        let mut tree = Tree::new(&root).unwrap();
-        tree.folder(Path::new("closed"), attributes(0o555)).unwrap();
-        tree.file(Path::new("closed/su"), attributes(0o4755), &mut &b"x"[..]).unwrap();
+        let mut tree = TreeWriter::new(&root).unwrap();
+        tree.add_folder(Path::new("closed"), attributes(0o555)).unwrap();
+        tree.add_file(Path::new("closed/su"), attributes(0o4755), &mut &b"x"[..]).unwrap();
         tree.next_layer();
-        tree.file(Path::new("closed/secret"), attributes(0o400), &mut &b"x"[..]).unwrap();
+        tree.add_file(Path::new("closed/secret"), attributes(0o400), &mut &b"x"[..]).unwrap();
         tree.finish().unwrap();
         for (path, mode) in [("closed", 0o555), ("closed/su", 0o4755), ("closed/secret", 0o400)] {
             let metadata = fs::metadata(root.join(path)).unwrap();

@@ -5,11 +5,11 @@
 use super::{
     blobs::Blobs,
     digest::Digest,
-    layer::{Limits, unpack},
+    layer::{UnpackLimits, unpack},
     lock,
     manifest::Manifest,
     survey::{Directories, fingerprint, make_removable},
-    tree::{Tree, remove_all},
+    tree::{TreeWriter, remove_all},
 };
 use nix::unistd::geteuid;
 use serde::{Deserialize, Serialize};
@@ -26,14 +26,14 @@ const BUFFER_SIZE: usize = 1 << 16;
 const ID_MAP_KEY_LENGTH: usize = 16;
 
 /// An unpacked image in the cache.
-pub(super) struct Unpacked {
+pub(super) struct UnpackedImage {
     /// Holds the image's files in `root`, its metadata in `about.json`, and the lock file `used`.
     directory: PathBuf,
 }
 
 /// The content of an unpacked image's `about.json`.
 #[derive(Serialize, Deserialize)]
-pub(super) struct About {
+pub(super) struct UnpackedMetadata {
     /// Whether every file has the owner that the image gives it.
     pub(super) owners: bool,
     /// The size of the entries of all layers.
@@ -47,7 +47,7 @@ pub(super) struct About {
 }
 
 /// Why an image was not unpacked.
-pub(super) enum Refusal {
+pub(super) enum UnpackError {
     /// The cache cannot be read or written.
     Cache(io::Error),
     /// A layer cannot be unpacked.
@@ -56,21 +56,21 @@ pub(super) enum Refusal {
     Damaged,
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for UnpackError {
     fn from(cause: io::Error) -> Self {
         Self::Cache(cause)
     }
 }
 
-impl Unpacked {
+impl UnpackedImage {
     /// Returns the unpacked image of a manifest, and unpacks it first if necessary. `progress` is
     /// called with the number of bytes that are done, and with their total.
-    pub(super) fn of(
+    pub(super) fn get_or_unpack(
         blobs: &Blobs<'_>,
         manifest_digest: &Digest,
         manifest: &Manifest,
         progress: impl Fn(u64, u64),
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, UnpackError> {
         let name = format!("{}-{}", manifest_digest.hex(), id_map_key()?);
         let unpacked = Self { directory: blobs.cache.join("trees").join(&name) };
         let _lock = lock::exclusive(&blobs.cache.join("locks").join(&name))?;
@@ -84,8 +84,8 @@ impl Unpacked {
             tracing::warn!(tree = name, "an unpacked image was changed, and is unpacked again");
             unpacked.remove(blobs.cache)?;
         }
-        if !blobs.check(&manifest.layers)? {
-            return Err(Refusal::Damaged);
+        if !blobs.verify_or_remove(&manifest.layers)? {
+            return Err(UnpackError::Damaged);
         }
 
         let temporary = TempDir::new_in(blobs.cache.join("partial"))?;
@@ -102,7 +102,9 @@ impl Unpacked {
     /// Whether the tree still has its fingerprint. A cache that was restored from an archive may
     /// have lost owners and files.
     fn is_unchanged(&self) -> bool {
-        let Ok(About { fingerprint: Some(expected), .. }) = self.about() else { return false };
+        let Ok(UnpackedMetadata { fingerprint: Some(expected), .. }) = self.metadata() else {
+            return false;
+        };
         fingerprint(&self.root()).is_ok_and(|actual| actual == expected)
     }
 
@@ -117,19 +119,19 @@ impl Unpacked {
         self.directory.join("root")
     }
 
-    pub(super) fn about(&self) -> io::Result<About> {
+    pub(super) fn metadata(&self) -> io::Result<UnpackedMetadata> {
         let json = fs::read(self.directory.join("about.json"))?;
         Ok(serde_json::from_slice(&json)?)
     }
 
     /// Whether the image was unpacked from the manifest with this digest.
-    pub(super) fn is_of(&self, manifest: &Digest) -> bool {
+    pub(super) fn is_from_manifest(&self, manifest: &Digest) -> bool {
         let name = self.directory.file_name().and_then(|name| name.to_str());
         name.is_some_and(|name| name.starts_with(manifest.hex()))
     }
 
     /// Marks the image as in use, which prevents its removal until the lock is dropped.
-    pub(super) fn hold(&self) -> io::Result<lock::Lock> {
+    pub(super) fn mark_in_use(&self) -> io::Result<lock::Lock> {
         lock::shared(&self.directory.join("used"))
     }
 
@@ -155,10 +157,10 @@ fn unpack_layers(
     manifest: &Manifest,
     root: &Path,
     progress: impl Fn(u64, u64),
-) -> Result<About, Refusal> {
+) -> Result<UnpackedMetadata, UnpackError> {
     fs::create_dir(root)?;
-    let mut tree = Tree::new(root).map_err(Refusal::Layer)?;
-    let mut remaining = Limits::default();
+    let mut tree = TreeWriter::new(root).map_err(UnpackError::Layer)?;
+    let mut remaining = UnpackLimits::default();
 
     let total: u64 = manifest.layers.iter().map(|layer| layer.size).sum();
     let mut done = 0;
@@ -166,16 +168,16 @@ fn unpack_layers(
     for layer in &manifest.layers {
         let file = File::open(blobs.path(&layer.digest))?;
         let reader = BufReader::with_capacity(BUFFER_SIZE, file);
-        unpack(reader, &mut tree, &mut remaining).map_err(Refusal::Layer)?;
+        unpack(reader, &mut tree, &mut remaining).map_err(UnpackError::Layer)?;
         done += layer.size;
         progress(done, total);
     }
 
     let owners = tree.finish()?;
     let directories = make_removable(root)?;
-    Ok(About {
+    Ok(UnpackedMetadata {
         owners,
-        bytes: Limits::default().bytes - remaining.bytes,
+        bytes: UnpackLimits::default().bytes - remaining.bytes,
         directories,
         fingerprint: Some(fingerprint(root)?),
     })
@@ -190,6 +192,6 @@ fn id_map_key() -> io::Result<String> {
     let numbers: Vec<&str> = maps.split_whitespace().collect();
 
     let identity = format!("{} {}", geteuid(), numbers.join(" "));
-    let digest = Digest::of(identity.as_bytes());
+    let digest = Digest::from_content(identity.as_bytes());
     Ok(digest.hex()[..ID_MAP_KEY_LENGTH].to_owned())
 }

@@ -1,6 +1,9 @@
 //! Lists and removes the images in the cache. An image that is in use is never removed.
 
-use super::{Store, digest::Digest, lock, reference::Reference, store::Record, unpacked::Unpacked};
+use super::{
+    Store, digest::Digest, lock, reference::CheckedImageRef, store::ImageRecord,
+    unpacked::UnpackedImage,
+};
 use std::{
     collections::BTreeSet,
     fs::{self, DirEntry},
@@ -39,7 +42,7 @@ pub enum Removal {
 /// The record of an image name, with the file that holds it.
 struct CacheEntry {
     file: PathBuf,
-    record: Record,
+    record: ImageRecord,
     last_used: SystemTime,
 }
 
@@ -49,7 +52,7 @@ impl Store {
     /// # Errors
     /// The cache cannot be read.
     pub fn list(&self) -> io::Result<Vec<Cached>> {
-        let trees = Unpacked::all(&self.directory)?;
+        let trees = UnpackedImage::all(&self.directory)?;
         let mut images = Vec::new();
         for CacheEntry { record, last_used, .. } in self.entries()?.into_iter().rev() {
             let bytes = self.image_bytes(&record, &trees);
@@ -73,7 +76,7 @@ impl Store {
         };
 
         let entries = self.entries()?;
-        let name = match Reference::parse(reference) {
+        let name = match CheckedImageRef::parse(reference) {
             Ok(parsed) => parsed.to_string(),
             Err(_) => reference.to_owned(),
         };
@@ -135,9 +138,9 @@ impl Store {
     }
 
     /// Whether a process uses any unpacked tree of the image.
-    fn is_in_use(&self, record: &Record) -> io::Result<bool> {
-        for tree in Unpacked::all(&self.directory)? {
-            if tree.is_of(&record.manifest) && tree.is_in_use()? {
+    fn is_in_use(&self, record: &ImageRecord) -> io::Result<bool> {
+        for tree in UnpackedImage::all(&self.directory)? {
+            if tree.is_from_manifest(&record.manifest) && tree.is_in_use()? {
                 return Ok(true);
             }
         }
@@ -155,8 +158,9 @@ impl Store {
             }
         }
 
-        for tree in Unpacked::all(&self.directory)? {
-            let is_referenced = entries.iter().any(|entry| tree.is_of(&entry.record.manifest));
+        for tree in UnpackedImage::all(&self.directory)? {
+            let is_referenced =
+                entries.iter().any(|entry| tree.is_from_manifest(&entry.record.manifest));
             if !is_referenced && !tree.is_in_use()? {
                 tree.remove(&self.directory)?;
             }
@@ -178,13 +182,16 @@ impl Store {
     }
 
     /// Returns the size of an image's layers, and of those `trees` that were unpacked from it.
-    fn image_bytes(&self, record: &Record, trees: &[Unpacked]) -> u64 {
+    fn image_bytes(&self, record: &ImageRecord, trees: &[UnpackedImage]) -> u64 {
         let layer_bytes: u64 = match self.manifest(&record.manifest) {
             Ok(manifest) => manifest.layers.iter().map(|layer| layer.size).sum(),
             Err(_) => 0,
         };
-        let tree_bytes: u64 =
-            trees.iter().filter(|tree| tree.is_of(&record.manifest)).map(unpacked_bytes).sum();
+        let tree_bytes: u64 = trees
+            .iter()
+            .filter(|tree| tree.is_from_manifest(&record.manifest))
+            .map(unpacked_bytes)
+            .sum();
         layer_bytes + tree_bytes
     }
 
@@ -194,13 +201,13 @@ impl Store {
         for blob in list_folder(&self.directory.join("blobs"))? {
             blob_bytes += blob.metadata()?.len();
         }
-        let tree_bytes: u64 = Unpacked::all(&self.directory)?.iter().map(unpacked_bytes).sum();
+        let tree_bytes: u64 = UnpackedImage::all(&self.directory)?.iter().map(unpacked_bytes).sum();
         Ok(blob_bytes + tree_bytes)
     }
 }
 
-fn unpacked_bytes(tree: &Unpacked) -> u64 {
-    tree.about().map_or(0, |metadata| metadata.bytes)
+fn unpacked_bytes(tree: &UnpackedImage) -> u64 {
+    tree.metadata().map_or(0, |metadata| metadata.bytes)
 }
 
 fn list_folder(folder: &Path) -> io::Result<Vec<DirEntry>> {

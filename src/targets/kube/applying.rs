@@ -5,14 +5,14 @@
 //! users of the cluster are never overwritten.
 
 use super::{
-    cluster::GONE,
-    error::{broken, refused},
+    cluster::DELETION_TIMEOUT,
+    error::{broken, classify_request_error},
     images::{ImageAvailability, built_image},
-    kinds::Kind,
+    kinds::ServedKind,
     names::RUN_LABEL,
-    our_pod::pods_can_be_made,
-    probe::remark,
-    scenario::Scenario,
+    our_pod::wait_for_namespace_setup,
+    probe::enforcement_remark,
+    scenario::ClusterScenario,
 };
 use crate::{
     base::{
@@ -33,7 +33,7 @@ use std::collections::BTreeSet;
 /// Our name in server-side apply, which owns the fields that we set.
 const FIELD_MANAGER: &str = "redis-conformance";
 
-impl Scenario {
+impl ClusterScenario {
     /// Applies the objects, and waits for the workloads that an operator creates from them.
     pub(super) async fn apply_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         self.check_fits_existing_namespace(objects)?;
@@ -47,9 +47,9 @@ impl Scenario {
         let (unenforced, images_checked) =
             join(self.find_unenforced(objects), self.check_images(objects, &mut applied)).await;
         images_checked?;
-        super::compose::judge(objects, &mut applied)?;
+        super::compose::check_services(objects, &mut applied)?;
         for assumption in unenforced {
-            applied.announce(assumption);
+            applied.add_reported_assumption(assumption);
         }
 
         self.apply_in_order(objects, &mut applied).await?;
@@ -62,7 +62,7 @@ impl Scenario {
 
     /// With `--namespace`, fails if the objects do not all fit into that one namespace.
     fn check_fits_existing_namespace(&self, objects: &[Object]) -> Result<(), Unsupported> {
-        let Some(existing_namespace) = &self.cluster.given.lent else { return Ok(()) };
+        let Some(existing_namespace) = &self.cluster.info.lent else { return Ok(()) };
 
         for object in objects {
             let problem = if !self.is_namespaced(object) && object.kind() != "Namespace" {
@@ -76,7 +76,7 @@ impl Scenario {
             return Err(unsupported_in_namespace(field, existing_namespace));
         }
 
-        let mut namespaces = self.held().namespaces.clone();
+        let mut namespaces = self.state().namespaces.clone();
         for object in objects {
             let namespace =
                 if object.kind() == "Namespace" { object.name() } else { object.namespace() };
@@ -94,21 +94,21 @@ impl Scenario {
 
     /// Whether the object lives in a namespace. An unknown kind is assumed to.
     fn is_namespaced(&self, object: &Object) -> bool {
-        self.cluster.kinds.of(&object.json).is_none_or(|kind| kind.namespaced)
+        self.cluster.kinds.for_object(&object.json).is_none_or(|kind| kind.namespaced)
     }
 
     /// With `--namespace`, notes the events that exist before the first apply, so that they can be
     /// ignored. Events outlive the objects that they are about.
     async fn remember_earlier_events(&self) -> Result<(), TargetError> {
-        let Some(namespace) = &self.cluster.given.lent else { return Ok(()) };
-        let has_applied_before = !self.held().namespaces.is_empty();
+        let Some(namespace) = &self.cluster.info.lent else { return Ok(()) };
+        let has_applied_before = !self.state().namespaces.is_empty();
         if has_applied_before {
             return Ok(());
         }
 
         let events = self.watches.list(self.cluster.kind("Event")?, namespace).await?;
         let uids = events.iter().map(|event| json::text(event, "/metadata/uid").to_owned());
-        self.held().events_before.extend(uids);
+        self.state().events_before.extend(uids);
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Scenario {
             ("policy", "PodDisruptionBudget") => self.cluster.budgets().await,
             _ => return None,
         };
-        let reason = remark(enforcement)?;
+        let reason = enforcement_remark(enforcement)?;
         Some(ignored_object(object, reason))
     }
 
@@ -172,7 +172,7 @@ impl Scenario {
         for container in &containers {
             let image = json::text(container.json, "/image");
             let policy = json::text(container.json, "/imagePullPolicy");
-            checks.push(self.cluster.has_image(image, policy));
+            checks.push(self.cluster.image_availability(image, policy));
         }
         let availabilities = try_join_all(checks).await?;
 
@@ -199,7 +199,7 @@ impl Scenario {
                 if let Some(program) = fixture {
                     applied.fixtures.push(Fixture { owner, program: program.to_owned() });
                 }
-                self.cluster.record_origin(image, fixture.is_some(), applied);
+                self.cluster.record_image_origin(image, fixture.is_some(), applied);
             }
             Err(reason) if Programs::is_redis(image) => {
                 return Err(Unsupported { capability: Capability::Program(image.into()), reason });
@@ -236,7 +236,7 @@ impl Scenario {
         for object in objects {
             if object.made_for().is_some() && Workload::of(object).is_some() {
                 let condition = format!("the operator to make {}", object.key());
-                Until::within(GONE)
+                Until::within(DELETION_TIMEOUT)
                     .on(self.changes())
                     .met(condition, || self.poll_object_exists(object))
                     .await?;
@@ -260,7 +260,7 @@ impl Scenario {
         missing_images: &BTreeSet<String>,
         applied: &mut Applied,
     ) -> Result<(), TargetError> {
-        let Some(kind) = self.cluster.kinds.of(&object.json) else {
+        let Some(kind) = self.cluster.kinds.for_object(&object.json) else {
             return self.skip_or_refuse_unknown_kind(object, applied);
         };
 
@@ -273,14 +273,14 @@ impl Scenario {
 
         let key = object.key();
         let is_namespace = key.kind == "Namespace";
-        if is_namespace && self.cluster.given.lent.is_some() {
+        if is_namespace && self.cluster.info.lent.is_some() {
             self.substitute_existing_namespace(object, name, applied);
             return Ok(());
         }
 
         if is_namespace {
             self.check_ours_or_new(object, kind, "", name).await?;
-            self.held().namespaces.insert(key.name.clone());
+            self.state().namespaces.insert(key.name.clone());
         } else if kind.namespaced {
             self.check_ours_or_new(object, kind, namespace, name).await?;
         } else {
@@ -289,11 +289,13 @@ impl Scenario {
 
         let parameters = PatchParams::apply(FIELD_MANAGER).force();
         let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&manifest)).await;
-        let stored = response.map_err(refused(&key, &object.place, &self.names))?;
-        self.watches.seen(kind, namespace, stored.metadata.resource_version.as_deref()).await?;
+        let stored = response.map_err(classify_request_error(&key, &object.place, &self.names))?;
+        self.watches
+            .wait_for_version(kind, namespace, stored.metadata.resource_version.as_deref())
+            .await?;
 
         if is_namespace {
-            pods_can_be_made(&self.cluster, name).await?;
+            wait_for_namespace_setup(&self.cluster, name).await?;
         }
         Ok(())
     }
@@ -314,7 +316,7 @@ impl Scenario {
         }
 
         let reason = format!("this cluster does not know {version}, so that it is left out");
-        applied.announce(ignored_object(object, reason));
+        applied.add_reported_assumption(ignored_object(object, reason));
         Ok(())
     }
 
@@ -323,7 +325,7 @@ impl Scenario {
     fn manifest_for_cluster(
         &self,
         object: &Object,
-        kind: &Kind,
+        kind: &ServedKind,
         missing_images: &BTreeSet<String>,
         applied: &mut Applied,
     ) -> Value {
@@ -332,7 +334,7 @@ impl Scenario {
 
         if let Some(workload) = Workload::of(object) {
             let programs = &self.cluster.programs;
-            if self.cluster.given.nodes.is_some() {
+            if self.cluster.info.nodes.is_some() {
                 use_imported_images(&mut manifest, &workload);
                 applied.assumed.extend(programs.replace_commands(object, &mut manifest));
             }
@@ -355,14 +357,14 @@ impl Scenario {
         existing_name: &str,
         applied: &mut Applied,
     ) {
-        self.held().namespaces.insert(namespace.key().name);
+        self.state().namespaces.insert(namespace.key().name);
 
         // A Namespace without a file is one that we added, so the user need not hear about it.
         let is_from_file = !namespace.place.file.as_os_str().is_empty();
         if is_from_file {
             let reason =
                 format!("it is not made, nor its labels: the run has namespace {existing_name}");
-            applied.announce(ignored_object(namespace, reason));
+            applied.add_reported_assumption(ignored_object(namespace, reason));
         }
     }
 
@@ -373,14 +375,14 @@ impl Scenario {
     async fn share_cluster_object(
         &self,
         object: &Object,
-        kind: &Kind,
+        kind: &ServedKind,
         name: &str,
     ) -> Result<(), TargetError> {
-        let user_count = self.cluster.users(object.kind(), name);
+        let user_count = self.cluster.user_count(object.kind(), name);
         let mut user_count = user_count.lock().await;
         self.check_ours_or_new(object, kind, "", name).await?;
 
-        let is_new_user = self.held().objects.insert((object.kind().to_owned(), name.to_owned()));
+        let is_new_user = self.state().objects.insert((object.kind().to_owned(), name.to_owned()));
         if is_new_user {
             *user_count += 1;
         }
@@ -392,27 +394,27 @@ impl Scenario {
     async fn check_ours_or_new(
         &self,
         object: &Object,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         name: &str,
     ) -> Result<(), TargetError> {
-        if kind.namespaced && self.cluster.given.lent.is_none() {
+        if kind.namespaced && self.cluster.info.lent.is_none() {
             return Ok(());
         }
 
         let live = match kind.api(namespace).get_opt(name).await {
-            Ok(Some(live)) => kind.json(&live),
+            Ok(Some(live)) => kind.object_json(&live),
             Ok(None) => return Ok(()),
             // If the user may not even read it, the apply will report the missing permission.
             Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
             Err(error) => return Err(broken(format!("looking for {}", object.key()), error)),
         };
-        if self.names.is_ours(&live) {
+        if self.names.has_scenario_labels(&live) {
             return Ok(());
         }
 
         let owning_run = live["metadata"]["labels"][RUN_LABEL].as_str();
-        let conflict = match (owning_run, &self.cluster.given.lent) {
+        let conflict = match (owning_run, &self.cluster.info.lent) {
             // Another scenario of this run shares the object.
             (Some(run), None) if run == self.cluster.run => {
                 return self.wait_while_terminating(object, kind, name).await;
@@ -436,10 +438,10 @@ impl Scenario {
     async fn wait_while_terminating(
         &self,
         object: &Object,
-        kind: &Kind,
+        kind: &ServedKind,
         name: &str,
     ) -> Result<(), TargetError> {
-        Until::within(GONE)
+        Until::within(DELETION_TIMEOUT)
             .on(self.changes())
             .met(format!("{} of an earlier scenario to be gone", object.key()), || async {
                 let live = self.watches.get(kind, "", name).await?;
@@ -481,7 +483,7 @@ fn unsupported_in_namespace(field: String, namespace: &str) -> Unsupported {
 /// Returns the assumption that records an object as having no effect on this cluster.
 fn ignored_object(object: &Object, reason: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(
-        assumption::Kind::Ignored,
+        assumption::AssumptionKind::Ignored,
         object.subject(),
         format!("{} at {}: {reason}", object.key(), object.place),
     )

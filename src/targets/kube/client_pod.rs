@@ -5,8 +5,8 @@
 
 use super::{
     error::broken,
-    our_pod::{NOBODY, OurPod, restricted, unscheduled, without_image},
-    scenario::Scenario,
+    our_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
+    scenario::ClusterScenario,
     workers::{OBSERVER, tolerations},
 };
 use crate::{
@@ -23,9 +23,9 @@ use std::time::{Duration, SystemTime};
 /// Long enough to schedule a pod, pull its image and start it.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-impl Scenario {
+impl ClusterScenario {
     /// Starts a client pod unless it exists, and waits until it is ready.
-    pub(super) async fn client_pod(
+    pub(super) async fn ensure_client_pod(
         &self,
         container: &ContainerRef,
         labels: &Value,
@@ -43,7 +43,7 @@ impl Scenario {
         if self.get(&key).await?.is_none() {
             let manifest = self.client_pod_manifest(container, labels);
             let renamed = self.names.outgoing(manifest, true).object;
-            OurPod::make(&self.cluster, &namespace_on_cluster, renamed).await?;
+            HelperPod::create(&self.cluster, &namespace_on_cluster, renamed).await?;
         }
 
         Until::within(START_TIMEOUT)
@@ -62,8 +62,8 @@ impl Scenario {
             return Ok(Look::NotYet("no pod".into()));
         };
 
-        if let Some(reason) = without_image(&pod) {
-            let image = &self.cluster.given.client_image;
+        if let Some(reason) = image_pull_error(&pod) {
+            let image = &self.cluster.info.client_image;
             let error = anyhow::anyhow!(
                 "the cluster cannot have image {image}: {reason}; `redis-conformance image` makes \
                  it, --client-image names another"
@@ -77,14 +77,17 @@ impl Scenario {
         if json::holds(&pod, "Ready") {
             return Ok(Look::Ready(()));
         }
-        let state = ContainerStatus::only(&pod).state;
-        Ok(Look::NotYet(format!("{} {state}", unscheduled(&pod))))
+        let state = ContainerStatus::first_main(&pod).state;
+        Ok(Look::NotYet(format!("{} {state}", scheduler_message(&pod))))
     }
 
     /// Waits until every client pod has restarted since its node lost power.
     ///
     /// The Ready condition is of no use here: it stays true until the kubelet reports again.
-    pub(super) async fn clients_run_again(&self, since: SystemTime) -> Result<(), TargetError> {
+    pub(super) async fn wait_for_clients_to_restart(
+        &self,
+        since: SystemTime,
+    ) -> Result<(), TargetError> {
         Until::within(START_TIMEOUT)
             .on(self.changes())
             .met("the client pods to run again", || self.poll_clients_restarted(since))
@@ -104,12 +107,12 @@ impl Scenario {
     fn client_pod_manifest(&self, container: &ContainerRef, labels: &Value) -> Value {
         let container_spec = json!({
             "name": container.container,
-            "image": self.cluster.given.client_image,
+            "image": self.cluster.info.client_image,
             "imagePullPolicy": "IfNotPresent",
             "args": [PAUSE],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
-        let mut pod = restricted(&container.pod, NOBODY, container_spec);
+        let mut pod = restricted_pod(&container.pod, NOBODY_UID, container_spec);
         pod["metadata"]["labels"] = labels.clone();
         pod["spec"]["restartPolicy"] = "Always".into();
 
@@ -129,7 +132,7 @@ fn is_client(pod: &Value) -> bool {
 
 /// Whether the pod's first container is running and was started after `since`.
 fn has_started(pod: &Value, since: SystemTime) -> bool {
-    ContainerStatus::only(pod).running_since().is_some_and(|started| started > since)
+    ContainerStatus::first_main(pod).running_since().is_some_and(|started| started > since)
 }
 
 #[cfg(test)]

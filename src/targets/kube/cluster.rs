@@ -5,11 +5,11 @@
 
 use super::{
     access::Access,
-    error::{broken, gone, holds_nothing_of_ours},
+    error::{broken, ignore_if_gone, rules_out_our_objects},
     images::ImageAvailability,
-    journal::{Debt, Healing, Journal},
-    kinds::{Kind, Kinds},
-    lent::Lent,
+    journal::{Debt, Journal, RepairAction},
+    kinds::{ServedKind, ServedKinds},
+    lent::ExistingNamespace,
     names::RUN_LABEL,
     nodes::Nodes,
     watches::Watches,
@@ -39,7 +39,7 @@ use tokio::sync::{OnceCell, RwLock};
 
 /// How long deleting a namespace may take: its pods' grace periods, the deletion of its claims, and
 /// a margin for a busy machine.
-pub(super) const GONE: Duration = Duration::from_secs(180);
+pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long the requests that delete a run's objects of one kind may take.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ type ImageCheck = Arc<OnceCell<ImageAvailability>>;
 ///
 /// The inner error describes what happened instead. The outer error says why the test gave no
 /// answer.
-pub(super) type Tried = Result<Result<(), String>, String>;
+pub(super) type EnforcementCheck = Result<Result<(), String>, String>;
 
 /// Provides a run with a cluster, and releases the cluster afterwards.
 #[async_trait]
@@ -64,7 +64,7 @@ pub trait Source: Send + Sync {
     ///
     /// # Errors
     /// No cluster is available. The error says how to get one.
-    async fn get(&self, journal: &Journal) -> anyhow::Result<Given>;
+    async fn get(&self, journal: &Journal) -> anyhow::Result<ClusterInfo>;
 
     /// Imports an image into every node that lacks it.
     ///
@@ -109,7 +109,7 @@ pub trait Source: Send + Sync {
 
 /// The description of a cluster that a [`Source`] provides.
 #[derive(Clone)]
-pub struct Given {
+pub struct ClusterInfo {
     /// The target's name, such as `kind`.
     pub target: &'static str,
     /// How to connect to the cluster.
@@ -124,12 +124,15 @@ pub struct Given {
     pub client_image: String,
 }
 
+/// The released name.
+pub use self::ClusterInfo as Given;
+
 /// A cluster that a run is connected to. All scenarios of the run share it.
 pub struct Cluster {
-    pub(super) given: Given,
+    pub(super) info: ClusterInfo,
     pub(super) source: Arc<dyn Source>,
     pub(super) client: Client,
-    pub(super) kinds: Arc<Kinds>,
+    pub(super) kinds: Arc<ServedKinds>,
     /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run: String,
     /// Whether a node is reserved for client pods.
@@ -140,16 +143,16 @@ pub struct Cluster {
     /// The published images that were replaced by programs of this machine.
     pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
-    pub(super) probed: OnceCell<Probed>,
+    pub(super) probed: OnceCell<ProbeResults>,
     /// Whether the cluster enforces NetworkPolicies.
-    pub(super) policies: OnceCell<Tried>,
+    pub(super) policies: OnceCell<EnforcementCheck>,
     /// Whether the cluster enforces PodDisruptionBudgets.
-    pub(super) budgets: OnceCell<Tried>,
+    pub(super) budgets: OnceCell<EnforcementCheck>,
     /// Scenarios that share the cluster hold this for reading. A scenario that needs the cluster to
     /// itself holds it for writing.
-    pub(super) gate: Arc<RwLock<()>>,
+    pub(super) sharing_lock: Arc<RwLock<()>>,
     /// The number that the next scenario gets.
-    pub(super) scenarios: AtomicUsize,
+    pub(super) next_scenario_number: AtomicUsize,
     /// The users of each cluster-scoped object, by kind and name.
     user_counts: Mutex<BTreeMap<(String, String), UserCount>>,
     /// The journal entry that says to delete the run's objects.
@@ -160,7 +163,7 @@ pub struct Cluster {
 
 /// The results of the probe pod, which tests what the container runtime enforces.
 #[derive(Clone, Debug)]
-pub(super) struct Probed {
+pub(super) struct ProbeResults {
     /// `Ok` if a container that exceeds its memory limit is killed. Otherwise, what happened.
     pub(super) memory: Result<(), String>,
     /// `Ok` if processes run as the user in `runAsUser`. Otherwise, what happened.
@@ -180,19 +183,19 @@ pub async fn reach(
     let provided = source.get(&journal).await?;
     let Access { kubeconfig, context } = &provided.access;
     let client = provided.access.connect().await?;
-    let kinds = Kinds::discover(&client).await.with_context(|| {
+    let kinds = ServedKinds::discover(&client).await.with_context(|| {
         format!("the cluster of context {context} in {} does not answer", kubeconfig.display())
     })?;
     let has_observer = has_observer_node(&kinds).await?;
 
-    let cleanup_id = journal.owes(Healing::DeleteObjects {
+    let cleanup_id = journal.owes(RepairAction::DeleteObjects {
         access: provided.access.clone(),
         run: run.into(),
         lent: provided.lent.clone(),
     })?;
 
     Ok(Arc::new(Cluster {
-        given: provided,
+        info: provided,
         source,
         client,
         kinds: Arc::new(kinds),
@@ -205,8 +208,8 @@ pub async fn reach(
         probed: OnceCell::new(),
         policies: OnceCell::new(),
         budgets: OnceCell::new(),
-        gate: Arc::default(),
-        scenarios: AtomicUsize::new(1),
+        sharing_lock: Arc::default(),
+        next_scenario_number: AtomicUsize::new(1),
         user_counts: Mutex::default(),
         cleanup_id,
         deleted_namespaces: Mutex::default(),
@@ -214,7 +217,7 @@ pub async fn reach(
 }
 
 /// Whether the cluster has a node that is reserved for client pods.
-async fn has_observer_node(kinds: &Kinds) -> anyhow::Result<bool> {
+async fn has_observer_node(kinds: &ServedKinds) -> anyhow::Result<bool> {
     let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
     match nodes.list(&ListParams::default().labels(OBSERVER)).await {
         Ok(observers) => Ok(!observers.items.is_empty()),
@@ -226,9 +229,9 @@ async fn has_observer_node(kinds: &Kinds) -> anyhow::Result<bool> {
 
 impl Cluster {
     /// Returns the namespace of `--namespace`, or `None` if the run creates its own.
-    pub(super) fn lent_namespace(&self) -> Option<Lent<'_>> {
-        let namespace = self.given.lent.as_deref()?;
-        Some(Lent { kinds: &self.kinds, namespace })
+    pub(super) fn existing_namespace(&self) -> Option<ExistingNamespace<'_>> {
+        let namespace = self.info.lent.as_deref()?;
+        Some(ExistingNamespace { kinds: &self.kinds, namespace })
     }
 
     /// Claims the namespace of `--namespace`, if any, and makes sure that client pods can start.
@@ -236,15 +239,15 @@ impl Cluster {
     /// # Errors
     /// The cluster cannot be used. Objects that were created so far must still be cleared.
     pub async fn make_ready(&self) -> anyhow::Result<()> {
-        if let Some(namespace) = self.lent_namespace() {
+        if let Some(namespace) = self.existing_namespace() {
             namespace
-                .take(&self.run)
+                .claim(&self.run)
                 .await
                 .map_err(|error| broken("taking the namespace that was lent", error))?;
         }
 
-        let image = &self.given.client_image;
-        if let Err(reason) = self.has_image(image, "IfNotPresent").await? {
+        let image = &self.info.client_image;
+        if let Err(reason) = self.image_availability(image, "IfNotPresent").await? {
             anyhow::bail!(
                 "the cluster cannot have the client image {image}: {reason}; `redis-conformance \
                  image` makes it, --client-image names another"
@@ -263,7 +266,7 @@ impl Cluster {
     }
 
     /// Looks up a kind that every cluster is expected to serve.
-    pub(super) fn kind(&self, name: &str) -> Result<&Kind, TargetError> {
+    pub(super) fn kind(&self, name: &str) -> Result<&ServedKind, TargetError> {
         self.kinds.named(name).ok_or_else(|| {
             broken("asking for a kind", anyhow::anyhow!("the API server does not serve {name}"))
         })
@@ -275,8 +278,8 @@ impl Cluster {
 
     /// Returns the namespace for objects that serve the whole run, such as probe pods, and creates
     /// it if necessary. With `--namespace`, it returns that namespace.
-    pub(super) async fn own_namespace(&self) -> Result<String, TargetError> {
-        if let Some(namespace) = &self.given.lent {
+    pub(super) async fn ensure_run_namespace(&self) -> Result<String, TargetError> {
+        if let Some(namespace) = &self.info.lent {
             return Ok(namespace.clone());
         }
 
@@ -287,21 +290,25 @@ impl Cluster {
             "metadata": { "name": name, "labels": { RUN_LABEL: self.run } },
         });
         self.kind("Namespace")?
-            .make("", manifest)
+            .create_if_absent("", manifest)
             .await
             .map_err(|error| broken(format!("making namespace {name}"), error))?;
         Ok(name)
     }
 
     /// Returns the counter of the scenarios that use a cluster-scoped object.
-    pub(super) fn users(&self, kind: &str, name: &str) -> UserCount {
+    pub(super) fn user_count(&self, kind: &str, name: &str) -> UserCount {
         let mut counts = self.user_counts.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(counts.entry((kind.to_owned(), name.to_owned())).or_default())
     }
 
     /// Ends one scenario's use of a cluster-scoped object. The last user deletes the object.
-    pub(super) async fn leave(&self, kind: &str, name: &str) -> Result<(), TargetError> {
-        let count = self.users(kind, name);
+    pub(super) async fn release_shared_object(
+        &self,
+        kind: &str,
+        name: &str,
+    ) -> Result<(), TargetError> {
+        let count = self.user_count(kind, name);
         let mut count = count.lock().await;
         *count = count.saturating_sub(1);
         if *count > 0 {
@@ -309,18 +316,19 @@ impl Cluster {
         }
 
         let deleted = self.kind(kind)?.api("").delete(name, &DeleteParams::default()).await;
-        gone(deleted).map_err(|error| broken(format!("deleting {kind} {name}"), error))
+        ignore_if_gone(deleted).map_err(|error| broken(format!("deleting {kind} {name}"), error))
     }
 
     /// Requests the deletion of a namespace. [`Self::clear`] waits for it at the end of the run.
-    pub(super) async fn let_go(&self, namespace: &str) -> Result<(), TargetError> {
+    pub(super) async fn delete_namespace(&self, namespace: &str) -> Result<(), TargetError> {
         self.deleted_namespaces
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(namespace.to_owned());
         let api = self.kind("Namespace")?.api("");
         let deleted = api.delete(namespace, &DeleteParams::default()).await;
-        gone(deleted).map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
+        ignore_if_gone(deleted)
+            .map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
 
         // The namespace controller starts after five seconds. If it then finds an object in use,
         // such as a pod's claim, it waits eight more. Nothing in the namespace is needed any more
@@ -338,7 +346,7 @@ impl Cluster {
 
         let claims = self.kind("PersistentVolumeClaim")?.api(namespace);
         for claim in claims.list_metadata(&ListParams::default()).await? {
-            gone(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
+            ignore_if_gone(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
         }
         Ok(())
     }
@@ -348,11 +356,11 @@ impl Cluster {
     /// # Errors
     /// An object remains. The error names it and what blocks its deletion.
     pub async fn clear(&self) -> Result<(), TargetError> {
-        let namespace_cleared = match self.lent_namespace() {
-            Some(namespace) => namespace.give_back(&self.run).await,
-            None => self.let_go(&self.run_namespace_name()).await.map_err(Into::into),
+        let namespace_cleared = match self.existing_namespace() {
+            Some(namespace) => namespace.release(&self.run).await,
+            None => self.delete_namespace(&self.run_namespace_name()).await.map_err(Into::into),
         };
-        let cluster_cleared = sweep(&self.kinds, &self.run).await;
+        let cluster_cleared = delete_run_objects(&self.kinds, &self.run).await;
         namespace_cleared
             .and(cluster_cleared)
             .map_err(|error| broken("clearing the cluster", error))?;
@@ -370,7 +378,7 @@ impl Cluster {
             return Ok(());
         }
 
-        Until::within(GONE)
+        Until::within(DELETION_TIMEOUT)
             .on(watches.changes())
             .met("the run's namespaces to be gone", || {
                 poll_namespaces_gone(&watches, kind, &deleted)
@@ -381,7 +389,7 @@ impl Cluster {
 
 async fn poll_namespaces_gone(
     watches: &Watches,
-    namespace_kind: &Kind,
+    namespace_kind: &ServedKind,
     names: &BTreeSet<String>,
 ) -> Result<Look<()>, TargetError> {
     let mut remaining = Vec::new();
@@ -412,16 +420,16 @@ fn describe_remaining_namespace(namespace: &Value) -> String {
 /// Deletes the namespaces and other cluster-scoped objects that carry a run's label.
 ///
 /// A failure with one kind does not stop the others, and the first error is returned.
-pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
+pub(super) async fn delete_run_objects(kinds: &ServedKinds, run: &str) -> anyhow::Result<()> {
     let selector = ListParams::default().labels(&format!("{RUN_LABEL}={run}"));
 
     let mut result = Ok(());
-    for kind in kinds.in_no_namespace() {
+    for kind in kinds.cluster_scoped() {
         let deletion = delete_selected(kinds, kind, &selector);
         let condition = "what a run left on the cluster to be deleted";
         let deleted = match at_most(SWEEP_TIMEOUT, condition, deletion).await {
             Some(Ok(())) => Ok(()),
-            Some(Err(error)) if holds_nothing_of_ours(&error) => Ok(()),
+            Some(Err(error)) if rules_out_our_objects(&error) => Ok(()),
             Some(Err(error)) => Err(anyhow::Error::from(error)),
             None => Err(anyhow::anyhow!(
                 "the API server did not answer within {} s",
@@ -436,7 +444,11 @@ pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
 }
 
 /// Deletes the selected objects of one cluster-scoped kind.
-async fn delete_selected(kinds: &Kinds, kind: &Kind, selector: &ListParams) -> kube::Result<()> {
+async fn delete_selected(
+    kinds: &ServedKinds,
+    kind: &ServedKind,
+    selector: &ListParams,
+) -> kube::Result<()> {
     let api = kind.api("");
     for object in api.list(selector).await?.items {
         let name = object.name_any();
@@ -445,31 +457,31 @@ async fn delete_selected(kinds: &Kinds, kind: &Kind, selector: &ListParams) -> k
         {
             force_delete_custom_resources(custom_kind).await?;
         }
-        gone(api.delete(&name, &DeleteParams::default()).await)?;
+        ignore_if_gone(api.delete(&name, &DeleteParams::default()).await)?;
     }
     Ok(())
 }
 
 /// Returns the namespaced kind that the CustomResourceDefinition of this name defines.
-fn kind_defined_by<'k>(kinds: &'k Kinds, definition_name: &str) -> Option<&'k Kind> {
+fn kind_defined_by<'k>(kinds: &'k ServedKinds, definition_name: &str) -> Option<&'k ServedKind> {
     kinds
-        .in_namespaces()
+        .namespaced()
         .find(|kind| definition_name == format!("{}.{}", kind.resource.plural, kind.resource.group))
 }
 
 /// Deletes all resources of a custom kind that the run installed, and removes their finalizers.
 /// Their operator is deleted too, so it would never remove them.
-async fn force_delete_custom_resources(kind: &Kind) -> kube::Result<()> {
+async fn force_delete_custom_resources(kind: &ServedKind) -> kube::Result<()> {
     // The first request for a custom resource starts its watch cache. Until that is ready, a list
     // without a limit gets 429.
     let with_limit = ListParams::default().limit(u32::MAX);
     let remove_finalizers = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
 
-    for resource in kind.everywhere().list(&with_limit).await? {
+    for resource in kind.cluster_wide_api().list(&with_limit).await? {
         let api = kind.api(&resource.namespace().unwrap_or_default());
         let name = resource.name_any();
-        gone(api.delete(&name, &DeleteParams::default()).await)?;
-        gone(api.patch(&name, &PatchParams::default(), &remove_finalizers).await)?;
+        ignore_if_gone(api.delete(&name, &DeleteParams::default()).await)?;
+        ignore_if_gone(api.patch(&name, &PatchParams::default(), &remove_finalizers).await)?;
     }
     Ok(())
 }

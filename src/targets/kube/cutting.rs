@@ -2,27 +2,27 @@
 //!
 //! Each scenario has its own nftables table, which is removed when the scenario ends.
 
-use super::{journal::Healing, scenario::Scenario};
+use super::{journal::RepairAction, scenario::ClusterScenario};
 use crate::{
     manifest::json,
     targets::{
         Target as _, TargetError,
-        links::{self, Cuts},
+        links::{self, CutLinks},
     },
 };
 use std::collections::BTreeSet;
 
-impl Scenario {
+impl ClusterScenario {
     /// Checks whether links can be cut on this cluster. The inner error says why not.
-    pub(super) async fn can_cut(&self) -> Result<Result<(), String>, TargetError> {
-        let Some(docker_nodes) = &self.cluster.given.nodes else {
+    pub(super) async fn check_partition_support(&self) -> Result<Result<(), String>, TargetError> {
+        let Some(docker_nodes) = &self.cluster.info.nodes else {
             return Ok(Err("the nodes of this cluster are not accessible".into()));
         };
 
         // All nodes run the same image, so it is enough to check one.
         let nodes = self.list("Node", None).await?;
         let name = nodes.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
-        if !docker_nodes.has_filters(name).await? {
+        if !docker_nodes.has_nftables(name).await? {
             let reason = "its nodes have no nft, as those of older versions of kind and k3s";
             return Ok(Err(reason.into()));
         }
@@ -32,10 +32,10 @@ impl Scenario {
     /// Replaces the `current` cuts with the `wanted` ones.
     ///
     /// Packets are dropped on the node of the receiving pod, because all of them pass through it.
-    pub(super) async fn cut_instead(
+    pub(super) async fn replace_cuts(
         &self,
-        current: &mut Cuts,
-        wanted: Cuts,
+        current: &mut CutLinks,
+        wanted: CutLinks,
     ) -> Result<(), TargetError> {
         let before = current.by_node();
         let after = wanted.by_node();
@@ -46,7 +46,7 @@ impl Scenario {
                 continue;
             }
 
-            let is_for_node = |repair: &Healing| opens_links_on(repair, node);
+            let is_for_node = |repair: &RepairAction| opens_links_on(repair, node);
             let Some(dropped_traffic) = after.get(node) else {
                 // No link on this node is cut any more.
                 self.repair_pending(is_for_node).await?;
@@ -54,13 +54,16 @@ impl Scenario {
             };
 
             let table = self.nftables_table();
-            if self.owed(is_for_node).is_empty() {
-                self.owe(Healing::OpenLinks { node: node.clone(), table: table.clone() })?;
+            if self.pending_repairs(is_for_node).is_empty() {
+                self.record_repair(RepairAction::OpenLinks {
+                    node: node.clone(),
+                    table: table.clone(),
+                })?;
             }
 
             // These rules replace all earlier rules of this scenario on the node.
-            let rules = links::rules(&table, dropped_traffic);
-            self.nodes()?.filter(node, &rules, &self.cluster.journal).await?;
+            let rules = links::drop_packets_script(&table, dropped_traffic);
+            self.nodes()?.load_rules(node, &rules, &self.cluster.journal).await?;
         }
 
         *current = wanted;
@@ -74,6 +77,6 @@ impl Scenario {
     }
 }
 
-fn opens_links_on(repair: &Healing, node_name: &str) -> bool {
-    matches!(repair, Healing::OpenLinks { node, .. } if node == node_name)
+fn opens_links_on(repair: &RepairAction, node_name: &str) -> bool {
+    matches!(repair, RepairAction::OpenLinks { node, .. } if node == node_name)
 }

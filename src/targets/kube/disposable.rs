@@ -4,13 +4,13 @@
 
 use super::{
     cluster::Cluster,
-    error::{broken, gone},
-    scenario::Scenario,
-    workers::is_apart,
+    error::{broken, ignore_if_gone},
+    scenario::ClusterScenario,
+    workers::is_reserved_node,
 };
 use crate::{
     manifest::json,
-    targets::{FEW_WORKERS, Target as _, TargetError},
+    targets::{SMALL_CLUSTER_WORKERS, Target as _, TargetError},
 };
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ impl Cluster {
 
             let node_api = self.kind("Node")?.api("");
             let deleted = node_api.delete(&node, &DeleteParams::default()).await;
-            gone(deleted).map_err(|error| broken(doing(), error))?;
+            ignore_if_gone(deleted).map_err(|error| broken(doing(), error))?;
         }
         Ok(())
     }
@@ -39,21 +39,21 @@ impl Cluster {
     async fn list_cluster_wide(&self, kind: &str) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind(kind)?;
         let objects = kind
-            .everywhere()
+            .cluster_wide_api()
             .list(&ListParams::default())
             .await
             .map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?;
-        Ok(objects.iter().map(|object| kind.json(object)).collect())
+        Ok(objects.iter().map(|object| kind.object_json(object)).collect())
     }
 }
 
-impl Scenario {
+impl ClusterScenario {
     /// Keeps this scenario's volumes until the cluster is deleted. Otherwise their provisioner
     /// would start a pod to delete each of them.
-    pub(super) async fn leave_volumes(&self) -> anyhow::Result<()> {
-        let is_long_run =
-            self.cluster.scenarios.load(Ordering::Relaxed) > SCENARIOS_THAT_LEAVE_VOLUMES;
-        if self.cluster.source.stays() || self.held().fills_volumes || is_long_run {
+    pub(super) async fn retain_volumes(&self) -> anyhow::Result<()> {
+        let is_long_run = self.cluster.next_scenario_number.load(Ordering::Relaxed)
+            > SCENARIOS_THAT_LEAVE_VOLUMES;
+        if self.cluster.source.stays() || self.state().fills_volumes || is_long_run {
             return Ok(());
         }
 
@@ -63,20 +63,23 @@ impl Scenario {
             // A dynamically provisioned volume is named after the uid of its claim.
             let volume = json::text(&claim, "/spec/volumeName");
             if volume == format!("pvc-{}", json::text(&claim, "/metadata/uid")) {
-                gone(volumes.patch(volume, &PatchParams::default(), &Patch::Merge(&retain)).await)?;
+                ignore_if_gone(
+                    volumes.patch(volume, &PatchParams::default(), &Patch::Merge(&retain)).await,
+                )?;
             }
         }
         Ok(())
     }
 }
 
-/// Returns the names of the idle workers that can be removed while [`FEW_WORKERS`] remain. Workers
+/// Returns the names of the idle workers that can be removed while [`SMALL_CLUSTER_WORKERS`] remain. Workers
 /// that are not ready come first.
 fn idle_workers(nodes: &[Value], pods: &[Value]) -> Vec<String> {
-    let mut workers: Vec<&Value> = nodes.iter().rev().filter(|node| !is_apart(node)).collect();
+    let mut workers: Vec<&Value> =
+        nodes.iter().rev().filter(|node| !is_reserved_node(node)).collect();
     workers.sort_by_key(|node| json::holds(node, "Ready"));
 
-    let surplus = workers.len().saturating_sub(FEW_WORKERS);
+    let surplus = workers.len().saturating_sub(SMALL_CLUSTER_WORKERS);
     workers
         .iter()
         .map(|node| json::text(node, "/metadata/name"))

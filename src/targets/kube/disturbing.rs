@@ -6,10 +6,10 @@
 
 use super::{
     error::broken,
-    journal::{Debt, Healing},
+    journal::{Debt, RepairAction},
     nodes::Nodes,
     repair::repair,
-    scenario::{Scenario, Share, not_ours},
+    scenario::{ClusterLock, ClusterScenario, not_owned_error},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -27,15 +27,15 @@ use std::{
 /// How long the nodes may take to be ready after the whole cluster was restarted.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 
-impl Scenario {
+impl ClusterScenario {
     /// Fails unless the cluster belongs to this run and no other scenario is using it.
-    pub(super) fn may_disturb(&self, capability: Capability) -> Result<(), TargetError> {
-        if self.cluster.given.nodes.is_none() {
+    pub(super) fn check_exclusive_use(&self, capability: Capability) -> Result<(), TargetError> {
+        if self.cluster.info.nodes.is_none() {
             let reason =
                 "others use this cluster; kind and k3d make one that may be disturbed".into();
             return Err(Unsupported { capability, reason }.into());
         }
-        if matches!(self.share, Share::WithOthers { .. }) {
+        if matches!(self.share, ClusterLock::Shared { .. }) {
             return Err(broken(
                 "disturbing the cluster",
                 anyhow::anyhow!("other scenarios run on it at the same time"),
@@ -46,7 +46,7 @@ impl Scenario {
 
     /// Returns the handle that controls the nodes. An existing cluster has none.
     pub(super) fn nodes(&self) -> Result<&Nodes, Unsupported> {
-        let Some(nodes) = &self.cluster.given.nodes else {
+        let Some(nodes) = &self.cluster.info.nodes else {
             let reason = "the nodes of this cluster cannot be stopped or started".into();
             return Err(Unsupported { capability: Capability::NodeFaults, reason });
         };
@@ -54,19 +54,19 @@ impl Scenario {
     }
 
     /// Records a pending repair in the journal and in this scenario. Call it before the change.
-    pub(super) fn owe(&self, action: Healing) -> Result<(), TargetError> {
+    pub(super) fn record_repair(&self, action: RepairAction) -> Result<(), TargetError> {
         let id = self
             .cluster
             .journal
             .owes(action.clone())
             .map_err(|error| broken("recording a fault to undo", error))?;
-        self.held().disturbed.push((id, action));
+        self.state().pending_repairs.push((id, action));
         Ok(())
     }
 
     /// Records that a repair is no longer pending.
     fn mark_repaired(&self, id: Debt) -> Result<(), TargetError> {
-        self.held().disturbed.retain(|(pending_id, _)| *pending_id != id);
+        self.state().pending_repairs.retain(|(pending_id, _)| *pending_id != id);
         self.cluster
             .journal
             .healed(id)
@@ -74,12 +74,20 @@ impl Scenario {
     }
 
     /// Returns this scenario's pending repairs that match `predicate`, oldest first.
-    pub(super) fn owed(&self, predicate: impl Fn(&Healing) -> bool) -> Vec<(Debt, Healing)> {
-        self.held().disturbed.iter().filter(|(_, action)| predicate(action)).cloned().collect()
+    pub(super) fn pending_repairs(
+        &self,
+        predicate: impl Fn(&RepairAction) -> bool,
+    ) -> Vec<(Debt, RepairAction)> {
+        self.state()
+            .pending_repairs
+            .iter()
+            .filter(|(_, action)| predicate(action))
+            .cloned()
+            .collect()
     }
 
     /// Performs a repair without marking it as done.
-    async fn repair_one(&self, action: &Healing) -> Result<(), TargetError> {
+    async fn repair_one(&self, action: &RepairAction) -> Result<(), TargetError> {
         let kinds = ready(Ok(Arc::clone(&self.cluster.kinds)));
         repair(action, kinds)
             .await
@@ -89,9 +97,9 @@ impl Scenario {
     /// Performs the pending repairs that match `predicate`.
     pub(super) async fn repair_pending(
         &self,
-        predicate: impl Fn(&Healing) -> bool,
+        predicate: impl Fn(&RepairAction) -> bool,
     ) -> Result<(), TargetError> {
-        for (id, action) in self.owed(predicate) {
+        for (id, action) in self.pending_repairs(predicate) {
             self.repair_one(&action).await?;
             self.mark_repaired(id)?;
         }
@@ -99,15 +107,15 @@ impl Scenario {
     }
 
     /// Returns all nodes, including those reserved for the control plane or for clients.
-    pub(super) async fn machines(&self) -> Result<Vec<Arc<Value>>, TargetError> {
+    pub(super) async fn all_nodes(&self) -> Result<Vec<Arc<Value>>, TargetError> {
         self.watches.list(self.cluster.kind("Node")?, "").await
     }
 
     /// Powers the nodes off, after recording that they must be started again.
-    pub(super) async fn take_power(&self, nodes: &[&str]) -> Result<(), TargetError> {
+    pub(super) async fn power_off_nodes(&self, nodes: &[&str]) -> Result<(), TargetError> {
         self.capability(Capability::NodeFaults).await?;
-        let in_start_order = self.nodes()?.by_address(nodes).await?;
-        self.owe(Healing::StartNodes { nodes: in_start_order.clone() })?;
+        let in_start_order = self.nodes()?.sort_by_address(nodes).await?;
+        self.record_repair(RepairAction::StartNodes { nodes: in_start_order.clone() })?;
 
         let names: Vec<&str> = in_start_order.iter().map(String::as_str).collect();
         self.nodes()?.power_off(&names, &self.cluster.journal).await
@@ -120,18 +128,19 @@ impl Scenario {
     pub(super) async fn restart_nodes(&self) -> Result<(), TargetError> {
         // Check this first, because deleting the emptyDirs cannot be undone.
         self.capability(Capability::NodeFaults).await?;
-        let nodes = self.machines().await?;
+        let nodes = self.all_nodes().await?;
         let names: Vec<&str> =
             nodes.iter().filter_map(|node| node["metadata"]["name"].as_str()).collect();
         self.delete_empty_dirs_on(&names).await?;
 
-        self.take_power(&names).await?;
+        self.power_off_nodes(&names).await?;
         let powered_off_at = SystemTime::now();
         // End the streams and watches that went through the stopped API server.
-        take(&mut self.held().power_cut).cancel();
-        self.watches.forget();
+        take(&mut self.state().power_cut).cancel();
+        self.watches.stop_all();
 
-        let restarts = self.owed(|action| matches!(action, Healing::StartNodes { .. }));
+        let restarts =
+            self.pending_repairs(|action| matches!(action, RepairAction::StartNodes { .. }));
         for (_, action) in &restarts {
             self.repair_one(action).await?;
         }
@@ -141,7 +150,7 @@ impl Scenario {
                 self.poll_nodes_ready(powered_off_at)
             })
             .await?;
-        self.clients_run_again(powered_off_at).await?;
+        self.wait_for_clients_to_restart(powered_off_at).await?;
 
         // Only now are the repairs done. If the run is killed earlier, `clean` must know that the
         // API server may still be starting.
@@ -153,7 +162,7 @@ impl Scenario {
 
     /// Checks once whether every node has reported that it is ready after `since`.
     async fn poll_nodes_ready(&self, since: SystemTime) -> Result<Look<()>, TargetError> {
-        let nodes = self.machines().await?;
+        let nodes = self.all_nodes().await?;
         let silent: Vec<&str> = nodes
             .iter()
             .filter(|node| !has_reported_ready(node, since))
@@ -175,7 +184,7 @@ impl Scenario {
         for pod in &pods {
             let node = json::text(pod, "/spec/nodeName");
             if nodes.contains(&node) {
-                self.nodes()?.drop_scratch(node, json::text(pod, "/metadata/uid")).await?;
+                self.nodes()?.delete_empty_dirs(node, json::text(pod, "/metadata/uid")).await?;
             }
         }
         Ok(())
@@ -185,7 +194,7 @@ impl Scenario {
     ///
     /// A scenario may change which storage class is the default, cordon a node, and uncordon a node
     /// that it has cordoned. Any other patch is an error.
-    pub(super) async fn will_change_the_cluster(
+    pub(super) async fn before_cluster_patch(
         &self,
         key: &ObjectKey,
         patch: &Value,
@@ -194,39 +203,41 @@ impl Scenario {
         let is_uncordon = patch == &json!({ "spec": { "unschedulable": null } });
         match key.kind.as_str() {
             "StorageClass" if default_class_annotation(patch).is_some() => {
-                self.may_disturb(Capability::StorageClasses)?;
+                self.check_exclusive_use(Capability::StorageClasses)?;
                 self.record_default_class(key).await
             }
             "Node" if is_cordon => {
-                self.may_disturb(Capability::NodeFaults)?;
-                self.owe(Healing::Uncordon { node: key.name.clone() })
+                self.check_exclusive_use(Capability::NodeFaults)?;
+                self.record_repair(RepairAction::Uncordon { node: key.name.clone() })
             }
-            "Node" if is_uncordon && !self.owed(uncordons(&key.name)).is_empty() => Ok(()),
-            _ => Err(not_ours(key)),
+            "Node" if is_uncordon && !self.pending_repairs(uncordons(&key.name)).is_empty() => {
+                Ok(())
+            }
+            _ => Err(not_owned_error(key)),
         }
     }
 
     /// Records how to restore a storage class's default annotation, unless that is recorded
     /// already.
     async fn record_default_class(&self, key: &ObjectKey) -> Result<(), TargetError> {
-        let is_recorded = !self.owed(restores_class(&key.name)).is_empty();
+        let is_recorded = !self.pending_repairs(restores_class(&key.name)).is_empty();
         if is_recorded {
             return Ok(());
         }
 
         let class = self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
         let mark = default_class_annotation(&class).and_then(Value::as_str).map(ToOwned::to_owned);
-        self.owe(Healing::DefaultClass { class: key.name.clone(), mark })
+        self.record_repair(RepairAction::DefaultClass { class: key.name.clone(), mark })
     }
 
     /// Updates the pending repairs after a patch: a node that is schedulable again no longer needs
     /// to be uncordoned.
-    pub(super) fn has_changed_the_cluster(&self, patched: &Value) -> Result<(), TargetError> {
+    pub(super) fn after_cluster_patch(&self, patched: &Value) -> Result<(), TargetError> {
         if patched["kind"] != "Node" || patched["spec"]["unschedulable"] == true {
             return Ok(());
         }
 
-        for (id, _) in self.owed(uncordons(json::text(patched, "/metadata/name"))) {
+        for (id, _) in self.pending_repairs(uncordons(json::text(patched, "/metadata/name"))) {
             self.mark_repaired(id)?;
         }
         Ok(())
@@ -234,9 +245,9 @@ impl Scenario {
 
     /// Performs all pending repairs, newest first. A failure does not stop the others, and the
     /// first error is returned.
-    pub(super) async fn put_back(&self) -> Result<(), TargetError> {
+    pub(super) async fn undo_all_faults(&self) -> Result<(), TargetError> {
         let mut result = Ok(());
-        for (id, action) in self.owed(|_| true).into_iter().rev() {
+        for (id, action) in self.pending_repairs(|_| true).into_iter().rev() {
             let repaired = self.repair_one(&action).await.and_then(|()| self.mark_repaired(id));
             result = result.and(repaired);
         }
@@ -245,13 +256,13 @@ impl Scenario {
 }
 
 /// Returns a predicate for the repairs that uncordon this node.
-fn uncordons(name: &str) -> impl Fn(&Healing) -> bool {
-    move |action| matches!(action, Healing::Uncordon { node } if node == name)
+fn uncordons(name: &str) -> impl Fn(&RepairAction) -> bool {
+    move |action| matches!(action, RepairAction::Uncordon { node } if node == name)
 }
 
 /// Returns a predicate for the repairs that restore this storage class's default annotation.
-fn restores_class(name: &str) -> impl Fn(&Healing) -> bool {
-    move |action| matches!(action, Healing::DefaultClass { class, .. } if class == name)
+fn restores_class(name: &str) -> impl Fn(&RepairAction) -> bool {
+    move |action| matches!(action, RepairAction::DefaultClass { class, .. } if class == name)
 }
 
 /// Returns the annotation that marks the default storage class, if the object or patch has it.

@@ -3,7 +3,7 @@
 //! The main distinction is between a refusal, which is about the user's manifests, and a failure of
 //! the cluster, which says nothing about them.
 
-use super::names::Names;
+use super::names::NameTranslator;
 use crate::{
     manifest::{ObjectKey, Place},
     targets::TargetError,
@@ -65,10 +65,10 @@ fn api_server_message(error: &anyhow::Error) -> Option<anyhow::Error> {
 
 /// Returns a function for `map_err` that classifies a failed request about an object: the object is
 /// missing, the object is refused, or the cluster is at fault.
-pub(super) fn refused(
+pub(super) fn classify_request_error(
     key: &ObjectKey,
     place: &Place,
-    names: &Names,
+    names: &NameTranslator,
 ) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
         kube::Error::Api(status) if is_object_missing(&status) => {
@@ -76,12 +76,12 @@ pub(super) fn refused(
         }
         kube::Error::Api(status) if violates_cluster_policy(&status) => broken(
             format!("applying {key} ({place}), which this cluster's own rules forbid"),
-            anyhow::anyhow!(names.words(&status.message)),
+            anyhow::anyhow!(names.incoming_message(&status.message)),
         ),
         kube::Error::Api(status) if is_object_at_fault(&status) => TargetError::Refused {
             key: key.clone(),
             place: place.clone(),
-            reason: names.words(&status.message),
+            reason: names.incoming_message(&status.message),
         },
         error => broken(format!("telling the API server of {key}"), error),
     }
@@ -105,11 +105,14 @@ fn is_object_at_fault(status: &Status) -> bool {
 
 /// Returns a function for `map_err` that classifies a failed eviction: the pod is missing, a
 /// PodDisruptionBudget blocks the eviction, or the cluster is at fault.
-pub(super) fn kept(pod: &ObjectKey, names: &Names) -> impl FnOnce(kube::Error) -> TargetError {
+pub(super) fn classify_eviction_error(
+    pod: &ObjectKey,
+    names: &NameTranslator,
+) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
-        kube::Error::Api(status) if is_of_a_budget(&status) => {
-            let reason = names.words(&message_with_causes(&status));
+        kube::Error::Api(status) if is_blocked_by_budget(&status) => {
+            let reason = names.incoming_message(&message_with_causes(&status));
             TargetError::Kept { pod: pod.clone(), reason }
         }
         error => broken(format!("evicting {pod}"), error),
@@ -128,7 +131,7 @@ fn message_with_causes(status: &Status) -> String {
 ///
 /// One budget gives 429 with the budget as the cause, and two budgets give 500. The code alone is
 /// not enough, because an overloaded server answers 429 too.
-pub(super) fn is_of_a_budget(status: &Status) -> bool {
+pub(super) fn is_blocked_by_budget(status: &Status) -> bool {
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
     causes.any(|cause| cause.reason == "DisruptionBudget")
         || status.message.contains("PodDisruptionBudget")
@@ -136,7 +139,7 @@ pub(super) fn is_of_a_budget(status: &Status) -> bool {
 
 /// Treats a request as successful if it failed because the object no longer exists. A conflict
 /// counts too: a deletion by uid gets it when another object has taken the name.
-pub(super) fn gone<T>(response: kube::Result<T>) -> kube::Result<()> {
+pub(super) fn ignore_if_gone<T>(response: kube::Result<T>) -> kube::Result<()> {
     match response {
         Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
         other => other.map(drop),
@@ -147,7 +150,7 @@ pub(super) fn gone<T>(response: kube::Result<T>) -> kube::Result<()> {
 ///
 /// A user who may not list such objects has not created any, and a kind that was removed took its
 /// objects with it.
-pub(super) fn holds_nothing_of_ours(error: &kube::Error) -> bool {
+pub(super) fn rules_out_our_objects(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else { return false };
     status.is_forbidden() || status.is_not_found() || status.code == METHOD_NOT_ALLOWED
 }
@@ -225,7 +228,12 @@ mod tests {
     ) {
         let key = ObjectKey { kind: "Deployment".into(), namespace: "n".into(), name: "a".into() };
         let error = kube::Error::Api(Status::failure(words, reason).with_code(code).boxed());
-        let found = match refused(&key, &Place::default(), &Names::new("r", 1))(error) {
+        let found = match classify_request_error(
+            &key,
+            &Place::default(),
+            &NameTranslator::new("r", 1),
+        )(error)
+        {
             TargetError::Refused { reason, .. } if reason == words => "refused",
             TargetError::Missing(_) => "missing",
             TargetError::Broken { cause, .. } if format!("{cause:#}").contains(words) => "broken",

@@ -7,7 +7,7 @@
 use super::{
     cluster::Cluster,
     error::broken,
-    our_pod::{NOBODY, OurPod, restricted, unscheduled, without_image},
+    our_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
 use crate::{
     base::wait::Look,
@@ -37,13 +37,13 @@ pub(super) type ImageAvailability = Result<Option<&'static str>, String>;
 impl Cluster {
     /// Checks whether the cluster can run the image with this pull policy. The answer is cached for
     /// the run.
-    pub(super) async fn has_image(
+    pub(super) async fn image_availability(
         &self,
         image: &str,
         policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
         // The pull policy makes no difference if the run imports the images itself.
-        let policy = if self.given.nodes.is_some() { "" } else { policy };
+        let policy = if self.info.nodes.is_some() { "" } else { policy };
         let cached = {
             let mut checks = self.images.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(checks.entry((image.to_owned(), policy.to_owned())).or_default())
@@ -56,7 +56,7 @@ impl Cluster {
         image: &str,
         policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
-        if self.given.nodes.is_some() {
+        if self.info.nodes.is_some() {
             return self.import_image_or_stand_in(image, policy).await;
         }
 
@@ -147,8 +147,8 @@ impl Cluster {
 
     /// Records whether the nodes have the image itself or a stand-in. On an existing cluster that
     /// is unknown, so nothing is recorded.
-    pub(super) fn record_origin(&self, image: &str, is_fixture: bool, applied: &mut Applied) {
-        if self.given.nodes.is_none() {
+    pub(super) fn record_image_origin(&self, image: &str, is_fixture: bool, applied: &mut Applied) {
+        if self.info.nodes.is_none() {
             return;
         }
 
@@ -156,7 +156,7 @@ impl Cluster {
             && self.programs.image(image).is_ok_and(|stand_in| stand_in.fixture.is_none());
         if is_fixture || is_configured || self.stand_ins().iter().any(|name| name == image) {
             applied.stand_ins.insert(image.to_owned());
-            applied.assumed.extend(self.programs.record(image));
+            applied.assumed.extend(self.programs.replacement_assumption(image));
         } else {
             applied.pulled.insert(image.to_owned());
         }
@@ -174,12 +174,12 @@ impl Cluster {
         policy: &str,
     ) -> Result<Result<(), String>, TargetError> {
         let manifest = probe_pod_manifest(image, policy);
-        let namespace = self.own_namespace().await?;
-        let pod = OurPod::make(self, &namespace, manifest).await?;
+        let namespace = self.ensure_run_namespace().await?;
+        let pod = HelperPod::create(self, &namespace, manifest).await?;
 
         let condition = format!("image {image} to be there or not");
-        let outcome = pod.met(PULL_TIMEOUT, &condition, pull_outcome).await;
-        pod.end().await;
+        let outcome = pod.wait_until(PULL_TIMEOUT, &condition, pull_outcome).await;
+        pod.delete().await;
         outcome
     }
 }
@@ -206,16 +206,16 @@ fn probe_pod_manifest(image: &str, policy: &str) -> Value {
 
     let identity = Object::made(json!([image, policy]), Place::default());
     let name = format!("redis-conformance-image-{}", &identity.hash()[..NAME_HASH_LENGTH]);
-    restricted(&name, NOBODY, container)
+    restricted_pod(&name, NOBODY_UID, container)
 }
 
 /// Reads from a probe pod's status whether its image was pulled. The error says why it was not.
 fn pull_outcome(pod: &Value) -> Look<Result<(), String>> {
-    if let Some(reason) = without_image(pod) {
+    if let Some(reason) = image_pull_error(pod) {
         return Look::Ready(Err(reason.to_owned()));
     }
 
-    let ContainerState::Waiting { reason, .. } = ContainerStatus::only(pod).state else {
+    let ContainerState::Waiting { reason, .. } = ContainerStatus::first_main(pod).state else {
         return Look::Ready(Ok(()));
     };
     match reason {
@@ -223,14 +223,16 @@ fn pull_outcome(pod: &Value) -> Look<Result<(), String>> {
         "RunContainerError" | "StartError" | "CreateContainerError" | "CrashLoopBackOff" => {
             Look::Ready(Ok(()))
         }
-        _ => Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], unscheduled(pod))),
+        _ => {
+            Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], scheduler_message(pod)))
+        }
     }
 }
 
 /// Returns the image that Compose builds under this name. Returns `None` for any other image, or if
 /// a program from the config file stands in for it.
 pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
-    let built = BuiltImage::of(image)?;
+    let built = BuiltImage::from_reference(image)?;
     if programs.image(image).is_ok() {
         return None;
     }
@@ -239,10 +241,10 @@ pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage
 
 /// Reports the pod's first image whose registry the node cannot reach, if there is one. An operator
 /// or a procedure may use an image that the run did not import.
-pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
+pub(super) fn unreachable_image(pod: &Value) -> Option<Unsupported> {
     // A pod that only lacks a sidecar, such as an exporter, can still be judged.
     let main_name = &pod["spec"]["containers"][0]["name"];
-    let main_container_runs = ContainerStatus::lasting(pod)
+    let main_container_runs = ContainerStatus::long_running(pod)
         .any(|status| status.is_running() && status.name == *main_name);
     if main_container_runs {
         return None;
@@ -280,7 +282,7 @@ mod tests {
         let status = json!({ "name": "init", "state": { "waiting": { "reason": reason, "message": message } } });
         let spec = json!({ "initContainers": [{ "name": "init", "image": "tool" }] });
         let pod = json!({ "spec": spec, "status": { "initContainerStatuses": [status] } });
-        assert_eq!(out_of_reach(&pod).is_some(), expected);
+        assert_eq!(unreachable_image(&pod).is_some(), expected);
         assert_eq!(
             crate::targets::permanent_obstacle(&pod, "redis", 2)
                 .is_some_and(|obstacle| obstacle.missing),

@@ -31,7 +31,7 @@ const ORPHANED_COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 /// An action that undoes one change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Healing {
+pub enum RepairAction {
     /// Start nodes that were stopped.
     StartNodes {
         /// Their container names, in the start order that gives each its old address.
@@ -74,6 +74,9 @@ pub enum Healing {
     },
 }
 
+/// The released name.
+pub use self::RepairAction as Healing;
+
 /// One line of a journal. The variant names are part of the file format.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -82,7 +85,7 @@ enum JournalEntry {
     /// time is needed because process ids are reused.
     Of(u32, u64),
     /// The repair with this id is pending.
-    Owes(u64, Healing),
+    Owes(u64, RepairAction),
     /// The repair with this id is done.
     Healed(u64),
 }
@@ -137,7 +140,7 @@ impl Journal {
     ///
     /// # Errors
     /// The file descriptor cannot be duplicated.
-    pub(super) fn held(&self) -> anyhow::Result<Stdio> {
+    pub(super) fn share_lock(&self) -> anyhow::Result<Stdio> {
         let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         let duplicate = file.try_clone().with_context(|| format!("{}", self.path.display()))?;
         Ok(duplicate.into())
@@ -147,7 +150,7 @@ impl Journal {
     ///
     /// # Errors
     /// The entry did not reach the disk, so the change must not be made.
-    pub fn owes(&self, healing: Healing) -> anyhow::Result<Debt> {
+    pub fn owes(&self, healing: RepairAction) -> anyhow::Result<Debt> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         self.write(&JournalEntry::Owes(id, healing))?;
         Ok(Debt(id))
@@ -193,21 +196,21 @@ impl Journal {
 
 /// The journal of a run that ended without cleaning up.
 #[derive(Debug)]
-pub(super) struct Left {
+pub(super) struct AbandonedJournal {
     pub(super) path: PathBuf,
     /// The pending repairs, newest first, which is the order in which to perform them. The error
     /// says why they cannot be read.
-    pub(super) debts: anyhow::Result<Vec<Healing>>,
+    pub(super) repairs: anyhow::Result<Vec<RepairAction>>,
     /// Keeps the file locked, so that no other process performs the same repairs.
     _file: File,
 }
 
-impl Left {
+impl AbandonedJournal {
     /// Removes the file. Call it when all of its repairs are done.
     ///
     /// # Errors
     /// The file cannot be removed.
-    pub(super) fn forget(self) -> anyhow::Result<()> {
+    pub(super) fn remove(self) -> anyhow::Result<()> {
         fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
     }
 }
@@ -217,11 +220,11 @@ impl Left {
 ///
 /// # Errors
 /// The folder or a file in it cannot be opened.
-pub(super) async fn left() -> anyhow::Result<Vec<Left>> {
+pub(super) async fn abandoned_journals() -> anyhow::Result<Vec<AbandonedJournal>> {
     abandoned_in(&journal_folder()?).await
 }
 
-async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
+async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<AbandonedJournal>> {
     let mut abandoned = Vec::new();
     for path in journal_paths(folder)? {
         let file = match File::options().read(true).append(true).open(&path) {
@@ -244,7 +247,7 @@ async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
         // Another process may have performed the repairs and removed the journal in the meantime.
         if path.exists() {
             let pending = locked.and_then(|()| read_pending_repairs(&path));
-            abandoned.push(Left { debts: pending, path, _file: file });
+            abandoned.push(AbandonedJournal { repairs: pending, path, _file: file });
         }
     }
     Ok(abandoned)
@@ -299,7 +302,7 @@ fn read_first_entry(path: &Path) -> Option<JournalEntry> {
 }
 
 /// Returns a journal's pending repairs, newest first.
-fn read_pending_repairs(path: &Path) -> anyhow::Result<Vec<Healing>> {
+fn read_pending_repairs(path: &Path) -> anyhow::Result<Vec<RepairAction>> {
     let file = File::open(path)
         .with_context(|| format!("the journal {} cannot be read", path.display()))?;
 
@@ -345,8 +348,8 @@ mod tests {
     use std::process::Command;
     use tokio::time::timeout;
 
-    fn start(node: &str) -> Healing {
-        Healing::StartNodes { nodes: vec![node.into()] }
+    fn start(node: &str) -> RepairAction {
+        RepairAction::StartNodes { nodes: vec![node.into()] }
     }
 
     #[tokio::test]
@@ -377,9 +380,9 @@ mod tests {
             .await
             .expect("in time");
         assert_eq!(left.len(), 1);
-        assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("c"), start("b")]);
+        assert_eq!(left[0].repairs.as_ref().expect("readable"), &[start("c"), start("b")]);
         for left in left {
-            left.forget().expect("removed");
+            left.remove().expect("removed");
         }
         assert!(abandoned_in(folder.path()).await.expect("readable").is_empty());
     }
@@ -394,13 +397,13 @@ mod tests {
         .expect("written");
         fs::write(folder.path().join("s.jsonl"), "something else\n").expect("written");
         let left = abandoned_in(folder.path()).await.expect("readable");
-        assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("a")]);
-        assert!(left[1].debts.as_ref().expect_err("foreign").to_string().contains("s.jsonl"));
+        assert_eq!(left[0].repairs.as_ref().expect("readable"), &[start("a")]);
+        assert!(left[1].repairs.as_ref().expect_err("foreign").to_string().contains("s.jsonl"));
     }
 
     #[test]
     fn links_are_opened_by_a_later_version_as_well() {
-        let healing = Healing::OpenLinks {
+        let healing = RepairAction::OpenLinks {
             node: "kind-worker".into(),
             table: "redis-conformance-121f-7".into(),
         };
@@ -441,6 +444,6 @@ mod tests {
         command.kill().expect("killed");
         command.wait().expect("ended");
         let left = abandoned_in(folder.path()).await.expect("readable");
-        assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("a")]);
+        assert_eq!(left[0].repairs.as_ref().expect("readable"), &[start("a")]);
     }
 }

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 /// One kind, in one API version, with a client for its objects.
 #[derive(Clone)]
-pub(super) struct Kind {
+pub(super) struct ServedKind {
     client: Client,
     pub(super) resource: ApiResource,
     pub(super) namespaced: bool,
@@ -22,22 +22,26 @@ pub(super) struct Kind {
     is_stored: bool,
 }
 
-impl Kind {
+impl ServedKind {
     /// Returns the API for its objects in a namespace. A cluster-scoped kind ignores `namespace`.
     pub(super) fn api(&self, namespace: &str) -> Api<DynamicObject> {
         if self.namespaced {
             Api::namespaced_with(self.client.clone(), namespace, &self.resource)
         } else {
-            self.everywhere()
+            self.cluster_wide_api()
         }
     }
 
-    pub(super) fn everywhere(&self) -> Api<DynamicObject> {
+    pub(super) fn cluster_wide_api(&self) -> Api<DynamicObject> {
         Api::all_with(self.client.clone(), &self.resource)
     }
 
     /// Creates an object. If one of that name exists, it is assumed to be the same.
-    pub(super) async fn make(&self, namespace: &str, object: Value) -> anyhow::Result<()> {
+    pub(super) async fn create_if_absent(
+        &self,
+        namespace: &str,
+        object: Value,
+    ) -> anyhow::Result<()> {
         let object = serde_json::from_value(object)?;
         match self.api(namespace).create(&PostParams::default(), &object).await {
             Ok(_) => Ok(()),
@@ -47,7 +51,7 @@ impl Kind {
     }
 
     /// Converts an object to JSON. It adds `apiVersion` and `kind`, which the items of a list lack.
-    pub(super) fn json(&self, object: &DynamicObject) -> Value {
+    pub(super) fn object_json(&self, object: &DynamicObject) -> Value {
         let mut json = serde_json::to_value(object).unwrap_or_default();
         json["apiVersion"] = self.resource.api_version.as_str().into();
         json["kind"] = self.resource.kind.as_str().into();
@@ -57,20 +61,20 @@ impl Kind {
 
 /// All kinds that the API server serves.
 #[derive(Default)]
-pub(super) struct Kinds {
+pub(super) struct ServedKinds {
     /// Each kind in the version that its group prefers. The core group comes first, so that a
     /// lookup of `Event` finds the usual one.
-    preferred: Vec<Kind>,
+    preferred: Vec<ServedKind>,
     /// Every served version, by `apiVersion` and kind name.
-    by_version: BTreeMap<(String, String), Kind>,
+    by_version: BTreeMap<(String, String), ServedKind>,
     /// Each kind of each group once, even if another group uses the same name. In a lookup by name,
     /// OpenShift's Role hides the one of RBAC.
-    once_per_group: Vec<Kind>,
+    once_per_group: Vec<ServedKind>,
     /// The result of a later discovery, after an operator was installed. It replaces this one.
     newer: OnceLock<Box<Self>>,
 }
 
-impl Kinds {
+impl ServedKinds {
     /// Asks the API server which kinds it serves.
     pub(super) async fn discover(client: &Client) -> kube::Result<Self> {
         let discovery = Discovery::new(client.clone()).run_aggregated().await?;
@@ -104,22 +108,22 @@ impl Kinds {
     }
 
     /// Returns the kind of this name in its preferred version, or `None` if it is not served.
-    pub(super) fn named(&self, kind: &str) -> Option<&Kind> {
+    pub(super) fn named(&self, kind: &str) -> Option<&ServedKind> {
         self.latest().preferred.iter().find(|served| served.resource.kind == kind)
     }
 
     /// Returns the namespaced kinds that can be listed and deleted, each in one version.
-    pub(super) fn in_namespaces(&self) -> impl Iterator<Item = &Kind> {
+    pub(super) fn namespaced(&self) -> impl Iterator<Item = &ServedKind> {
         self.latest().once_per_group.iter().filter(|kind| kind.namespaced && kind.is_stored)
     }
 
     /// Returns the cluster-scoped kinds that can be listed and deleted, each in one version.
-    pub(super) fn in_no_namespace(&self) -> impl Iterator<Item = &Kind> {
+    pub(super) fn cluster_scoped(&self) -> impl Iterator<Item = &ServedKind> {
         self.latest().once_per_group.iter().filter(|kind| !kind.namespaced && kind.is_stored)
     }
 
     /// Returns an object's kind, or `None` if it is not served in the object's `apiVersion`.
-    pub(super) fn of(&self, object: &Value) -> Option<&Kind> {
+    pub(super) fn for_object(&self, object: &Value) -> Option<&ServedKind> {
         let text = |field: &str| object[field].as_str().unwrap_or_default().to_owned();
         self.latest().by_version.get(&(text("apiVersion"), text("kind")))
     }
@@ -135,13 +139,13 @@ impl Kinds {
 }
 
 /// Converts the entries of a discovery response.
-fn to_kinds(client: &Client, resources: Vec<(ApiResource, ApiCapabilities)>) -> Vec<Kind> {
+fn to_kinds(client: &Client, resources: Vec<(ApiResource, ApiCapabilities)>) -> Vec<ServedKind> {
     let mut kinds = Vec::new();
     for (resource, capabilities) in resources {
         let namespaced = capabilities.scope == Scope::Namespaced;
         let is_stored = capabilities.supports_operation(verbs::LIST)
             && capabilities.supports_operation(verbs::DELETE);
-        kinds.push(Kind { client: client.clone(), resource, namespaced, is_stored });
+        kinds.push(ServedKind { client: client.clone(), resource, namespaced, is_stored });
     }
     kinds
 }

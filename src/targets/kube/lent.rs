@@ -5,8 +5,8 @@
 //! one by one.
 
 use super::{
-    error::{gone, holds_nothing_of_ours},
-    kinds::{Kind, Kinds},
+    error::{ignore_if_gone, rules_out_our_objects},
+    kinds::{ServedKind, ServedKinds},
     names::RUN_LABEL,
     watches::Watches,
 };
@@ -61,8 +61,8 @@ const REQUESTS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The existing namespace that `--namespace` names.
 #[derive(Clone, Copy)]
-pub(super) struct Lent<'a> {
-    pub(super) kinds: &'a Kinds,
+pub(super) struct ExistingNamespace<'a> {
+    pub(super) kinds: &'a ServedKinds,
     pub(super) namespace: &'a str,
 }
 
@@ -76,7 +76,7 @@ enum DeletionPhase {
 }
 
 impl DeletionPhase {
-    fn for_kind(kind: &Kind) -> Self {
+    fn for_kind(kind: &ServedKind) -> Self {
         if WORKLOAD_KINDS.contains(&kind.resource.kind.as_str()) {
             Self::Workloads
         } else {
@@ -87,12 +87,12 @@ impl DeletionPhase {
 
 /// An object that is expected to disappear, because it or its owner was deleted.
 struct Terminating<'a> {
-    kind: &'a Kind,
+    kind: &'a ServedKind,
     name: String,
     uid: String,
 }
 
-impl<'a> Lent<'a> {
+impl<'a> ExistingNamespace<'a> {
     fn config_maps(&self) -> anyhow::Result<Api<DynamicObject>> {
         let kind = self.kinds.named("ConfigMap").context("the cluster serves no ConfigMaps")?;
         Ok(kind.api(self.namespace))
@@ -102,7 +102,7 @@ impl<'a> Lent<'a> {
     ///
     /// # Errors
     /// The namespace does not exist, another run is using it, or it is not empty.
-    pub(super) async fn take(&self, run: &str) -> anyhow::Result<()> {
+    pub(super) async fn claim(&self, run: &str) -> anyhow::Result<()> {
         self.create_lock(run).await?;
         self.check_empty().await
     }
@@ -171,8 +171,8 @@ impl<'a> Lent<'a> {
     ///
     /// # Errors
     /// An object of the run remains. The lock then remains too.
-    pub(super) async fn give_back(&self, run: &str) -> anyhow::Result<()> {
-        self.empty(&format!("{RUN_LABEL}={run}")).await?;
+    pub(super) async fn release(&self, run: &str) -> anyhow::Result<()> {
+        self.delete_matching(&format!("{RUN_LABEL}={run}")).await?;
 
         let config_maps = self.config_maps()?;
         let doing = || format!("giving namespace {} back", self.namespace);
@@ -185,7 +185,7 @@ impl<'a> Lent<'a> {
 
         let parameters = require_uid(DeleteParams::default(), lock.metadata.uid);
         let deleted = config_maps.delete(LOCK_NAME, &parameters).await;
-        gone(deleted).with_context(doing)
+        ignore_if_gone(deleted).with_context(doing)
     }
 
     /// Deletes the objects that match a label selector, except the lock, and waits until they are
@@ -194,7 +194,7 @@ impl<'a> Lent<'a> {
     /// # Errors
     /// The API server refuses a request, or an object remains; the error then says what blocks it.
     /// Everything else is still deleted.
-    pub(super) async fn empty(&self, selector: &str) -> anyhow::Result<()> {
+    pub(super) async fn delete_matching(&self, selector: &str) -> anyhow::Result<()> {
         // Workloads go first, because a StatefulSet would recreate a claim that was just deleted.
         let workloads = self.delete_and_wait(selector, DeletionPhase::Workloads).await;
         let remainder = self.delete_and_wait(selector, DeletionPhase::Remainder).await;
@@ -229,7 +229,7 @@ impl<'a> Lent<'a> {
         terminating: &mut Vec<Terminating<'a>>,
     ) -> anyhow::Result<()> {
         let mut result = Ok(());
-        for kind in self.kinds.in_namespaces() {
+        for kind in self.kinds.namespaced() {
             if DeletionPhase::for_kind(kind) == phase {
                 let deleted = self.delete_each(kind, selector, terminating).await;
                 let doing = || format!("deleting each {}", kind.resource.kind);
@@ -246,13 +246,13 @@ impl<'a> Lent<'a> {
 
     async fn delete_each(
         &self,
-        kind: &'a Kind,
+        kind: &'a ServedKind,
         selector: &str,
         terminating: &mut Vec<Terminating<'a>>,
     ) -> kube::Result<()> {
         let api = kind.api(self.namespace);
         let objects = match api.list(&ListParams::default().labels(selector)).await {
-            Err(error) if holds_nothing_of_ours(&error) => return Ok(()),
+            Err(error) if rules_out_our_objects(&error) => return Ok(()),
             listed => listed?.items,
         };
 
@@ -268,7 +268,7 @@ impl<'a> Lent<'a> {
             if object.metadata.owner_references.is_none_or(|owners| owners.is_empty()) {
                 let parameters = require_uid(DeleteParams::foreground(), Some(uid.clone()));
                 let deleted = api.delete(&name, &parameters).await;
-                match gone(deleted) {
+                match ignore_if_gone(deleted) {
                     // Controllers copy labels to the objects that they create, as from a Service to
                     // its Endpoints, and delete those objects themselves.
                     Err(kube::Error::Api(status)) if status.is_forbidden() => {}
@@ -304,7 +304,7 @@ impl<'a> Lent<'a> {
                 if kind_name == "Pod" && our_uids.contains(&uid) {
                     let quickly = DeleteParams::default().grace_period(GRACE_SECONDS);
                     let parameters = require_uid(quickly, Some(uid.clone()));
-                    gone(api.delete(&name, &parameters).await)?;
+                    ignore_if_gone(api.delete(&name, &parameters).await)?;
                     terminating.push(Terminating { kind, name, uid });
                 }
             }

@@ -28,8 +28,8 @@ mod watches;
 mod workers;
 
 pub use access::Access;
-pub use cluster::{Cluster, Given};
-pub use journal::{Healing, Journal};
+pub use cluster::{Cluster, ClusterInfo, Given};
+pub use journal::{Healing, Journal, RepairAction};
 pub use repair::{Repaired, repair_all};
 #[doc(hidden)]
 pub use repair::{Repaired as Mended, repair_all as mend_all};

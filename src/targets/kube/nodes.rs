@@ -6,7 +6,7 @@
 use super::{
     error::broken,
     journal::Journal,
-    program::{Program, TIMEOUT},
+    program::{HostProgram, TIMEOUT},
 };
 use crate::targets::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
@@ -26,7 +26,7 @@ const STOPPED_STATE: char = 'T';
 /// A handle for controlling the nodes of a cluster that runs in Docker.
 #[derive(Clone, Debug)]
 pub struct Nodes {
-    docker: Program,
+    docker: HostProgram,
 }
 
 /// The fields of `/proc/PID/stat` that we use.
@@ -39,7 +39,7 @@ struct ProcessStat {
 }
 
 impl Nodes {
-    pub(super) fn by(docker: Program) -> Self {
+    pub(super) fn new(docker: HostProgram) -> Self {
         Self { docker }
     }
 
@@ -63,7 +63,7 @@ impl Nodes {
 
     /// Stops every process of a container, or continues them if `frozen` is false. A process that
     /// starts in the meantime keeps running.
-    pub(super) async fn hold(
+    pub(super) async fn set_frozen(
         &self,
         node: &str,
         container_id: &str,
@@ -83,7 +83,7 @@ impl Nodes {
     }
 
     /// Whether the main process of a container exists and is stopped.
-    pub(super) async fn is_held(
+    pub(super) async fn is_frozen(
         &self,
         node: &str,
         container_id: &str,
@@ -96,7 +96,7 @@ impl Nodes {
     ///
     /// Docker gives a starting container the lowest free address. If the nodes are started in this
     /// order, each gets its old address back, as a real machine would, and routes to it stay valid.
-    pub(super) async fn by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
+    pub(super) async fn sort_by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
         const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
 
         let arguments = [&["inspect", "--format", FORMAT], nodes].concat();
@@ -118,13 +118,13 @@ impl Nodes {
     }
 
     /// Whether a node has the `nft` command for filtering packets.
-    pub(super) async fn has_filters(&self, node: &str) -> Result<bool, TargetError> {
+    pub(super) async fn has_nftables(&self, node: &str) -> Result<bool, TargetError> {
         let nft_path = self.run_on_node(node, &["sh", "-c", "command -v nft || true"]).await?;
         Ok(!nft_path.trim().is_empty())
     }
 
     /// Loads nftables rules on a node.
-    pub(super) async fn filter(
+    pub(super) async fn load_rules(
         &self,
         node: &str,
         rules: &str,
@@ -135,13 +135,17 @@ impl Nodes {
 
     /// Removes an nftables table from a node. A missing table is not an error: a restarted node has
     /// none.
-    pub(super) async fn unfilter(&self, node: &str, table: &str) -> Result<(), TargetError> {
-        self.run_on_node(node, &["nft", &links::no_rules(table)]).await?;
+    pub(super) async fn delete_table(&self, node: &str, table: &str) -> Result<(), TargetError> {
+        self.run_on_node(node, &["nft", &links::delete_table_script(table)]).await?;
         Ok(())
     }
 
     /// Deletes a pod's emptyDir volumes. The kubelet recreates them when it starts the pod again.
-    pub(super) async fn drop_scratch(&self, node: &str, pod_uid: &str) -> Result<(), TargetError> {
+    pub(super) async fn delete_empty_dirs(
+        &self,
+        node: &str,
+        pod_uid: &str,
+    ) -> Result<(), TargetError> {
         let directory = format!("/var/lib/kubelet/pods/{pod_uid}/volumes/kubernetes.io~empty-dir");
         self.run_on_node(node, &["rm", "-rf", &directory]).await?;
         Ok(())
@@ -170,8 +174,8 @@ impl Nodes {
         journal: &Journal,
     ) -> Result<(), TargetError> {
         let failed = |error: anyhow::Error| broken(doing, error);
-        let journal_lock = journal.held().map_err(failed)?;
-        self.docker.run_with(journal_lock, arguments, TIMEOUT).await.map_err(failed)?;
+        let journal_lock = journal.share_lock().map_err(failed)?;
+        self.docker.run_with_stdin(journal_lock, arguments, TIMEOUT).await.map_err(failed)?;
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use super::{
     cluster::Cluster,
     error::broken,
     names::RUN_LABEL,
-    our_pod::{pods_can_be_made, unscheduled},
+    our_pod::{scheduler_message, wait_for_namespace_setup},
     workers::{OBSERVER, tolerations},
 };
 use crate::{
@@ -38,7 +38,7 @@ impl Cluster {
         let first_crd =
             crds(objects).next().context("the operator has no CustomResourceDefinition")?;
 
-        let is_existing_cluster = self.given.nodes.is_none();
+        let is_existing_cluster = self.info.nodes.is_none();
         if is_existing_cluster {
             return Ok(Some(format!(
                 "{} and its operator were not installed: an existing cluster uses its own",
@@ -56,8 +56,8 @@ impl Cluster {
             )));
         }
 
-        let namespace = self.own_namespace().await?;
-        pods_can_be_made(self, &namespace).await?;
+        let namespace = self.ensure_run_namespace().await?;
+        wait_for_namespace_setup(self, &namespace).await?;
         for object in objects {
             self.install_object(object, &namespace).await.map_err(|error| {
                 broken(format!("installing {} ({})", object.key(), object.place), error)
@@ -85,7 +85,7 @@ impl Cluster {
     async fn install_object(&self, object: &Object, namespace: &str) -> anyhow::Result<()> {
         let kind = self
             .kinds
-            .of(&object.json)
+            .for_object(&object.json)
             .with_context(|| format!("the cluster does not serve {}", object.api_version()))?;
 
         let mut manifest = object.json.clone();
@@ -98,7 +98,7 @@ impl Cluster {
             self.prepare_operator_containers(workload, &mut manifest).await?;
             self.place_operator_pods(workload, &mut manifest);
         }
-        kind.make(namespace, manifest).await
+        kind.create_if_absent(namespace, manifest).await
     }
 
     /// Makes the workload's images available, and sets each container's pull policy and CPU
@@ -110,7 +110,7 @@ impl Cluster {
     ) -> anyhow::Result<()> {
         for container in workload.containers() {
             let image = json::text(container.json, "/image");
-            self.has_image(image, "")
+            self.image_availability(image, "")
                 .await?
                 .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
 
@@ -165,8 +165,8 @@ impl Cluster {
         }
 
         if let Some(pod) = pods.iter().find(|pod| !json::holds(pod, "Ready")) {
-            let state = ContainerStatus::only(pod).state;
-            return Ok(Look::NotYet(format!("{} {state}", unscheduled(pod))));
+            let state = ContainerStatus::first_main(pod).state;
+            return Ok(Look::NotYet(format!("{} {state}", scheduler_message(pod))));
         }
         if pods.len() < workload_count {
             return Ok(Look::NotYet("it has no pod".into()));
@@ -176,13 +176,13 @@ impl Cluster {
 
     async fn operator_pods(&self) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind("Pod")?;
-        let namespace = self.own_namespace().await?;
+        let namespace = self.ensure_run_namespace().await?;
         let pods = kind
             .api(&namespace)
             .list(&ListParams::default().labels(OPERATOR_LABEL))
             .await
             .map_err(|error| broken("listing the operator's pods", error))?;
-        Ok(pods.iter().map(|pod| kind.json(pod)).collect())
+        Ok(pods.iter().map(|pod| kind.object_json(pod)).collect())
     }
 
     /// Returns the last log lines of all operator containers as one line, or `None` if there are

@@ -3,7 +3,9 @@
 //! Helper pods are not part of the user's manifests: they run clients, check images and probe the
 //! cluster. They are restricted enough to pass any pod security policy.
 
-use super::{cluster::Cluster, error::broken, kinds::Kind, names::RUN_LABEL, watches::Watches};
+use super::{
+    cluster::Cluster, error::broken, kinds::ServedKind, names::RUN_LABEL, watches::Watches,
+};
 use crate::{
     base::wait::{Look, Until},
     manifest::json,
@@ -24,12 +26,12 @@ use std::time::Duration;
 /// The label that holds a helper pod's name, so that a selector can match that pod alone.
 const POD_NAME_LABEL: &str = "redis-conformance.io/pod";
 /// The user ID for pods that need no particular user.
-pub(super) const NOBODY: i64 = 65534;
+pub(super) const NOBODY_UID: i64 = 65534;
 /// How long a new namespace may take to get its service account and CA certificate. That usually
 /// takes a second, but a controller manager that has just exited must restart and be elected first.
 const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a helper pod may take to be scheduled, started and seen by a controller.
-pub(super) const START: Duration = Duration::from_secs(60);
+pub(super) const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The waiting reasons with which a kubelet reports that it cannot get an image.
 const IMAGE_ERROR_REASONS: &[&str] = &[
     "ErrImagePull",
@@ -41,16 +43,16 @@ const IMAGE_ERROR_REASONS: &[&str] = &[
 ];
 
 /// A handle to a helper pod that has been created on the cluster.
-pub(super) struct OurPod<'a> {
+pub(super) struct HelperPod<'a> {
     cluster: &'a Cluster,
-    pod_kind: &'a Kind,
+    pod_kind: &'a ServedKind,
     namespace: String,
     name: String,
 }
 
 /// Returns the manifest of a pod that runs `container` as `user`, with security contexts that any
 /// policy admits.
-pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
+pub(super) fn restricted_pod(name: &str, user: i64, mut container: Value) -> Value {
     container["securityContext"] =
         json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     json!({
@@ -74,8 +76,8 @@ pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
 
 /// Returns why the kubelet cannot get the image of the pod's first container, or `None` if it
 /// reports no such error.
-pub(super) fn without_image(pod: &Value) -> Option<&str> {
-    let ContainerState::Waiting { reason, message } = ContainerStatus::only(pod).state else {
+pub(super) fn image_pull_error(pod: &Value) -> Option<&str> {
+    let ContainerState::Waiting { reason, message } = ContainerStatus::first_main(pod).state else {
         return None;
     };
     if !IMAGE_ERROR_REASONS.contains(&reason) {
@@ -85,21 +87,21 @@ pub(super) fn without_image(pod: &Value) -> Option<&str> {
 }
 
 /// Returns the scheduler's message about an unscheduled pod, or an empty string if there is none.
-pub(super) fn unscheduled(pod: &Value) -> &str {
+pub(super) fn scheduler_message(pod: &Value) -> &str {
     json::condition(pod, "PodScheduled")
         .filter(|condition| condition["status"] != "True")
         .and_then(|condition| condition["message"].as_str())
         .unwrap_or_default()
 }
 
-impl<'a> OurPod<'a> {
+impl<'a> HelperPod<'a> {
     /// Creates the pod. If a pod of that name exists already, that pod is used.
-    pub(super) async fn make(
+    pub(super) async fn create(
         cluster: &'a Cluster,
         namespace: &str,
         manifest: Value,
     ) -> Result<Self, TargetError> {
-        pods_can_be_made(cluster, namespace).await?;
+        wait_for_namespace_setup(cluster, namespace).await?;
 
         let pod = Self {
             cluster,
@@ -112,7 +114,7 @@ impl<'a> OurPod<'a> {
     }
 
     /// Waits until the pod passes `check`. The `goal` completes "waiting for …" in errors.
-    pub(super) async fn met<T>(
+    pub(super) async fn wait_until<T>(
         &self,
         timeout: Duration,
         goal: &str,
@@ -128,20 +130,20 @@ impl<'a> OurPod<'a> {
 
     /// Creates a NetworkPolicy or a PodDisruptionBudget for the pod, and waits until that object
     /// passes `check`. The pod owns the object, so both are deleted together.
-    pub(super) async fn under(
+    pub(super) async fn create_owned_object(
         &self,
         mut object: Value,
         goal: &str,
         check: impl Fn(&Value) -> Look<()>,
     ) -> Result<(), TargetError> {
         let uid = self
-            .met(NAMESPACE_SETUP_TIMEOUT, "a pod of ours to be there", |pod| {
+            .wait_until(NAMESPACE_SETUP_TIMEOUT, "a pod of ours to be there", |pod| {
                 Look::Ready(pod["metadata"]["uid"].clone())
             })
             .await?;
 
         // The lookup includes the API version, because other groups have kinds of the same names.
-        let Some(kind) = self.cluster.kinds.of(&object) else {
+        let Some(kind) = self.cluster.kinds.for_object(&object) else {
             let cause = anyhow!("the API server does not serve {}", object["apiVersion"]);
             return Err(broken("trying an object", cause));
         };
@@ -149,17 +151,17 @@ impl<'a> OurPod<'a> {
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
         object["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
         self.create_object(kind, object).await?;
-        self.wait_for_object(kind, START, goal, check).await
+        self.wait_for_object(kind, POD_START_TIMEOUT, goal, check).await
     }
 
     /// Creates an object in the pod's namespace. In the namespace of `--namespace` it gets the
     /// run's label, by which it is found for cleanup.
-    async fn create_object(&self, kind: &Kind, mut object: Value) -> Result<(), TargetError> {
-        if self.cluster.given.lent.is_some() {
+    async fn create_object(&self, kind: &ServedKind, mut object: Value) -> Result<(), TargetError> {
+        if self.cluster.info.lent.is_some() {
             object["metadata"]["labels"][RUN_LABEL] = self.cluster.run.as_str().into();
         }
 
-        if let Err(error) = kind.make(&self.namespace, object).await {
+        if let Err(error) = kind.create_if_absent(&self.namespace, object).await {
             let Self { name, namespace, .. } = self;
             let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
             return Err(broken(action, error));
@@ -171,7 +173,7 @@ impl<'a> OurPod<'a> {
     /// is a pod that can never become ready.
     async fn wait_for_object<T>(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         timeout: Duration,
         goal: &str,
         check: impl Fn(&Value) -> Look<T>,
@@ -202,7 +204,7 @@ impl<'a> OurPod<'a> {
     }
 
     /// Requests the pod's eviction as a dry run: the API server decides, but the pod stays.
-    pub(super) async fn would_be_evicted(&self) -> kube::Result<()> {
+    pub(super) async fn evict_dry_run(&self) -> kube::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
         let dry_run = EvictParams {
             post_options: PostParams { dry_run: true, ..PostParams::default() },
@@ -213,7 +215,7 @@ impl<'a> OurPod<'a> {
 
     /// Deletes the pod without a grace period. A failure is only logged, because the cleanup at the
     /// end of the run deletes the pod too.
-    pub(super) async fn end(self) {
+    pub(super) async fn delete(self) {
         let pods = self.pod_kind.api(&self.namespace);
         let immediately = DeleteParams::default().grace_period(0);
         if let Err(error) = pods.delete(&self.name, &immediately).await {
@@ -224,7 +226,7 @@ impl<'a> OurPod<'a> {
 
 /// Waits until pods can run in a new namespace. Pods are refused until it has its default service
 /// account, and do not start until it has the API server's CA certificate.
-pub(super) async fn pods_can_be_made(
+pub(super) async fn wait_for_namespace_setup(
     cluster: &Cluster,
     namespace: &str,
 ) -> Result<(), TargetError> {

@@ -1,6 +1,6 @@
 //! Runs commands in a scenario's containers and reads their logs, through the Kubernetes API.
 
-use super::{error::broken, scenario::Scenario};
+use super::{error::broken, scenario::ClusterScenario};
 use crate::{
     base::wait::at_most,
     manifest::ObjectKey,
@@ -45,7 +45,7 @@ pub(super) struct ContainerOnNode {
     pub(super) id: String,
 }
 
-impl Scenario {
+impl ClusterScenario {
     /// Returns the API for pods in the container's namespace.
     fn pod_api(&self, container: &ContainerRef) -> Result<Api<Pod>, TargetError> {
         let namespace = self
@@ -62,7 +62,7 @@ impl Scenario {
         streams: AttachParams,
     ) -> Result<AttachedProcess, TargetError> {
         // Check this first: a refused exec only reports that the connection was not upgraded.
-        self.pod_of_running(container).await?;
+        self.running_pod(container).await?;
 
         let parameters = streams
             .container(&container.container)
@@ -77,7 +77,7 @@ impl Scenario {
     }
 
     /// Runs a command and waits for it to exit, for at most [`COMMAND_TIMEOUT`].
-    pub(super) async fn run(
+    pub(super) async fn run_command(
         &self,
         container: &ContainerRef,
         command: &[&str],
@@ -130,7 +130,7 @@ impl Scenario {
     }
 
     /// Starts a command and returns its stdin and stdout.
-    pub(super) async fn start(
+    pub(super) async fn attach_command(
         &self,
         container: &ContainerRef,
         command: &[&str],
@@ -144,13 +144,13 @@ impl Scenario {
             ));
         };
 
-        let power_cut = Box::pin(self.held().power_cut.clone().cancelled_owned());
+        let power_cut = Box::pin(self.state().power_cut.clone().cancelled_owned());
         let stdout = AttachedOutput { inner: Box::pin(stdout), power_cut, _process: process };
         Ok(Attached { stdin: Box::pin(stdin), stdout: Box::pin(stdout) })
     }
 
     /// Returns the container's log, or that of its previous run. If the kubelet has lost the
-    /// previous log, returns the copy from [`Self::remember_log`].
+    /// previous log, returns the copy from [`Self::record_log`].
     pub(super) async fn read_logs(
         &self,
         container: &ContainerRef,
@@ -176,7 +176,7 @@ impl Scenario {
     }
 
     fn recorded_log(&self, container: &ContainerRef) -> Option<Vec<u8>> {
-        let recording = self.held().heard.get(container).cloned()?;
+        let recording = self.state().recorded_logs.get(container).cloned()?;
         let log = recording.lock().unwrap_or_else(PoisonError::into_inner);
         Some(log.clone())
     }
@@ -187,7 +187,7 @@ impl Scenario {
         &self,
         container: &ContainerRef,
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
-        self.pod_of_running(container).await?;
+        self.running_pod(container).await?;
 
         let parameters = follow_parameters(container);
         let log = match self.pod_api(container)?.log_stream(&container.pod, &parameters).await {
@@ -205,19 +205,19 @@ impl Scenario {
             let length = log.read_until(b'\n', &mut line).await?;
             Ok::<_, io::Error>((length > 0).then_some((io::Cursor::new(line), log)))
         });
-        let power_cut = self.held().power_cut.clone().cancelled_owned();
+        let power_cut = self.state().power_cut.clone().cancelled_owned();
         Ok(Box::pin(StreamReader::new(lines.take_until(power_cut).fuse())))
     }
 
     /// Records a container's log in the background until the container exits. A kubelet may discard
     /// the log of an exited container before a step asks for it.
-    pub(super) async fn remember_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
+    pub(super) async fn record_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
         let parameters = follow_parameters(container);
         let stream = self.pod_api(container)?.log_stream(&container.pod, &parameters).await;
         let stream = stream.map_err(|error| broken(format!("listening to {container}"), error))?;
 
         let recording = Arc::new(Mutex::new(Vec::new()));
-        self.held().heard.insert(container.clone(), Arc::clone(&recording));
+        self.state().recorded_logs.insert(container.clone(), Arc::clone(&recording));
         tokio::spawn(async move {
             let mut lines = stream.lines();
             // The stream ends when the container exits. If it breaks, the lines so far are kept.
@@ -232,10 +232,7 @@ impl Scenario {
 
     /// Returns the container's pod. Fails with [`TargetError::Missing`] unless the container is
     /// running.
-    pub(super) async fn pod_of_running(
-        &self,
-        container: &ContainerRef,
-    ) -> Result<Value, TargetError> {
+    pub(super) async fn running_pod(&self, container: &ContainerRef) -> Result<Value, TargetError> {
         let key = ObjectKey {
             kind: "Pod".into(),
             namespace: container.namespace.clone(),
@@ -243,17 +240,17 @@ impl Scenario {
         };
         self.get(&key)
             .await?
-            .filter(|pod| ContainerStatus::of(pod, &container.container).is_running())
+            .filter(|pod| ContainerStatus::for_container(pod, &container.container).is_running())
             .ok_or_else(|| TargetError::Missing(format!("running container {container}")))
     }
 
     /// Returns the name of the node that runs the container, and the container's ID on that node.
-    pub(super) async fn on_node(
+    pub(super) async fn container_on_node(
         &self,
         container: &ContainerRef,
     ) -> Result<ContainerOnNode, TargetError> {
-        let pod = self.pod_of_running(container).await?;
-        let status = ContainerStatus::of(&pod, &container.container);
+        let pod = self.running_pod(container).await?;
+        let status = ContainerStatus::for_container(&pod, &container.container);
 
         // The status has the ID in the form `containerd://<id>`.
         if let Some((_runtime, id)) = status.id.rsplit_once("://")

@@ -20,11 +20,11 @@ const QUOTED_STDERR_LINES: usize = 12;
 
 /// A program that is installed on this machine.
 #[derive(Clone, Debug)]
-pub(super) struct Program {
+pub(super) struct HostProgram {
     pub(super) path: PathBuf,
 }
 
-impl Program {
+impl HostProgram {
     /// Finds an installed program by its name.
     ///
     /// # Errors
@@ -51,17 +51,17 @@ impl Program {
         arguments: &[&str],
         timeout: Duration,
     ) -> anyhow::Result<String> {
-        self.run_with(Stdio::null(), arguments, timeout).await
+        self.run_with_stdin(Stdio::null(), arguments, timeout).await
     }
 
-    /// Like [`Program::run`], with the given stdin.
+    /// Like [`HostProgram::run`], with the given stdin.
     ///
     /// A command that changes the cluster gets the locked journal file as its stdin. If we are
     /// killed, the lock keeps `clean` from repairing what the command is still changing.
     ///
     /// # Errors
-    /// As for [`Program::run`].
-    pub(super) async fn run_with(
+    /// As for [`HostProgram::run`].
+    pub(super) async fn run_with_stdin(
         &self,
         stdin: Stdio,
         arguments: &[&str],
@@ -101,8 +101,8 @@ fn last_lines(stderr: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn program(path: &str) -> Program {
-        Program { path: path.into() }
+    fn program(path: &str) -> HostProgram {
+        HostProgram { path: path.into() }
     }
 
     #[tokio::test]
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_program_that_is_not_installed_is_reported_with_where_to_get_it() {
-        let error = Program::find("no-such-program-anywhere").expect_err("there is none");
+        let error = HostProgram::find("no-such-program-anywhere").expect_err("there is none");
         assert!(error.to_string().contains("is not installed; install it with"), "{error}");
     }
 }

@@ -5,12 +5,12 @@
 //! created.
 
 use super::{
-    cluster::sweep,
-    journal::{self, Healing},
-    kinds::Kinds,
-    lent::Lent,
+    cluster::delete_run_objects,
+    journal::{self, RepairAction},
+    kinds::ServedKinds,
+    lent::ExistingNamespace,
     nodes::Nodes,
-    program::{Program, TIMEOUT},
+    program::{HostProgram, TIMEOUT},
     source,
 };
 use crate::{
@@ -49,8 +49,8 @@ pub struct Repaired {
 /// The journals cannot be listed, or one of them cannot be removed.
 pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
     let mut all_outcomes = Vec::new();
-    for abandoned in journal::left().await? {
-        let entries = match &abandoned.debts {
+    for abandoned in journal::abandoned_journals().await? {
+        let entries = match &abandoned.repairs {
             Ok(entries) => entries,
             Err(error) => {
                 let what = format!("the changes in {} are undone", abandoned.path.display());
@@ -61,7 +61,7 @@ pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
 
         let outcomes = repair_entries(entries).await;
         if outcomes.iter().all(|outcome| outcome.problem.is_none()) {
-            abandoned.forget()?;
+            abandoned.remove()?;
         }
         all_outcomes.extend(outcomes);
     }
@@ -69,7 +69,7 @@ pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
 }
 
 /// Applies the pending entries of one journal.
-async fn repair_entries(entries: &[Healing]) -> Vec<Repaired> {
+async fn repair_entries(entries: &[RepairAction]) -> Vec<Repaired> {
     let will_delete_cluster = entries.iter().any(deletes_cluster);
 
     let mut outcomes = Vec::new();
@@ -85,25 +85,27 @@ async fn repair_entries(entries: &[Healing]) -> Vec<Repaired> {
     outcomes
 }
 
-fn deletes_cluster(entry: &Healing) -> bool {
-    matches!(entry, Healing::DeleteCluster { .. })
+fn deletes_cluster(entry: &RepairAction) -> bool {
+    matches!(entry, RepairAction::DeleteCluster { .. })
 }
 
 /// Describes the state after a journal entry has been applied.
-fn describe(entry: &Healing) -> String {
+fn describe(entry: &RepairAction) -> String {
     match entry {
-        Healing::StartNodes { nodes } => {
+        RepairAction::StartNodes { nodes } => {
             let verb = if nodes.len() == 1 { "is" } else { "are" };
             format!("{} {verb} started again", nodes.join(", "))
         }
-        Healing::Uncordon { node } => format!("node {node} takes pods again"),
-        Healing::OpenLinks { node, .. } => format!("packets reach every pod on node {node} again"),
-        Healing::DefaultClass { class, mark } => {
+        RepairAction::Uncordon { node } => format!("node {node} takes pods again"),
+        RepairAction::OpenLinks { node, .. } => {
+            format!("packets reach every pod on node {node} again")
+        }
+        RepairAction::DefaultClass { class, mark } => {
             let again_or_not = if mark.as_deref() == Some("true") { "again" } else { "not" };
             format!("storage class {class} is {again_or_not} the default")
         }
-        Healing::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
-        Healing::DeleteObjects { access, run, .. } => {
+        RepairAction::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
+        RepairAction::DeleteObjects { access, run, .. } => {
             format!("what run {run} made on context {} is deleted", access.context)
         }
     }
@@ -113,41 +115,43 @@ fn describe(entry: &Healing) -> String {
 ///
 /// `kinds` gives access to the cluster's API. It is only awaited if the repair needs that API.
 pub(super) async fn repair(
-    entry: &Healing,
-    kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>,
+    entry: &RepairAction,
+    kinds: impl Future<Output = anyhow::Result<Arc<ServedKinds>>>,
 ) -> anyhow::Result<()> {
     match entry {
-        Healing::StartNodes { nodes } => {
+        RepairAction::StartNodes { nodes } => {
             let mut arguments = vec!["start"];
             arguments.extend(nodes.iter().map(String::as_str));
-            Program::find("docker")?.run(&arguments, TIMEOUT).await.map(drop)
+            HostProgram::find("docker")?.run(&arguments, TIMEOUT).await.map(drop)
         }
-        Healing::Uncordon { node } => {
+        RepairAction::Uncordon { node } => {
             let kinds = kinds.await?;
             uncordon(&kinds, node).await
         }
-        Healing::OpenLinks { node, table } => {
-            let nodes = Nodes::by(Program::find("docker")?);
-            Ok(nodes.unfilter(node, table).await?)
+        RepairAction::OpenLinks { node, table } => {
+            let nodes = Nodes::new(HostProgram::find("docker")?);
+            Ok(nodes.delete_table(node, table).await?)
         }
-        Healing::DefaultClass { class, mark } => {
+        RepairAction::DefaultClass { class, mark } => {
             let kinds = kinds.await?;
             restore_default_annotation(&kinds, class, mark.as_deref()).await
         }
-        Healing::DeleteCluster { tool, name } => source::delete(tool, name).await,
-        Healing::DeleteObjects { run, lent, .. } => {
+        RepairAction::DeleteCluster { tool, name } => source::delete(tool, name).await,
+        RepairAction::DeleteObjects { run, lent, .. } => {
             let kinds = kinds.await?;
             let namespace_result = match lent {
-                Some(namespace) => Lent { kinds: &kinds, namespace }.give_back(run).await,
+                Some(namespace) => {
+                    ExistingNamespace { kinds: &kinds, namespace }.release(run).await
+                }
                 None => Ok(()),
             };
-            let cluster_result = sweep(&kinds, run).await;
+            let cluster_result = delete_run_objects(&kinds, run).await;
             namespace_result.and(cluster_result)
         }
     }
 }
 
-async fn uncordon(kinds: &Kinds, node: &str) -> anyhow::Result<()> {
+async fn uncordon(kinds: &ServedKinds, node: &str) -> anyhow::Result<()> {
     let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
     let patch = Patch::Merge(json!({ "spec": { "unschedulable": null } }));
     nodes
@@ -159,7 +163,7 @@ async fn uncordon(kinds: &Kinds, node: &str) -> anyhow::Result<()> {
 
 /// Sets the annotation that marks a storage class as the default. A `value` of `None` removes it.
 async fn restore_default_annotation(
-    kinds: &Kinds,
+    kinds: &ServedKinds,
     class: &str,
     value: Option<&str>,
 ) -> anyhow::Result<()> {
@@ -174,14 +178,14 @@ async fn restore_default_annotation(
 }
 
 /// Connects to the cluster that a journal's entries name, and waits until its API server answers.
-async fn connect(entries: &[Healing]) -> anyhow::Result<Arc<Kinds>> {
+async fn connect(entries: &[RepairAction]) -> anyhow::Result<Arc<ServedKinds>> {
     let access = entries.iter().find_map(|entry| match entry {
-        Healing::DeleteObjects { access, .. } => Some(access),
+        RepairAction::DeleteObjects { access, .. } => Some(access),
         _ => None,
     });
     let client = access.context("the journal does not say on which cluster")?.connect().await?;
 
-    let starts_nodes = entries.iter().any(|entry| matches!(entry, Healing::StartNodes { .. }));
+    let starts_nodes = entries.iter().any(|entry| matches!(entry, RepairAction::StartNodes { .. }));
     let timeout = if starts_nodes { RESTARTED_SERVER_TIMEOUT } else { RUNNING_SERVER_TIMEOUT };
     Until::within(timeout)
         .every(Duration::from_secs(1))
@@ -189,8 +193,8 @@ async fn connect(entries: &[Healing]) -> anyhow::Result<Arc<Kinds>> {
         .await
 }
 
-async fn poll_api_server(client: &Client) -> anyhow::Result<Look<Arc<Kinds>>> {
-    match Kinds::discover(client).await {
+async fn poll_api_server(client: &Client) -> anyhow::Result<Look<Arc<ServedKinds>>> {
+    match ServedKinds::discover(client).await {
         Ok(kinds) => Ok(Look::Ready(Arc::new(kinds))),
         Err(error) => Ok(Look::NotYet(format!("{:#}", anyhow::Error::from(error)))),
     }

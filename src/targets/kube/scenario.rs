@@ -2,26 +2,26 @@
 //!
 //! Scenarios share the cluster, so each one gets its own copies of the manifests' namespaces and
 //! cluster-scoped objects, under unique names. Steps only see the names from the manifests:
-//! [`Names`] translates in both directions.
+//! [`NameTranslator`] translates in both directions.
 
 use super::{
     access::Access,
     cluster::Cluster,
-    error::{broken, kept, refused},
-    images::out_of_reach,
-    journal::{Debt, Healing},
-    kinds::Kind,
-    names::Names,
-    probe::decided,
+    error::{broken, classify_eviction_error, classify_request_error},
+    images::unreachable_image,
+    journal::{Debt, RepairAction},
+    kinds::ServedKind,
+    names::NameTranslator,
+    probe::probe_verdict,
     processes::ContainerOnNode,
     watches::Watches,
-    workers::{is_apart, leaves_a_control_plane},
+    workers::{control_plane_survives, is_reserved_node},
 };
 use crate::{
     manifest::{Object, ObjectKey, Place, json},
     targets::{
         Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
-        Process, Target, TargetError, Unsupported, capacity, links::Cuts, schedulable,
+        Process, Target, TargetError, Unsupported, capacity, links::CutLinks, schedulable,
         status::ContainerStatus,
     },
 };
@@ -47,19 +47,19 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The [`Target`] of one scenario on a cluster.
-pub(super) struct Scenario {
+pub(super) struct ClusterScenario {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) names: Names,
+    pub(super) names: NameTranslator,
     pub(super) watches: Watches,
-    state: Mutex<Held>,
+    state: Mutex<ClusterScenarioState>,
     /// The network links that are cut. The lock is held while the nodes apply a change.
-    pub(super) cuts: sync::Mutex<Cuts>,
-    pub(super) share: Share,
+    pub(super) cuts: sync::Mutex<CutLinks>,
+    pub(super) share: ClusterLock,
 }
 
 /// The objects, faults and logs that a scenario keeps track of.
 #[derive(Default)]
-pub(super) struct Held {
+pub(super) struct ClusterScenarioState {
     /// The scenario's namespaces, by their names in the manifests.
     pub(super) namespaces: BTreeSet<String>,
     /// The scenario's cluster-scoped objects, by kind and name on the cluster.
@@ -68,9 +68,9 @@ pub(super) struct Held {
     /// are about earlier objects of the same names.
     pub(super) events_before: BTreeSet<String>,
     /// The changes to the cluster that must be undone, oldest first.
-    pub(super) disturbed: Vec<(Debt, Healing)>,
+    pub(super) pending_repairs: Vec<(Debt, RepairAction)>,
     /// The recorded logs of containers that the scenario has killed.
-    pub(super) heard: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
+    pub(super) recorded_logs: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
     /// The node and the ID of each frozen container. The API server forgets both when the pod is
     /// deleted.
     frozen: BTreeMap<ContainerRef, ContainerOnNode>,
@@ -81,14 +81,14 @@ pub(super) struct Held {
 }
 
 /// A scenario's shared or exclusive lock on the cluster. Dropping it releases the lock.
-pub(super) enum Share {
-    WithOthers { _guard: OwnedRwLockReadGuard<()> },
-    Alone { _guard: OwnedRwLockWriteGuard<()> },
+pub(super) enum ClusterLock {
+    Shared { _guard: OwnedRwLockReadGuard<()> },
+    Exclusive { _guard: OwnedRwLockWriteGuard<()> },
 }
 
 /// Where an object of the manifests is on the cluster.
 struct ObjectLocation<'a> {
-    kind: &'a Kind,
+    kind: &'a ServedKind,
     /// Empty for a cluster-scoped object.
     namespace: String,
     name: String,
@@ -100,19 +100,19 @@ impl Cluster {
     /// A scenario that disrupts the cluster sets `alone`: it waits until no other scenario runs,
     /// and later scenarios wait for it. With `--namespace`, every scenario runs alone.
     pub async fn scenario(self: &Arc<Self>, alone: bool) -> Arc<dyn Target> {
-        let number = self.scenarios.fetch_add(1, Ordering::Relaxed);
-        let fixed_namespace = self.given.lent.clone();
+        let number = self.next_scenario_number.fetch_add(1, Ordering::Relaxed);
+        let fixed_namespace = self.info.lent.clone();
 
-        let cluster_lock = Arc::clone(&self.gate);
+        let cluster_lock = Arc::clone(&self.sharing_lock);
         let share = if alone || fixed_namespace.is_some() {
-            Share::Alone { _guard: cluster_lock.write_owned().await }
+            ClusterLock::Exclusive { _guard: cluster_lock.write_owned().await }
         } else {
-            Share::WithOthers { _guard: cluster_lock.read_owned().await }
+            ClusterLock::Shared { _guard: cluster_lock.read_owned().await }
         };
 
-        Arc::new(Scenario {
+        Arc::new(ClusterScenario {
             cluster: Arc::clone(self),
-            names: Names::new(&self.run, number).within(fixed_namespace),
+            names: NameTranslator::new(&self.run, number).with_fixed_namespace(fixed_namespace),
             watches: Watches::default(),
             state: Mutex::default(),
             cuts: sync::Mutex::default(),
@@ -121,15 +121,15 @@ impl Cluster {
     }
 }
 
-impl Scenario {
-    pub(super) fn held(&self) -> MutexGuard<'_, Held> {
+impl ClusterScenario {
+    pub(super) fn state(&self) -> MutexGuard<'_, ClusterScenarioState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the name that a namespace of the manifests has on the cluster, or `None` if the
     /// scenario does not have that namespace.
     pub(super) fn namespace(&self, name: &str) -> Option<String> {
-        self.held().namespaces.contains(name).then(|| self.names.namespace(name))
+        self.state().namespaces.contains(name).then(|| self.names.namespace(name))
     }
 
     /// Returns where an object would be on the cluster. Returns `None` if the cluster does not
@@ -151,10 +151,11 @@ impl Scenario {
 
     /// Lists the objects of a cluster-scoped kind, except reserved nodes and the objects of other
     /// scenarios.
-    async fn list_cluster_scoped(&self, kind: &Kind) -> Result<Vec<Value>, TargetError> {
+    async fn list_cluster_scoped(&self, kind: &ServedKind) -> Result<Vec<Value>, TargetError> {
         let objects = self.watches.list(kind, "").await?;
-        let visible =
-            objects.iter().filter(|object| self.names.is_visible(object) && !is_apart(object));
+        let visible = objects
+            .iter()
+            .filter(|object| self.names.is_visible(object) && !is_reserved_node(object));
         Ok(visible.map(|object| self.names.incoming(Value::clone(object))).collect())
     }
 
@@ -162,11 +163,11 @@ impl Scenario {
     /// scenario.
     async fn list_namespaced(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
     ) -> Result<Vec<Value>, TargetError> {
         let objects = self.watches.list(kind, namespace).await?;
-        let old_events = &self.held().events_before;
+        let old_events = &self.state().events_before;
         let current = objects
             .iter()
             .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")));
@@ -187,11 +188,11 @@ impl Scenario {
     /// object or one of its controlling owners must have the scenario's labels.
     async fn ensure_may_change(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         key: &ObjectKey,
         namespace: &str,
     ) -> Result<(), TargetError> {
-        if self.cluster.given.lent.is_none() || !kind.namespaced {
+        if self.cluster.info.lent.is_none() || !kind.namespaced {
             return Ok(());
         }
 
@@ -199,22 +200,22 @@ impl Scenario {
         let mut kind = kind;
         let mut name = key.name.clone();
         while let Some(object) = self.watches.get(kind, namespace, &name).await? {
-            if self.names.is_ours(&object) {
+            if self.names.has_scenario_labels(&object) {
                 break;
             }
-            let owner = json::controller(&object).ok_or_else(|| not_ours(key))?;
-            kind = self.cluster.kinds.of(owner).ok_or_else(|| not_ours(key))?;
+            let owner = json::controller(&object).ok_or_else(|| not_owned_error(key))?;
+            kind = self.cluster.kinds.for_object(owner).ok_or_else(|| not_owned_error(key))?;
             json::text(owner, "/name").clone_into(&mut name);
         }
         Ok(())
     }
 
     /// Whether an object belongs to the whole cluster and not to this scenario.
-    fn belongs_to_cluster(&self, kind: &Kind, key: &ObjectKey, name: &str) -> bool {
+    fn belongs_to_cluster(&self, kind: &ServedKind, key: &ObjectKey, name: &str) -> bool {
         if kind.namespaced || key.kind == "Namespace" {
             return false;
         }
-        !self.held().objects.contains(&(key.kind.clone(), name.to_owned()))
+        !self.state().objects.contains(&(key.kind.clone(), name.to_owned()))
     }
 
     /// Kills the frozen containers of a deleted pod. A kubelet takes several seconds for that.
@@ -223,7 +224,7 @@ impl Scenario {
             container.namespace == pod.namespace && container.pod == pod.name
         };
         let frozen: Vec<_> =
-            self.held().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
+            self.state().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
 
         let kills = frozen.iter().map(|(_, container)| async move {
             self.nodes()?.signal(&container.node, &container.id, Kill::Kill).await
@@ -239,15 +240,16 @@ impl Scenario {
     /// Deletes the scenario's namespaces, or only its objects in the namespace of `--namespace`.
     /// Continues after an error, and returns the first one.
     async fn clean_up_namespaces(&self, namespaces: &BTreeSet<String>) -> Result<(), TargetError> {
-        if let Some(fixed_namespace) = self.cluster.lent_namespace() {
+        if let Some(fixed_namespace) = self.cluster.existing_namespace() {
             let [_run_label, (scenario_label, value)] = self.names.labels();
-            let emptied = fixed_namespace.empty(&format!("{scenario_label}={value}")).await;
+            let emptied =
+                fixed_namespace.delete_matching(&format!("{scenario_label}={value}")).await;
             return emptied.map_err(|error| broken("taking the scenario down", error));
         }
 
         let mut result = Ok(());
         for namespace in namespaces {
-            let deleted = self.cluster.let_go(&self.names.namespace(namespace)).await;
+            let deleted = self.cluster.delete_namespace(&self.names.namespace(namespace)).await;
             result = result.and(deleted);
         }
         result
@@ -255,9 +257,9 @@ impl Scenario {
 }
 
 #[async_trait]
-impl Target for Scenario {
+impl Target for ClusterScenario {
     fn name(&self) -> &'static str {
-        self.cluster.given.target
+        self.cluster.info.target
     }
 
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
@@ -266,18 +268,18 @@ impl Target for Scenario {
             Capability::RunAsUser => self.cluster.probed().await?.user,
             Capability::NodeFaults => {
                 self.nodes()?;
-                return self.may_disturb(capability);
+                return self.check_exclusive_use(capability);
             }
             Capability::Nodes(wanted) => {
                 let nodes = self.list("Node", None).await?;
-                schedulable::enough(&nodes, *wanted).map_err(|shortage| {
+                schedulable::require_nodes(&nodes, *wanted).map_err(|shortage| {
                     format!("{shortage}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")
                 })
             }
-            Capability::NetworkPolicies => decided(self.cluster.policies().await)?,
-            Capability::DisruptionBudgets => decided(self.cluster.budgets().await)?,
-            Capability::Partition => self.can_cut().await?,
-            Capability::StorageClasses if self.cluster.given.nodes.is_some() => Ok(()),
+            Capability::NetworkPolicies => probe_verdict(self.cluster.policies().await)?,
+            Capability::DisruptionBudgets => probe_verdict(self.cluster.budgets().await)?,
+            Capability::Partition => self.check_partition_support().await?,
+            Capability::StorageClasses if self.cluster.info.nodes.is_some() => Ok(()),
             Capability::StorageClasses => {
                 Err("others use this cluster and its storage classes".into())
             }
@@ -292,7 +294,9 @@ impl Target for Scenario {
             Capability::Shell => {
                 which::which("kubectl").map(drop).map_err(|_| "kubectl is not installed".into())
             }
-            Capability::Program(image) => self.cluster.has_image(image, "").await?.map(|_| ()),
+            Capability::Program(image) => {
+                self.cluster.image_availability(image, "").await?.map(|_| ())
+            }
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
 
@@ -301,7 +305,7 @@ impl Target for Scenario {
 
     async fn limit_hit(&self) -> Option<Unsupported> {
         match self.list("Pod", None).await {
-            Ok(pods) => pods.iter().find_map(out_of_reach),
+            Ok(pods) => pods.iter().find_map(unreachable_image),
             Err(error) => {
                 tracing::warn!(%error, "the pods cannot be checked for failed pulls");
                 None
@@ -312,12 +316,12 @@ impl Target for Scenario {
     fn has_late_policies(&self) -> bool {
         // The client image of this build waits for late policies. Only a kind or k3d cluster is
         // known to have that image.
-        self.cluster.given.nodes.is_some()
+        self.cluster.info.nodes.is_some()
     }
 
     async fn room(&self) -> Result<u64, TargetError> {
-        self.nodes().map_err(|_| capacity::no_room())?;
-        self.held().fills_volumes = true;
+        self.nodes().map_err(|_| capacity::fill_unsupported())?;
+        self.state().fills_volumes = true;
         capacity::free_bytes(&std::env::temp_dir())
     }
 
@@ -329,7 +333,7 @@ impl Target for Scenario {
         let Some(ObjectLocation { kind, namespace, name }) = self.locate(key) else {
             return Ok(None);
         };
-        if key.kind == "Namespace" && self.cluster.given.lent.is_some() {
+        if key.kind == "Namespace" && self.cluster.info.lent.is_some() {
             return Ok(Some(active_namespace(&key.name)));
         }
 
@@ -339,8 +343,8 @@ impl Target for Scenario {
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
         let Some(kind) = self.cluster.kinds.named(kind) else { return Ok(Vec::new()) };
-        if kind.resource.kind == "Namespace" && self.cluster.given.lent.is_some() {
-            return Ok(self.held().namespaces.iter().map(|name| active_namespace(name)).collect());
+        if kind.resource.kind == "Namespace" && self.cluster.info.lent.is_some() {
+            return Ok(self.state().namespaces.iter().map(|name| active_namespace(name)).collect());
         }
         if !kind.namespaced {
             return self.list_cluster_scoped(kind).await;
@@ -348,7 +352,7 @@ impl Target for Scenario {
 
         let namespaces: Vec<String> = match namespace {
             Some(namespace) => self.namespace(namespace).into_iter().collect(),
-            None => self.held().namespaces.iter().map(|name| self.names.namespace(name)).collect(),
+            None => self.state().namespaces.iter().map(|name| self.names.namespace(name)).collect(),
         };
         let mut objects = Vec::new();
         for namespace in namespaces {
@@ -365,7 +369,7 @@ impl Target for Scenario {
         let ObjectLocation { kind, namespace, name } =
             self.locate(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
         if self.belongs_to_cluster(kind, key, &name) {
-            return Err(not_ours(key));
+            return Err(not_owned_error(key));
         }
         self.ensure_may_change(kind, key, &namespace).await?;
 
@@ -373,7 +377,8 @@ impl Target for Scenario {
         parameters.grace_period_seconds =
             grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
         let response = kind.api(&namespace).delete(&name, &parameters).await;
-        let response = response.map_err(refused(key, &Place::default(), &self.names))?;
+        let response =
+            response.map_err(classify_request_error(key, &Place::default(), &self.names))?;
 
         let is_immediate = grace == Some(Duration::ZERO);
         if is_immediate && key.kind == "Pod" {
@@ -387,10 +392,10 @@ impl Target for Scenario {
             |status| status.details.as_ref().map(|details| details.uid.clone()),
         );
         if let Some(uid) = gone_uid {
-            return self.watches.gone(kind, &namespace, &name, &uid.into()).await;
+            return self.watches.wait_until_gone(kind, &namespace, &name, &uid.into()).await;
         }
         let version = response.left().and_then(|object| object.metadata.resource_version);
-        self.watches.seen(kind, &namespace, version.as_deref()).await
+        self.watches.wait_for_version(kind, &namespace, version.as_deref()).await
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
@@ -402,9 +407,13 @@ impl Target for Scenario {
 
         // The response has no resource version to wait for, so follow the pod by its UID.
         let before = self.watches.get(kind, &namespace, &pod.name).await?;
-        pods.evict(&pod.name, &EvictParams::default()).await.map_err(kept(pod, &self.names))?;
+        pods.evict(&pod.name, &EvictParams::default())
+            .await
+            .map_err(classify_eviction_error(pod, &self.names))?;
         let Some(before) = before else { return Ok(()) };
-        self.watches.ending(kind, &namespace, &pod.name, &before["metadata"]["uid"]).await
+        self.watches
+            .wait_until_terminating(kind, &namespace, &pod.name, &before["metadata"]["uid"])
+            .await
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
@@ -412,18 +421,21 @@ impl Target for Scenario {
             self.locate(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
         let changes_cluster = self.belongs_to_cluster(kind, key, &name);
         if changes_cluster {
-            self.will_change_the_cluster(key, patch).await?;
+            self.before_cluster_patch(key, patch).await?;
         }
         self.ensure_may_change(kind, key, &namespace).await?;
 
         let response =
             kind.api(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
-        let patched = response.map_err(refused(key, &Place::default(), &self.names))?;
-        self.watches.seen(kind, &namespace, patched.metadata.resource_version.as_deref()).await?;
+        let patched =
+            response.map_err(classify_request_error(key, &Place::default(), &self.names))?;
+        self.watches
+            .wait_for_version(kind, &namespace, patched.metadata.resource_version.as_deref())
+            .await?;
 
-        let patched = kind.json(&patched);
+        let patched = kind.object_json(&patched);
         if changes_cluster {
-            self.has_changed_the_cluster(&patched)?;
+            self.after_cluster_patch(&patched)?;
         }
         Ok(self.names.incoming(patched))
     }
@@ -434,7 +446,7 @@ impl Target for Scenario {
         command: &[&str],
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
-        self.run(container, command, stdin).await
+        self.run_command(container, command, stdin).await
     }
 
     async fn attach(
@@ -442,7 +454,7 @@ impl Target for Scenario {
         container: &ContainerRef,
         command: &[&str],
     ) -> Result<Attached, TargetError> {
-        self.start(container, command).await
+        self.attach_command(container, command).await
     }
 
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError> {
@@ -457,8 +469,8 @@ impl Target for Scenario {
     }
 
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError> {
-        let pod = self.pod_of_running(container).await?;
-        let status = ContainerStatus::of(&pod, &container.container);
+        let pod = self.running_pod(container).await?;
+        let status = ContainerStatus::for_container(&pod, &container.container);
         Ok(Process {
             pod_uid: json::text(&pod, "/metadata/uid").to_owned(),
             restarts: u32::try_from(status.restarts).unwrap_or(0),
@@ -467,51 +479,51 @@ impl Target for Scenario {
     }
 
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.on_node(container).await?;
-        self.remember_log(container).await?;
+        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
+        self.record_log(container).await?;
         self.nodes()?.signal(&node, &id, how).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.on_node(container).await?;
-        self.nodes()?.hold(&node, &id, true).await?;
-        self.held().frozen.insert(container.clone(), ContainerOnNode { node, id });
+        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
+        self.nodes()?.set_frozen(&node, &id, true).await?;
+        self.state().frozen.insert(container.clone(), ContainerOnNode { node, id });
         Ok(())
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
-        let ContainerOnNode { node, id } = self.on_node(container).await?;
-        self.nodes()?.is_held(&node, &id).await
+        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
+        self.nodes()?.is_frozen(&node, &id).await
     }
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let ContainerOnNode { node, id } = self.on_node(container).await?;
-        self.held().frozen.remove(container);
-        self.nodes()?.hold(&node, &id, false).await
+        let ContainerOnNode { node, id } = self.container_on_node(container).await?;
+        self.state().frozen.remove(container);
+        self.nodes()?.set_frozen(&node, &id, false).await
     }
 
     async fn cut(&self, links: &[Link], lost: Loss) -> Result<(), TargetError> {
         self.capability(Capability::Partition).await?;
         let mut cuts = self.cuts.lock().await;
-        let wanted = cuts.with(links, lost, self).await?;
-        self.cut_instead(&mut cuts, wanted).await
+        let wanted = cuts.with_cut(links, lost, self).await?;
+        self.replace_cuts(&mut cuts, wanted).await
     }
 
     async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
         let mut cuts = self.cuts.lock().await;
-        let wanted = cuts.without(links);
-        self.cut_instead(&mut cuts, wanted).await
+        let wanted = cuts.with_healed(links);
+        self.replace_cuts(&mut cuts, wanted).await
     }
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
-        if !leaves_a_control_plane(&self.machines().await?, node) {
+        if !control_plane_survives(&self.all_nodes().await?, node) {
             let reason = format!(
                 "node {node} runs the API server as well; ci/kind.yaml and ci/k3d.yaml make \
                  clusters that keep pods away from it"
             );
             return Err(Unsupported { capability: Capability::NodeFaults, reason }.into());
         }
-        self.take_power(&[node]).await
+        self.power_off_nodes(&[node]).await
     }
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
@@ -526,7 +538,7 @@ impl Target for Scenario {
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
         let container = ContainerRef::of_client(namespace);
         let (label, value) = CLIENT_LABEL;
-        self.client_pod(&container, &json!({ label: value })).await?;
+        self.ensure_client_pod(&container, &json!({ label: value })).await?;
         Ok(container)
     }
 
@@ -535,7 +547,7 @@ impl Target for Scenario {
         container: &ContainerRef,
         labels: &Value,
     ) -> Result<(), TargetError> {
-        self.client_pod(container, labels).await
+        self.ensure_client_pod(container, labels).await
     }
 
     fn host(&self, name: &str) -> String {
@@ -548,7 +560,7 @@ impl Target for Scenario {
             .namespace(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
 
-        let Access { kubeconfig, context } = &self.cluster.given.access;
+        let Access { kubeconfig, context } = &self.cluster.info.access;
         Ok(format!(
             "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {} -c {} -- sh",
             kubeconfig.display(),
@@ -558,25 +570,25 @@ impl Target for Scenario {
     }
 
     async fn down(&self) -> Result<(), TargetError> {
-        if let Err(error) = self.leave_volumes().await {
+        if let Err(error) = self.retain_volumes().await {
             tracing::debug!("the volumes go with their claims: {error:#}");
         }
-        let namespaces = take(&mut self.held().namespaces);
-        let objects = take(&mut self.held().objects);
+        let namespaces = take(&mut self.state().namespaces);
+        let objects = take(&mut self.state().objects);
 
         // Every stage runs even if an earlier one fails. The first error is returned.
-        let mut result = self.put_back().await;
+        let mut result = self.undo_all_faults().await;
         result = result.and(self.clean_up_namespaces(&namespaces).await);
         for (kind, name) in objects {
-            result = result.and(self.cluster.leave(&kind, &name).await);
+            result = result.and(self.cluster.release_shared_object(&kind, &name).await);
         }
         result
     }
 }
 
 /// Whether a journal entry starts `node` again.
-fn starts_node(entry: &Healing, node: &str) -> bool {
-    matches!(entry, Healing::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))
+fn starts_node(entry: &RepairAction, node: &str) -> bool {
+    matches!(entry, RepairAction::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))
 }
 
 /// Returns the Namespace object that steps see in place of the namespace of `--namespace`.
@@ -590,7 +602,7 @@ fn active_namespace(name: &str) -> Value {
 }
 
 /// Returns the error for an attempt to change an object that the scenario does not own.
-pub(super) fn not_ours(key: &ObjectKey) -> TargetError {
+pub(super) fn not_owned_error(key: &ObjectKey) -> TargetError {
     broken(
         format!("changing {key}"),
         anyhow::anyhow!("it belongs to others and not to this scenario"),

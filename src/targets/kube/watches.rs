@@ -4,7 +4,7 @@
 //! the first read. After a write, the caller waits for the watch to report it, so that later reads
 //! see the change.
 
-use super::{error::broken, kinds::Kind};
+use super::{error::broken, kinds::ServedKind};
 use crate::{
     base::wait::{at_most, pause},
     manifest::json::list,
@@ -57,7 +57,7 @@ struct WatchKey {
 }
 
 impl WatchKey {
-    fn new(kind: &Kind, namespace: &str) -> Self {
+    fn new(kind: &ServedKind, namespace: &str) -> Self {
         Self {
             kind: format!("{}/{}", kind.resource.api_version, kind.resource.kind),
             namespace: if kind.namespaced { namespace.to_owned() } else { String::new() },
@@ -89,14 +89,14 @@ impl Watches {
     /// Stops all watches. The next read starts them again.
     ///
     /// This is needed after a power cut, because the API server does not close its connections.
-    pub(super) fn forget(&self) {
+    pub(super) fn stop_all(&self) {
         *self.lock() = OpenWatches::default();
     }
 
     /// Returns the live object with this name, or `None` if it does not exist.
     pub(super) async fn get(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         name: &str,
     ) -> Result<Option<Arc<Value>>, TargetError> {
@@ -107,7 +107,7 @@ impl Watches {
     /// cluster-scoped kind.
     pub(super) async fn list(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
     ) -> Result<Vec<Arc<Value>>, TargetError> {
         self.read(kind, namespace, |cache| cache.objects.values().cloned().collect()).await
@@ -115,9 +115,9 @@ impl Watches {
 
     /// Waits until the cache has reached the `resourceVersion` of a write, so that later reads see
     /// the write. Returns at once if the version is missing or not a number.
-    pub(super) async fn seen(
+    pub(super) async fn wait_for_version(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         version: Option<&str>,
     ) -> Result<(), TargetError> {
@@ -128,9 +128,9 @@ impl Watches {
     }
 
     /// Waits until the object with this `uid` has been deleted or replaced.
-    pub(super) async fn gone(
+    pub(super) async fn wait_until_gone(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         name: &str,
         uid: &Value,
@@ -139,9 +139,9 @@ impl Watches {
     }
 
     /// Waits until the object with this `uid` is terminating, or has been deleted or replaced.
-    pub(super) async fn ending(
+    pub(super) async fn wait_until_terminating(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         name: &str,
         uid: &Value,
@@ -155,7 +155,7 @@ impl Watches {
     /// Waits until the cache is synced and `shows_write` holds for it.
     async fn wait_for_write(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         shows_write: impl Fn(&WatchCache) -> bool,
     ) -> Result<(), TargetError> {
@@ -178,7 +178,7 @@ impl Watches {
     /// Waits until the cache is synced, and returns what `select` takes from it.
     async fn read<T>(
         &self,
-        kind: &Kind,
+        kind: &ServedKind,
         namespace: &str,
         select: impl Fn(&WatchCache) -> T,
     ) -> Result<T, TargetError> {
@@ -199,7 +199,7 @@ impl Watches {
     }
 
     /// Returns the cache for a kind in a namespace, and starts its watch if there is none yet.
-    fn get_or_start(&self, kind: &Kind, namespace: &str) -> watch::Receiver<WatchCache> {
+    fn get_or_start(&self, kind: &ServedKind, namespace: &str) -> watch::Receiver<WatchCache> {
         let key = WatchKey::new(kind, namespace);
         let mut open = self.lock();
         if let Some(receiver) = open.caches.get(&key) {
@@ -225,7 +225,7 @@ fn is_terminating(object: &Value) -> bool {
 /// Keeps a cache up to date. After an error it lists all objects again, to catch up on missed
 /// events.
 async fn watch_forever(
-    kind: Kind,
+    kind: ServedKind,
     namespace: String,
     cache: watch::Sender<WatchCache>,
     changes: watch::Sender<u64>,
@@ -262,7 +262,7 @@ impl WatchCache {
         &mut self,
         event: Event<DynamicObject>,
         initial_list: &mut Vec<DynamicObject>,
-        kind: &Kind,
+        kind: &ServedKind,
     ) {
         match event {
             Event::Init => initial_list.clear(),
@@ -283,11 +283,11 @@ impl WatchCache {
         }
     }
 
-    fn store(&mut self, object: &DynamicObject, kind: &Kind) {
+    fn store(&mut self, object: &DynamicObject, kind: &ServedKind) {
         self.advance_version(object);
 
         let name = object.metadata.name.clone().unwrap_or_default();
-        let mut json = kind.json(object);
+        let mut json = kind.object_json(object);
         if let Some(previous) = self.instance(&name, &json["metadata"]["uid"]) {
             keep_last_exits(previous, &mut json);
         }

@@ -24,7 +24,7 @@ pub(super) fn tolerations(has_observer: bool) -> Value {
 
 /// Whether the object is a node that is reserved for the control plane or for clients. Scenarios do
 /// not see such nodes, because they do not concern the workloads under test.
-pub(super) fn is_apart(object: &Value) -> bool {
+pub(super) fn is_reserved_node(object: &Value) -> bool {
     if object["kind"] != "Node" {
         return false;
     }
@@ -39,7 +39,7 @@ fn has_control_plane_taint(node: &Value) -> bool {
 
 /// Whether the control plane survives the loss of `lost_node`. A node that accepts pods may also
 /// run the API server.
-pub(super) fn leaves_a_control_plane(nodes: &[Arc<Value>], lost_node: &str) -> bool {
+pub(super) fn control_plane_survives(nodes: &[Arc<Value>], lost_node: &str) -> bool {
     let control_plane: Vec<&str> = nodes
         .iter()
         .filter(|node| json::labels(node).contains_key(CONTROL_PLANE))
@@ -66,14 +66,14 @@ mod tests {
 
     #[test]
     fn what_is_for_the_control_plane_or_for_clients_alone_stands_apart() {
-        assert!(is_apart(&node("a", Some(CONTROL_PLANE), Some(CONTROL_PLANE))));
-        assert!(is_apart(&node("a", Some(OBSERVER), Some(OBSERVER))));
+        assert!(is_reserved_node(&node("a", Some(CONTROL_PLANE), Some(CONTROL_PLANE))));
+        assert!(is_reserved_node(&node("a", Some(OBSERVER), Some(OBSERVER))));
         assert!(
-            !is_apart(&node("a", Some(CONTROL_PLANE), None)),
+            !is_reserved_node(&node("a", Some(CONTROL_PLANE), None)),
             "the one node of a cluster takes pods"
         );
         assert!(
-            !is_apart(&node("a", None, Some("node.kubernetes.io/unschedulable"))),
+            !is_reserved_node(&node("a", None, Some("node.kubernetes.io/unschedulable"))),
             "a cordoned one is still seen"
         );
     }
@@ -82,11 +82,11 @@ mod tests {
     fn the_only_control_plane_cannot_be_spared() {
         let plane = |name: &str| node(name, Some(CONTROL_PLANE), None);
         let nodes = [plane("a"), node("b", None, None)];
-        assert!(!leaves_a_control_plane(&nodes, "a") && leaves_a_control_plane(&nodes, "b"));
+        assert!(!control_plane_survives(&nodes, "a") && control_plane_survives(&nodes, "b"));
         assert!(
-            !leaves_a_control_plane(&[plane("a"), plane("b")], "a"),
+            !control_plane_survives(&[plane("a"), plane("b")], "a"),
             "the other has no majority"
         );
-        assert!(leaves_a_control_plane(&[plane("a"), plane("b"), plane("c")], "a"));
+        assert!(control_plane_survives(&[plane("a"), plane("b"), plane("c")], "a"));
     }
 }

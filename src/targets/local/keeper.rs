@@ -9,7 +9,7 @@ use super::{
     process, run_directory,
     run_directory::RunDirectory,
     status,
-    status::{Stage, Status},
+    status::{StartupStage, StartupStatus},
     this_node,
 };
 use crate::{
@@ -47,7 +47,7 @@ const EXIT_INTERRUPTED: u8 = 130;
 
 /// The arguments that the outer process passes to its keeper.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(super) struct Orders {
+pub(super) struct KeeperOrders {
     /// The file descriptor to write status lines to.
     pub(super) status: i32,
     /// The file descriptor on which the outer process confirms that it has written the id maps.
@@ -62,7 +62,7 @@ pub(super) struct Orders {
 
 /// An error of the keeper, which it reports to the outer process.
 struct KeeperFailure {
-    stage: Stage,
+    stage: StartupStage,
     /// The action that failed, such as "blocking signals".
     action: &'static str,
     error: io::Error,
@@ -71,20 +71,20 @@ struct KeeperFailure {
 impl KeeperFailure {
     fn outer_process_gone() -> Self {
         let error = io::Error::other("the outer process is gone");
-        Self { stage: Stage::Start, action: "starting", error }
+        Self { stage: StartupStage::Start, action: "starting", error }
     }
 }
 
 /// Returns a function for `map_err` that adds the stage and the action to an error.
 fn failed_at<E: Into<io::Error>>(
-    stage: Stage,
+    stage: StartupStage,
     action: &'static str,
 ) -> impl FnOnce(E) -> KeeperFailure {
     move |error| KeeperFailure { stage, action, error: error.into() }
 }
 
 /// The main function of the keeper. `arguments` are passed on to the node.
-pub(super) fn run(orders: &Orders, arguments: &[OsString]) -> ExitCode {
+pub(super) fn run(orders: &KeeperOrders, arguments: &[OsString]) -> ExitCode {
     process::name_process(c"conform-keeper");
 
     // Opened for writing. The inherited descriptor stays open, because the node needs it too.
@@ -99,21 +99,21 @@ pub(super) fn run(orders: &Orders, arguments: &[OsString]) -> ExitCode {
     match try_run(orders, arguments, &mut status_pipe) {
         Ok(code) => code,
         Err(KeeperFailure { stage, action, error }) => {
-            status::write_status(&mut status_pipe, &Status::failed(stage, action, &error));
+            status::write_status(&mut status_pipe, &StartupStatus::failed(stage, action, &error));
             ExitCode::FAILURE
         }
     }
 }
 
 fn try_run(
-    orders: &Orders,
+    orders: &KeeperOrders,
     arguments: &[OsString],
     status_pipe: &mut File,
 ) -> Result<ExitCode, KeeperFailure> {
     let single_user_reason = enter_user_namespace(orders, status_pipe)?;
     let signals = block_signals()?;
     set_pdeathsig(ORPHANED)
-        .map_err(failed_at(Stage::Start, "asking for word of the outer process"))?;
+        .map_err(failed_at(StartupStage::Start, "asking for word of the outer process"))?;
 
     let (swept, failed) = run_directory::sweep(&orders.base);
     tracing::debug!(?swept, ?failed, "swept");
@@ -122,7 +122,7 @@ fn try_run(
     }
 
     let directory = RunDirectory::create(&orders.base)
-        .map_err(failed_at(Stage::RunDirectory, "making the run directory"))?;
+        .map_err(failed_at(StartupStage::RunDirectory, "making the run directory"))?;
     let node_result = run_node(orders, &single_user_reason, directory.path(), arguments, &signals);
 
     // Clean up even if the node failed, but report the node's failure first.
@@ -131,33 +131,36 @@ fn try_run(
     }
     let removal_result = directory.remove();
     let code = node_result?;
-    removal_result.map_err(failed_at(Stage::RunDirectory, "removing the run directory"))?;
+    removal_result.map_err(failed_at(StartupStage::RunDirectory, "removing the run directory"))?;
     Ok(ExitCode::from(code))
 }
 
 /// Creates the user namespace and waits for its id maps. Returns the reason why only a single user
 /// is mapped, or an empty string if many are.
-fn enter_user_namespace(orders: &Orders, status_pipe: &mut File) -> Result<String, KeeperFailure> {
+fn enter_user_namespace(
+    orders: &KeeperOrders,
+    status_pipe: &mut File,
+) -> Result<String, KeeperFailure> {
     // Opened for reading. The inherited descriptor is closed.
     let mut go_pipe = status::open_inherited(orders.go, false, false)
-        .map_err(failed_at(Stage::Start, "opening the outer process's pipe"))?;
+        .map_err(failed_at(StartupStage::Start, "opening the outer process's pipe"))?;
     unshare(CloneFlags::CLONE_NEWUSER)
-        .map_err(failed_at(Stage::UserNamespace, "making a user namespace"))?;
+        .map_err(failed_at(StartupStage::UserNamespace, "making a user namespace"))?;
 
     // This follows `unshare`, which may clear the setting. SIGKILL is enough for now, because there
     // is nothing to clean up yet.
     set_pdeathsig(Signal::SIGKILL)
-        .map_err(failed_at(Stage::Start, "asking to die with the outer process"))?;
+        .map_err(failed_at(StartupStage::Start, "asking to die with the outer process"))?;
     if getppid() != Pid::from_raw(orders.outer) {
         return Err(KeeperFailure::outer_process_gone());
     }
 
     // The outer process now writes the id maps, and replies when it is done.
-    status::write_status(status_pipe, &Status::Unshared);
+    status::write_status(status_pipe, &StartupStatus::Unshared);
     let mut reply = String::new();
     go_pipe
         .read_to_string(&mut reply)
-        .map_err(failed_at(Stage::Start, "reading the outer process's word"))?;
+        .map_err(failed_at(StartupStage::Start, "reading the outer process's word"))?;
     match reply.strip_prefix("mapped:") {
         Some(reason) => Ok(reason.to_owned()),
         None => Err(KeeperFailure::outer_process_gone()),
@@ -177,24 +180,24 @@ fn block_signals() -> Result<SigSet, KeeperFailure> {
     ] {
         signals.add(signal);
     }
-    signals.thread_set_mask().map_err(failed_at(Stage::Start, "blocking signals"))?;
+    signals.thread_set_mask().map_err(failed_at(StartupStage::Start, "blocking signals"))?;
     Ok(signals)
 }
 
 /// Runs the node in a new PID namespace and returns its exit code.
 fn run_node(
-    orders: &Orders,
+    orders: &KeeperOrders,
     single_user_reason: &str,
     directory: &Path,
     arguments: &[OsString],
     signals: &SigSet,
 ) -> Result<u8, KeeperFailure> {
     unshare(CloneFlags::CLONE_NEWPID)
-        .map_err(failed_at(Stage::PidNamespace, "making a PID namespace"))?;
+        .map_err(failed_at(StartupStage::PidNamespace, "making a PID namespace"))?;
 
-    let keeper_started = process::start_of(Path::new("/proc/self/stat"))
-        .map_err(failed_at(Stage::Start, "reading /proc/self/stat"))?;
-    let node_orders = this_node::Orders {
+    let keeper_started = process::read_start_time(Path::new("/proc/self/stat"))
+        .map_err(failed_at(StartupStage::Start, "reading /proc/self/stat"))?;
+    let node_orders = this_node::NodeOrders {
         status: orders.status,
         keeper: std::process::id(),
         keeper_started,
@@ -207,27 +210,30 @@ fn run_node(
     // Checked after `set_pdeathsig`, so that an earlier death of the outer process is noticed too.
     let outer_is_gone = getppid() != Pid::from_raw(orders.outer);
     supervise(&mut node, signals, outer_is_gone)
-        .map_err(failed_at(Stage::Start, "waiting for the node"))
+        .map_err(failed_at(StartupStage::Start, "waiting for the node"))
 }
 
-fn spawn_node(orders: &this_node::Orders, arguments: &[OsString]) -> Result<Child, KeeperFailure> {
+fn spawn_node(
+    orders: &this_node::NodeOrders,
+    arguments: &[OsString],
+) -> Result<Child, KeeperFailure> {
     // Temporary files go into the run directory, so that a killed run leaves none behind.
     let temp_dir = orders.directory.join("tmp");
     std::fs::DirBuilder::new()
         .mode(0o700)
         .create(&temp_dir)
-        .map_err(failed_at(Stage::Start, "making a directory for temporary files"))?;
+        .map_err(failed_at(StartupStage::Start, "making a directory for temporary files"))?;
 
     let orders_json = serde_json::to_string(orders)
         .map_err(io::Error::other)
-        .map_err(failed_at(Stage::Start, "writing orders"))?;
+        .map_err(failed_at(StartupStage::Start, "writing orders"))?;
     Command::new("/proc/self/exe")
         .env("TMPDIR", temp_dir)
-        .arg(this_node::WITHIN)
+        .arg(this_node::NODE_ARGUMENT)
         .arg(orders_json)
         .args(arguments)
         .spawn()
-        .map_err(failed_at(Stage::PidNamespace, "starting the node"))
+        .map_err(failed_at(StartupStage::PidNamespace, "starting the node"))
 }
 
 /// Waits for the node and returns its exit code.

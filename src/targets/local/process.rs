@@ -20,7 +20,7 @@ pub(super) fn pid_of(child: &Child) -> io::Result<Pid> {
 
 /// Reads the start time of a process, in ticks since boot, from its `stat` file in `/proc`. Fails
 /// for a zombie.
-pub(super) fn start_of(stat_file: &Path) -> io::Result<u64> {
+pub(super) fn read_start_time(stat_file: &Path) -> io::Result<u64> {
     let stat = fs::read_to_string(stat_file)?;
 
     // The program's name is in parentheses and may contain any character.

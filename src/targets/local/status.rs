@@ -16,7 +16,7 @@ use std::{
 
 /// The stage of the startup that failed. The outer process picks a remedy by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Stage {
+pub(super) enum StartupStage {
     /// Creating the user namespace.
     UserNamespace,
     /// Creating the PID namespace of the node.
@@ -33,14 +33,14 @@ pub(super) enum Stage {
 
 /// One report to the outer process.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Status {
+pub(super) enum StartupStatus {
     /// The keeper is in its user namespace and waits for its id maps.
     Unshared,
     /// The node is set up and about to run its command.
     Running,
     /// The keeper or the node failed and exits.
     Failed {
-        stage: Stage,
+        stage: StartupStage,
         /// The error number, if a system call failed.
         errno: Option<i32>,
         /// The action that failed, and the error.
@@ -48,31 +48,31 @@ pub(super) enum Status {
     },
 }
 
-impl Status {
+impl StartupStatus {
     /// Returns the report for an I/O error during `action`.
-    pub(super) fn failed(stage: Stage, action: &str, error: &io::Error) -> Self {
+    pub(super) fn failed(stage: StartupStage, action: &str, error: &io::Error) -> Self {
         Self::Failed { stage, errno: error.raw_os_error(), message: format!("{action}: {error}") }
     }
 }
 
 /// A pipe with one end that the next child process inherits. Create it only while this process has
 /// a single thread.
-pub(super) struct Inherited {
+pub(super) struct InheritedPipe {
     /// The end that stays in this process.
     pub(super) ours: File,
     /// The child's end.
     theirs: OwnedFd,
 }
 
-impl Inherited {
+impl InheritedPipe {
     /// Creates a pipe that the child writes to.
-    pub(super) fn written() -> io::Result<Self> {
+    pub(super) fn from_child() -> io::Result<Self> {
         let (read, write) = pipe2(OFlag::O_CLOEXEC)?;
         Self::new(read, write)
     }
 
     /// Creates a pipe that the child reads from.
-    pub(super) fn read() -> io::Result<Self> {
+    pub(super) fn towards_child() -> io::Result<Self> {
         let (read, write) = pipe2(OFlag::O_CLOEXEC)?;
         Self::new(write, read)
     }
@@ -84,13 +84,13 @@ impl Inherited {
     }
 
     /// Returns the file descriptor of the child's end.
-    pub(super) fn number(&self) -> i32 {
+    pub(super) fn child_fd(&self) -> i32 {
         self.theirs.as_raw_fd()
     }
 
     /// Returns our end once the child is spawned. Our copy of the child's end is closed, so that
     /// the pipe closes when the child dies.
-    pub(super) fn started(self) -> File {
+    pub(super) fn into_our_end(self) -> File {
         self.ours
     }
 }
@@ -108,7 +108,7 @@ pub(super) fn open_inherited(fd: i32, write: bool, keep_open: bool) -> io::Resul
 }
 
 /// Writes one report. It is no error if the outer process is gone: its death is noticed elsewhere.
-pub(super) fn write_status(pipe: &mut File, status: &Status) {
+pub(super) fn write_status(pipe: &mut File, status: &StartupStatus) {
     let mut line = serde_json::to_vec(status)
         .unwrap_or_else(|error| format!("{{\"unsayable\":\"{error}\"}}").into_bytes());
     line.push(b'\n');
@@ -118,7 +118,7 @@ pub(super) fn write_status(pipe: &mut File, status: &Status) {
 }
 
 /// Reads one report. `None` when every writer is gone.
-pub(super) fn hear(pipe: &mut File) -> io::Result<Option<Status>> {
+pub(super) fn read_status(pipe: &mut File) -> io::Result<Option<StartupStatus>> {
     let mut line = Vec::new();
     let mut byte = [0];
     while pipe.read(&mut byte)? == 1 {
@@ -136,16 +136,17 @@ mod tests {
 
     #[test]
     fn what_is_reported_is_heard_and_the_end_is_noticed() -> Result<(), io::Error> {
-        let pipe = Inherited::written()?;
-        let mut writer = open_inherited(pipe.number(), true, true)?;
-        let mut reader = pipe.started();
-        let failed = Status::failed(Stage::Proc, "mounting", &io::Error::from_raw_os_error(1));
-        write_status(&mut writer, &Status::Unshared);
+        let pipe = InheritedPipe::from_child()?;
+        let mut writer = open_inherited(pipe.child_fd(), true, true)?;
+        let mut reader = pipe.into_our_end();
+        let failed =
+            StartupStatus::failed(StartupStage::Proc, "mounting", &io::Error::from_raw_os_error(1));
+        write_status(&mut writer, &StartupStatus::Unshared);
         write_status(&mut writer, &failed);
         drop(writer);
-        assert_eq!(hear(&mut reader)?, Some(Status::Unshared));
-        assert_eq!(hear(&mut reader)?, Some(failed));
-        assert_eq!(hear(&mut reader)?, None);
+        assert_eq!(read_status(&mut reader)?, Some(StartupStatus::Unshared));
+        assert_eq!(read_status(&mut reader)?, Some(failed));
+        assert_eq!(read_status(&mut reader)?, None);
         Ok(())
     }
 }

@@ -8,11 +8,11 @@ use std::{
 };
 
 /// The hidden first argument that makes this program run as a node.
-pub(super) const WITHIN: &str = "__node";
+pub(super) const NODE_ARGUMENT: &str = "__node";
 
 /// The arguments that the keeper passes to the node.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
-pub(super) struct Orders {
+pub(super) struct NodeOrders {
     /// The file descriptor to write status lines to.
     pub(super) status: i32,
     /// The keeper's PID, outside the node's PID namespace.
@@ -28,12 +28,12 @@ pub(super) struct Orders {
 }
 
 /// Set once, when the node starts. Empty in every other process.
-pub(super) static NODE: OnceLock<Node> = OnceLock::new();
+pub(super) static NODE: OnceLock<ThisNode> = OnceLock::new();
 
-pub(super) struct Node {
-    pub(super) orders: Orders,
+pub(super) struct ThisNode {
+    pub(super) orders: NodeOrders,
     /// The node's own PID, outside its PID namespace.
-    pub(super) outside: Option<i32>,
+    pub(super) outer_pid: Option<i32>,
 }
 
 /// Returns the directory of this run on disk. It is removed after the run.
@@ -50,6 +50,6 @@ pub fn run_directory() -> &'static Path {
 }
 
 /// Returns the reason why all processes must run as one user. `None` if there is no such limit.
-pub(super) fn single_user() -> Option<&'static str> {
+pub(super) fn single_user_reason() -> Option<&'static str> {
     NODE.get().map(|node| node.orders.single_user.as_str()).filter(|reason| !reason.is_empty())
 }

@@ -38,7 +38,7 @@ pub(crate) enum EditKind {
 }
 
 impl Change {
-    pub(super) fn of_removed_rule(system: &str, id: &str, promise: &str) -> Self {
+    pub(super) fn for_removed_rule(system: &str, id: &str, promise: &str) -> Self {
         Self {
             system: system.to_owned(),
             subject: id.to_owned(),
@@ -61,7 +61,7 @@ impl Changes {
             let has_result =
                 self.changes.iter().any(|change| change.system == *system && change.subject == *id);
             if !has_result {
-                self.changes.push(Change::of_removed_rule(system, id, promise));
+                self.changes.push(Change::for_removed_rule(system, id, promise));
             }
         }
     }
@@ -80,7 +80,7 @@ impl Changes {
             }
             // A worse result stays beside it, because a repetition may withdraw that.
             self.changes.retain(|change| !is_exempted(change) || change.turn == Turn::Worse);
-            let removed = Change::of_removed_rule(system, guarantee, "a new exemption");
+            let removed = Change::for_removed_rule(system, guarantee, "a new exemption");
             self.changes.push(Change {
                 why: vec![exemption.to_string()],
                 place: Some(exemption.place.clone()),

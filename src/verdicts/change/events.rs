@@ -2,7 +2,7 @@
 
 use super::{
     Change, Changes, Found, Turn,
-    seen::{EventKey, Seen, found},
+    seen::{ComparedEvent, EventKey, event_results},
 };
 use crate::{
     survival::{Fate, OLD_DO_NOT_RUN},
@@ -19,7 +19,7 @@ struct RedisNames {
 impl RedisNames {
     /// If each version has only one Redis, it is the same one. Gives the results of the base its
     /// new name.
-    fn follow_rename(&self, old_results: &mut [Seen]) {
+    fn follow_rename(&self, old_results: &mut [ComparedEvent]) {
         if let ([old_name], [new_name]) = (self.before.as_slice(), self.after.as_slice()) {
             for old in old_results.iter_mut().filter(|old| old.key.redis == *old_name) {
                 old.key.redis.clone_from(new_name);
@@ -28,7 +28,7 @@ impl RedisNames {
     }
 
     /// Whether `new` has an error that the same Redis has at no event of the base.
-    fn has_new_error(&self, new: &Seen, old_results: &[Seen]) -> bool {
+    fn has_new_error(&self, new: &ComparedEvent, old_results: &[ComparedEvent]) -> bool {
         let mut known_errors: Vec<&String> = Vec::new();
         for old in old_results {
             // An error of a Redis that is gone may have moved to one with a new name.
@@ -42,7 +42,7 @@ impl RedisNames {
     }
 }
 
-fn redis_names(results: &[Seen]) -> Vec<String> {
+fn redis_names(results: &[ComparedEvent]) -> Vec<String> {
     let mut names: Vec<String> = results.iter().map(|result| result.key.redis.clone()).collect();
     names.dedup();
     names
@@ -51,17 +51,17 @@ fn redis_names(results: &[Seen]) -> Vec<String> {
 impl Changes {
     /// Compares the events and findings of two verdicts. Guarantees are left out.
     pub(crate) fn add_events(&mut self, system: &str, before: &Verdict, after: &Verdict) {
-        let mut old_results = found(before);
-        let new_results = found(after);
+        let mut old_results = event_results(before);
+        let new_results = event_results(after);
         let names =
             RedisNames { before: redis_names(&old_results), after: redis_names(&new_results) };
         names.follow_rename(&mut old_results);
 
-        let indices = self.take_findings(after);
-        self.note_old(&indices, before);
+        let indices = self.add_findings(after);
+        self.mark_old_findings(&indices, before);
         self.note_compose(system, [before, after]);
 
-        let mut unmatched: BTreeMap<&EventKey, &Seen> =
+        let mut unmatched: BTreeMap<&EventKey, &ComparedEvent> =
             old_results.iter().filter(|old| !old.inapplicable).map(|old| (&old.key, old)).collect();
         for new in new_results {
             if !new.inapplicable {
@@ -94,8 +94,8 @@ impl Changes {
     fn add_compared_event(
         &mut self,
         system: &str,
-        old: Option<&Seen>,
-        new: Seen,
+        old: Option<&ComparedEvent>,
+        new: ComparedEvent,
         mut turn: Turn,
         indices: &[usize],
     ) {
@@ -106,12 +106,12 @@ impl Changes {
             turn = Turn::Unknown;
         }
 
-        let before = old.map(|old| old.found);
+        let before = old.map(|old| old.result);
         self.changes.push(new.into_change(system, before, turn, findings));
     }
 
     /// Records an event that only the base has a result for.
-    fn add_missing_event(&mut self, system: &str, old: &Seen, names: &RedisNames) {
+    fn add_missing_event(&mut self, system: &str, old: &ComparedEvent, names: &RedisNames) {
         let EventKey { redis, event, .. } = &old.key;
         let no_longer_applies = old.optional && names.after.contains(redis);
         if no_longer_applies && !old.fails_over() {
@@ -124,7 +124,7 @@ impl Changes {
             system: system.to_owned(),
             subject: redis.clone(),
             what: event.clone(),
-            before: Some(old.found),
+            before: Some(old.result),
             after: None,
             turn: if no_longer_applies { Turn::Worse } else { Turn::Gone },
             why: Vec::new(),
@@ -148,11 +148,11 @@ impl Changes {
             }
         }
 
-        let old_results = found(before);
-        let indices = self.take_findings(&upgrade);
-        self.note_old(&indices, before);
+        let old_results = event_results(before);
+        let indices = self.add_findings(&upgrade);
+        self.mark_old_findings(&indices, before);
 
-        let new_results = found(&upgrade);
+        let new_results = event_results(&upgrade);
         let base_findings = before.findings();
         for new in &new_results {
             let has_new_error = upgrade_has_new_error(new, &new_results, &base_findings);
@@ -168,7 +168,7 @@ impl Changes {
 
             let before = match turn {
                 Turn::Worse | Turn::Accepted => Found::Fate(Fate::Keeps),
-                _ => new.found,
+                _ => new.result,
             };
             let findings = new.findings.iter().map(|index| indices[*index]).collect();
             self.changes.push(new.clone().into_change(system, Some(before), turn, findings));
@@ -177,7 +177,12 @@ impl Changes {
 
     /// Adds the finding that a Redis was not tested because it does not start, unless that finding
     /// exists. Returns its index.
-    fn add_not_started_finding(&mut self, system: &str, result: &Seen, causes: &[usize]) -> usize {
+    fn add_not_started_finding(
+        &mut self,
+        system: &str,
+        result: &ComparedEvent,
+        causes: &[usize],
+    ) -> usize {
         let first_cause = causes.first().map(|index| &self.findings[*index]);
         let system = first_cause.map_or(system, |cause| cause.system.as_str()).to_owned();
         let of_compose = first_cause.is_some_and(|cause| cause.of_compose);
@@ -186,7 +191,9 @@ impl Changes {
                     Correct the error that stops it"
             .to_owned();
         let finding = Finding::not_tested(result.key.redis.clone(), text, result.place.clone());
-        if let Some(index) = self.findings.iter().position(|known| known.is(&system, &finding)) {
+        if let Some(index) =
+            self.findings.iter().position(|known| known.is_same_finding(&system, &finding))
+        {
             return index;
         }
 
@@ -196,7 +203,11 @@ impl Changes {
 }
 
 /// Whether the upgrade has an error that the base does not have, or one without a known cause.
-fn upgrade_has_new_error(new: &Seen, new_results: &[Seen], base_findings: &[Reported]) -> bool {
+fn upgrade_has_new_error(
+    new: &ComparedEvent,
+    new_results: &[ComparedEvent],
+    base_findings: &[Reported],
+) -> bool {
     let mut known_ids: Vec<&String> = Vec::new();
     for Reported { finding, .. } in base_findings {
         // A finding of another Redis that is still there excuses nothing.
@@ -210,19 +221,23 @@ fn upgrade_has_new_error(new: &Seen, new_results: &[Seen], base_findings: &[Repo
 }
 
 /// Compares the upgrade of one Redis with a rollout of the same Redis in the base.
-fn turn_of_upgrade(new: &Seen, old_results: &[Seen], has_new_error: bool) -> Turn {
-    let old_rollouts: Vec<&Seen> = old_results
+fn turn_of_upgrade(
+    new: &ComparedEvent,
+    old_results: &[ComparedEvent],
+    has_new_error: bool,
+) -> Turn {
+    let old_rollouts: Vec<&ComparedEvent> = old_results
         .iter()
         .filter(|old| old.is_rollout() && old.key.redis == new.key.redis)
         .collect();
-    let base_keeps_writes = old_rollouts.iter().any(|old| old.found == Found::Fate(Fate::Keeps));
-    let is_bad = new.for_use(new.found).is_bad();
+    let base_keeps_writes = old_rollouts.iter().any(|old| old.result == Found::Fate(Fate::Keeps));
+    let is_bad = new.for_use(new.result).is_bad();
 
     if new.accepted {
         Turn::Accepted
     } else if has_new_error || (base_keeps_writes && is_bad) {
         Turn::Worse
-    } else if new.found.rank().is_none() || new.untested {
+    } else if new.result.rank().is_none() || new.untested {
         Turn::Unknown
     } else if is_bad || !new.errors.is_empty() {
         Turn::AsBad

@@ -15,13 +15,13 @@ impl Changes {
         let mut names: Vec<String> = Vec::new();
         let mut texts: Vec<String> = Vec::new();
         for change in self.turned(turns) {
-            let name = self.worded(&change.system, &change.subject);
+            let name = self.in_input_terms(&change.system, &change.subject);
             if names.contains(&name) {
                 continue;
             }
 
             let reason = match self.why_open(change) {
-                Some(reason) => format!(" ({})", self.worded(&change.system, reason)),
+                Some(reason) => format!(" ({})", self.in_input_terms(&change.system, reason)),
                 None => String::new(),
             };
             texts.push(format!("{name}{reason}"));

@@ -3,7 +3,7 @@
 use super::{Change, Changes, Found, Turn};
 use crate::verdicts::{
     BLOCKED, Outcome, Qualifier, Reported, ScenarioResult, Standing, Verdict, finding::Finding,
-    without_names,
+    mask_numbered_words,
 };
 use std::collections::BTreeSet;
 
@@ -62,7 +62,7 @@ impl Changes {
         let before = standing(runs.before, id).map(Found::Standing);
         let after = standing(runs.after, id).map(Found::Standing);
         let mut change =
-            Change { before, after, ..Change::of_removed_rule(system, id, &first.promise) };
+            Change { before, after, ..Change::for_removed_rule(system, id, &first.promise) };
 
         let worst = runs.judge(id).into_iter().min_by_key(Judged::rank);
         if let Some(worst) = worst
@@ -94,7 +94,7 @@ impl Changes {
             || after.bypassed_fault().is_some_and(|(other, _)| std::ptr::eq(other, result));
         if is_blocked {
             let blocker = Finding::blocker(result.first_line(), change.place.clone());
-            let index = self.take(Reported::new(blocker, &change.system, None));
+            let index = self.add_finding(Reported::new(blocker, &change.system, None));
             change.findings.push(index);
         }
 
@@ -177,10 +177,10 @@ impl<'v> GuaranteeRuns<'v> {
             let known: Vec<String> = old
                 .qualifiers
                 .iter()
-                .map(|qualifier| without_names(&qualifier.summary()))
+                .map(|qualifier| mask_numbered_words(&qualifier.summary()))
                 .collect();
             for summary in new.qualifiers.iter().map(Qualifier::summary) {
-                if !known.contains(&without_names(&summary)) {
+                if !known.contains(&mask_numbered_words(&summary)) {
                     summaries.insert(summary);
                 }
             }
@@ -230,7 +230,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
     } else if was_hidden || has_same_gap(old, new) {
         Turn::Same
     } else {
-        Turn::of(
+        Turn::between(
             Some(Found::Standing(old.outcome.standing())),
             Some(Found::Standing(new.outcome.standing())),
         )
@@ -241,7 +241,7 @@ fn turn_of_scenario(old: &ScenarioResult, new: &ScenarioResult) -> Turn {
 fn fails_alike(old: &ScenarioResult, new: &ScenarioResult) -> bool {
     match (&old.outcome, &new.outcome) {
         (Outcome::Failed { step: old, .. }, Outcome::Failed { step: new, .. }) => {
-            without_names(old) == without_names(new)
+            mask_numbered_words(old) == mask_numbered_words(new)
         }
         _ => false,
     }
@@ -260,7 +260,7 @@ fn has_same_gap(old: &ScenarioResult, new: &ScenarioResult) -> bool {
         (Outcome::Skipped { .. }, Outcome::Skipped { .. })
         | (Outcome::Broken { .. }, Outcome::Broken { .. }) => {
             new.retried.is_none()
-                && without_names(old.first_line()) == without_names(new.first_line())
+                && mask_numbered_words(old.first_line()) == mask_numbered_words(new.first_line())
         }
         _ => false,
     }

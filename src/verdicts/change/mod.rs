@@ -14,7 +14,7 @@ mod old;
 mod races;
 mod seen;
 
-use super::{Ending, Reported, Standing, Verdict, finding::Gap, survival};
+use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
 use crate::manifest::{Place, compose::in_compose_words};
 pub(crate) use coverage::NotRun;
 pub(crate) use edits::{EditKind, RuleEdit};
@@ -103,7 +103,7 @@ impl Turn {
     }
 
     /// Compares two results. `None` means that the version lacks the event or guarantee.
-    fn of(before: Option<Found>, after: Option<Found>) -> Self {
+    fn between(before: Option<Found>, after: Option<Found>) -> Self {
         let (Some(before), Some(after)) = (before, after) else {
             return match after {
                 None => Self::Gone,
@@ -157,7 +157,7 @@ pub struct Change {
 impl Change {
     /// Whether it is worse even without its findings.
     pub(crate) fn fate_got_worse(&self) -> bool {
-        Turn::of(self.before, self.after) == Turn::Worse
+        Turn::between(self.before, self.after) == Turn::Worse
     }
 }
 
@@ -212,7 +212,7 @@ impl Changes {
     }
 
     /// Rewrites a text about a system to use Compose's names and terms, if it is a Compose file.
-    pub(crate) fn worded(&self, system: &str, text: &str) -> String {
+    pub(crate) fn in_input_terms(&self, system: &str, text: &str) -> String {
         let mut text = text.to_owned();
         for reported in self.findings.iter().filter(|reported| reported.system == system) {
             text = reported.names.restore(&text);
@@ -221,13 +221,14 @@ impl Changes {
     }
 
     /// Adds the findings of a verdict, each once, and returns their indices.
-    fn take_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
-        verdict.findings().into_iter().map(|new| self.take(new)).collect()
+    fn add_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
+        verdict.findings().into_iter().map(|new| self.add_finding(new)).collect()
     }
 
     /// Adds a finding, or merges it into an equal one. Returns its index.
-    fn take(&mut self, new: Reported) -> usize {
-        let existing = self.findings.iter().position(|known| known.is(&new.system, &new.finding));
+    fn add_finding(&mut self, new: Reported) -> usize {
+        let existing =
+            self.findings.iter().position(|known| known.is_same_finding(&new.system, &new.finding));
         if let Some(index) = existing {
             self.findings[index].finding.merge(new.finding);
             return index;
@@ -239,7 +240,10 @@ impl Changes {
 
     /// Whether another fault keeps the guarantee from being tried in the changed manifests.
     pub(crate) fn is_blocked(&self, change: &Change) -> bool {
-        change.findings.iter().any(|index| self.findings[*index].finding.gap == Some(Gap::Blocked))
+        change
+            .findings
+            .iter()
+            .any(|index| self.findings[*index].finding.gap == Some(GuaranteeGap::Blocked))
     }
 }
 

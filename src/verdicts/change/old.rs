@@ -4,14 +4,14 @@ use super::{Changes, Turn};
 use crate::verdicts::{
     Verdict,
     finding::{Basis, Finding, Severity},
+    mask_numbered_words,
     rule_ids::OLD_DATA_NOT_PERSISTENT,
-    without_names,
 };
 use std::collections::BTreeSet;
 
 impl Changes {
     /// Notes which of these findings the base has, at least as severely.
-    pub(super) fn note_old(&mut self, indices: &[usize], before: &Verdict) {
+    pub(super) fn mark_old_findings(&mut self, indices: &[usize], before: &Verdict) {
         let base_findings = before.findings();
         for index in indices {
             let new = &self.findings[*index].finding;
@@ -63,5 +63,5 @@ fn repeats(new: &Finding, old: &Finding, base: &Verdict) -> bool {
 
     // All scenarios of a guarantee give their findings its id, so only the text tells them apart.
     let is_of_scenario = base.scenarios.iter().any(|scenario| scenario.guarantee == new.id);
-    !is_of_scenario || without_names(&old.text) == without_names(&new.text)
+    !is_of_scenario || mask_numbered_words(&old.text) == mask_numbered_words(&new.text)
 }

@@ -57,8 +57,9 @@ impl Changes {
     /// decided the exit code.
     pub(crate) fn add_unrepeated(&mut self, indices: impl Iterator<Item = usize>) {
         let changes = indices.map(|index| &self.changes[index]);
-        let names: BTreeSet<String> =
-            changes.map(|change| self.worded(&change.system, change.short_name())).collect();
+        let names: BTreeSet<String> = changes
+            .map(|change| self.in_input_terms(&change.system, change.short_name()))
+            .collect();
         if !names.is_empty() {
             self.remarks.push(format!(
                 "worse in one run and not repeated, so a race may be the cause: {}",
@@ -82,7 +83,7 @@ impl Changes {
         };
 
         let Change { system, subject, what, .. } = change;
-        self.remarks.push(self.worded(
+        self.remarks.push(self.in_input_terms(
             system,
             &format!("{subject} in {system}: {what} was worse in one run and {why}"),
         ));

@@ -5,12 +5,12 @@ use super::{Change, Found, Turn};
 use crate::{
     manifest::{
         Place,
-        applications::{Origin, Use},
+        applications::{Use, UseOrigin},
     },
     survival::{
         Event,
-        events::{Fills, Master, Needs, Replacement},
-        observation::Reach,
+        events::{EventNeeds, Fills, MasterFault, PodReplacement},
+        observation::ConnectionOutcome,
     },
     verdicts::{
         Reported, Standing, Verdict,
@@ -35,10 +35,10 @@ type ClientAndSetting = (String, String);
 
 /// The result of one event on one Redis in one version, with its reasons.
 #[derive(Clone)]
-pub(super) struct Seen {
+pub(super) struct ComparedEvent {
     pub(super) key: EventKey,
     pub(super) event: Event,
-    pub(super) found: Found,
+    pub(super) result: Found,
     pub(super) why: Vec<String>,
     pub(super) place: Option<Place>,
     /// Indices into the findings of its verdict.
@@ -71,10 +71,10 @@ pub(super) struct Seen {
     pub(super) inapplicable: bool,
 }
 
-impl Seen {
+impl ComparedEvent {
     /// Whether the event replaces the pods by the workload's update strategy.
     pub(super) fn is_rollout(&self) -> bool {
-        self.event.traits().replacement == Some(Replacement::ByStrategy)
+        self.event.traits().replacement == Some(PodReplacement::ByStrategy)
     }
 
     /// Adjusts a result to the use of this Redis: a cache that loses writes counts as keeping them.
@@ -88,8 +88,8 @@ impl Seen {
 
     /// Whether a replica took over and clients followed it.
     pub(super) fn fails_over(&self) -> bool {
-        self.event.traits().master == Some(Master::Down)
-            && self.found == Found::Fate(survival::Fate::Keeps)
+        self.event.traits().master == Some(MasterFault::Down)
+            && self.result == Found::Fate(survival::Fate::Keeps)
             && self.errors.is_empty()
     }
 
@@ -115,7 +115,7 @@ impl Seen {
 
     /// Compares this result with that of the base. `old` is `None` if the base has none.
     pub(super) fn compare_with(&self, old: Option<&Self>, has_new_error: bool) -> Turn {
-        let mut turn = self.turn_by_fate_and_errors(old.map(|old| old.found), has_new_error);
+        let mut turn = self.turn_by_fate_and_errors(old.map(|old| old.result), has_new_error);
         if let Some(old) = old {
             turn = self.adjust_for_causes(turn, old);
         }
@@ -134,7 +134,7 @@ impl Seen {
         // An isolated master gets writes for seconds, so a new cause of loss there is no accident
         // of timing.
         let has_new_cause = old.observed.is_empty() && !self.observed.is_empty();
-        let loses_when_isolated = traits.master == Some(Master::Isolated) && has_new_cause;
+        let loses_when_isolated = traits.master == Some(MasterFault::Isolated) && has_new_cause;
         if turn == Turn::Same && !self.may_lose_data && loses_when_isolated {
             turn = Turn::Worse;
         }
@@ -210,7 +210,7 @@ impl Seen {
             subject: self.key.redis,
             what: self.key.event,
             before,
-            after: Some(self.found),
+            after: Some(self.result),
             turn,
             why: self.why,
             place: self.place,
@@ -220,11 +220,12 @@ impl Seen {
 
     /// Compares the fates. An error among the findings may overrule them.
     fn turn_by_fate_and_errors(&self, before: Option<Found>, has_new_error: bool) -> Turn {
-        let turn = match Turn::of(before, Some(self.found)) {
+        let turn = match Turn::between(before, Some(self.result)) {
             Turn::Better => Turn::Better,
-            _ => {
-                Turn::of(before.map(|before| self.for_use(before)), Some(self.for_use(self.found)))
-            }
+            _ => Turn::between(
+                before.map(|before| self.for_use(before)),
+                Some(self.for_use(self.result)),
+            ),
         };
         if self.accepted {
             return Turn::Accepted;
@@ -232,7 +233,7 @@ impl Seen {
 
         if self.errors.is_empty() {
             // Whether the old Redis saves before a force-deleted pod is replaced is a race.
-            let is_race = self.event.traits().replacement == Some(Replacement::Forced)
+            let is_race = self.event.traits().replacement == Some(PodReplacement::Forced)
                 && self.observed == [rule_ids::PODS_OVERLAP];
             return if turn == Turn::Worse && is_race { Turn::AsBad } else { turn };
         }
@@ -256,14 +257,14 @@ impl Seen {
         }
         match before {
             None => Turn::NewAndBad,
-            Some(before) if before == self.found => Turn::AsBad,
+            Some(before) if before == self.result => Turn::AsBad,
             Some(_) => turn,
         }
     }
 }
 
 /// Returns the result of each event on each Redis of a verdict.
-pub(super) fn found(verdict: &Verdict) -> Vec<Seen> {
+pub(super) fn event_results(verdict: &Verdict) -> Vec<ComparedEvent> {
     let mut results = Vec::new();
     let reported = verdict.findings();
     for redis in verdict.survivals() {
@@ -280,7 +281,7 @@ fn summarize(
     event: Event,
     result: &survival::Outcome<'_>,
     reported: &[Reported],
-) -> Seen {
+) -> ComparedEvent {
     let indices = result.explained_by(reported);
     let findings: Vec<&Finding> = indices.iter().map(|&index| &reported[index].finding).collect();
     let proven: Vec<&Finding> =
@@ -305,21 +306,21 @@ fn summarize(
 
     let optional = event.spec().needs.has_several_pods()
         || event.is_on_request()
-        || event.spec().needs == Needs::Restore;
+        || event.spec().needs == EventNeeds::Restore;
     let any_tried = redis.results.values().any(|other| other.fate != survival::Fate::NotTried);
     let cannot_run =
         result.fate == survival::Fate::NotTried && result.standing <= Standing::NotProven;
 
     let purpose = result.details.purpose.as_ref();
     let workers = result.details.workers.iter();
-    Seen {
+    ComparedEvent {
         key: EventKey {
             redis: redis.redis.to_owned(),
             container: redis.container.to_owned(),
             event: event.words(),
         },
         event,
-        found: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
+        result: Found::Fate(if is_broken { survival::Fate::NotTried } else { result.fate }),
         why: causes.iter().map(ToString::to_string).chain(reason).collect(),
         place: causes.into_iter().find_map(|cause| cause.place),
         findings: indices,
@@ -335,8 +336,9 @@ fn summarize(
         lost_everything: result.lost > 0 && result.lost >= result.acknowledged,
         unstarted: result.fate == survival::Fate::NeverStarts && result.acknowledged == 0,
         accepted,
-        may_lose_data: purpose
-            .is_some_and(|purpose| purpose.kind == Use::Cache && purpose.origin == Origin::Stated),
+        may_lose_data: purpose.is_some_and(|purpose| {
+            purpose.kind == Use::Cache && purpose.origin == UseOrigin::Stated
+        }),
         optional,
         inapplicable: optional && any_tried && cannot_run,
     }
@@ -379,7 +381,7 @@ fn collect_causes(
 fn connection_results(details: &survival::Details) -> BTreeMap<ClientAndSetting, bool> {
     let mut connections = BTreeMap::new();
     for attempt in &details.connections {
-        let was_tested = attempt.result == Reach::Works || attempt.result.fails();
+        let was_tested = attempt.result == ConnectionOutcome::Works || attempt.result.fails();
         if !was_tested {
             continue;
         }

@@ -8,7 +8,7 @@ use super::{
     },
     *,
 };
-use crate::manifest::applications::{Origin, Use};
+use crate::manifest::applications::{Use, UseOrigin};
 use rstest::rstest;
 
 fn fates(redis: &str, all: &[(Event, Fate)]) -> Verdict {
@@ -272,20 +272,23 @@ fn only_its_own_id_accepts_a_race(#[case] id: &str, #[case] turn: Turn) {
 }
 
 #[rstest]
-#[case(Use::Cache, Origin::Stated, Fate::Loses, Exit::Conformant)]
-#[case(Use::Cache, Origin::Stated, Fate::NeverStarts, Exit::Violated)]
-#[case(Use::Cache, Origin::Name, Fate::Loses, Exit::Violated)]
-#[case(Use::Store, Origin::Stated, Fate::Loses, Exit::Violated)]
+#[case(Use::Cache, UseOrigin::Stated, Fate::Loses, Exit::Conformant)]
+#[case(Use::Cache, UseOrigin::Stated, Fate::NeverStarts, Exit::Violated)]
+#[case(Use::Cache, UseOrigin::Name, Fate::Loses, Exit::Violated)]
+#[case(Use::Store, UseOrigin::Stated, Fate::Loses, Exit::Violated)]
 fn only_a_stated_cache_may_lose_its_data(
     #[case] kind: Use,
-    #[case] origin: Origin,
+    #[case] origin: UseOrigin,
     #[case] fate: Fate,
     #[case] exit: Exit,
 ) {
     let of = |event, fate| {
         let mut survival = Survival::sample(event, fate, None);
-        survival.details.purpose =
-            Some(crate::manifest::applications::Purpose { kind, origin, evidence: String::new() });
+        survival.details.purpose = Some(crate::manifest::applications::RedisPurpose {
+            kind,
+            origin,
+            evidence: String::new(),
+        });
         Verdict::of_events([survival])
     };
     let (before, mut upgrade) = (of(Event::Rollout, Fate::Keeps), Changes::default());

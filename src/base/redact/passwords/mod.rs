@@ -4,7 +4,7 @@
 use super::{
     expression,
     names::{CREDENTIALS, Confidence, confidence, usual_words},
-    syntax::{Candidate, candidates},
+    syntax::{PossiblePassword, candidates},
     value::{defaults, is_literal, looks_generated},
     webhooks,
 };
@@ -41,15 +41,15 @@ enum DataField {
 
 /// A search for passwords in objects. It collects the values that may be passwords.
 #[derive(Default)]
-pub(super) struct Search {
-    candidates: Vec<Candidate>,
+pub(super) struct PasswordSearch {
+    candidates: Vec<PossiblePassword>,
     /// Most fields of a set repeat: each name with each text is searched once.
     searched: HashMap<String, HashSet<String>>,
     /// Values of Secrets and addresses of webhooks, which are secret whatever they look like.
-    pub(super) of_secrets: Vec<Vec<u8>>,
+    pub(super) secret_values: Vec<Vec<u8>>,
 }
 
-impl Search {
+impl PasswordSearch {
     /// Searches a value and everything below it. `name` is the field that has it.
     pub(super) fn value(&mut self, name: &str, value: &Value) {
         match value {
@@ -112,7 +112,7 @@ impl Search {
                 self.field(key, text);
             }
             if data_field != DataField::ConfigMapBase64 {
-                self.of_secrets.push(bytes);
+                self.secret_values.push(bytes);
             }
         }
     }
@@ -140,7 +140,7 @@ impl Search {
         }
 
         if text.contains("://") {
-            self.of_secrets.extend(webhooks::secrets(name, text).into_iter().map(Vec::from));
+            self.secret_values.extend(webhooks::secrets(name, text).into_iter().map(Vec::from));
         }
         if !text.trim().contains('\n') {
             self.add(name, text.trim());
@@ -154,7 +154,7 @@ impl Search {
     }
 
     fn add(&mut self, name: &str, value: &str) {
-        self.candidates.push(Candidate {
+        self.candidates.push(PossiblePassword {
             name: name.to_owned(),
             value: value.to_owned(),
             confidence: confidence(name),
@@ -162,7 +162,7 @@ impl Search {
     }
 
     /// Returns the candidates that are passwords.
-    pub(super) fn passwords(self) -> Vec<Candidate> {
+    pub(super) fn passwords(self) -> Vec<PossiblePassword> {
         let names: HashSet<String> =
             self.candidates.iter().map(|candidate| candidate.name.clone()).collect();
         let (mut passwords, mut others): (Vec<_>, Vec<_>) = self
@@ -176,7 +176,7 @@ impl Search {
             let mut values = defaults(&weak.value);
             values.push(weak.value.clone());
             for value in values.into_iter().filter(|value| looks_generated(value)) {
-                passwords.push(Candidate { value, ..weak.clone() });
+                passwords.push(PossiblePassword { value, ..weak.clone() });
             }
         }
 
@@ -190,12 +190,12 @@ impl Search {
 
 /// Extends `passwords` by the defaults of their substitutions, and by those of `others` that they
 /// refer to as a variable or a file. The added ones are followed too.
-fn follow_references(passwords: &mut Vec<Candidate>, others: &mut Vec<Candidate>) {
+fn follow_references(passwords: &mut Vec<PossiblePassword>, others: &mut Vec<PossiblePassword>) {
     let mut followed = BTreeSet::new();
     let mut next = 0;
     while let Some(password) = passwords.get(next).cloned() {
         for value in defaults(&password.value) {
-            passwords.push(Candidate { value, ..password.clone() });
+            passwords.push(PossiblePassword { value, ..password.clone() });
         }
 
         // Of a command, only a file that it prints is the password; its arguments are not.

@@ -2,14 +2,14 @@
 //! change.
 
 use super::{
-    view::{Pair, View},
+    view::{DeploymentPair, DeploymentView},
     ways::{ComparedRedis, routes_to},
 };
 use crate::{
-    compare::gate::loss::Loss,
+    compare::gate::loss::PredictedLoss,
     manifest::{
         ObjectKey, Place,
-        applications::Connection,
+        applications::AppConnection,
         roles::{Client, ServicePort},
     },
     survival::run::peers,
@@ -18,7 +18,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// Returns the losses for the clients that move to other data or lose the address of this Redis.
-pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let mut losses = clients_that_leave(redis);
     losses.extend(clients_without_address(redis));
     losses.extend(clients_without_mention(redis));
@@ -26,7 +26,7 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
 }
 
 /// Returns a loss for each client that gets another Redis or database in the place of this one.
-fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let to_same_data = new_connections_to_group(redis);
 
     let mut losses = Vec::new();
@@ -50,7 +50,7 @@ fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<Loss> {
 }
 
 /// Returns the connections that reach this Redis or one of its peers after the change.
-fn new_connections_to_group(redis: &ComparedRedis<'_>) -> Vec<Connection> {
+fn new_connections_to_group(redis: &ComparedRedis<'_>) -> Vec<AppConnection> {
     let view = &redis.pair.new;
     let group = peers(&view.roles, redis.new);
 
@@ -64,9 +64,9 @@ fn new_connections_to_group(redis: &ComparedRedis<'_>) -> Vec<Connection> {
 }
 
 /// Returns the first connection that the change gives a client, to a new address or database.
-fn added_connection<'p>(pair: &'p Pair<'_>, client: &str) -> Option<&'p Connection> {
+fn added_connection<'p>(pair: &'p DeploymentPair<'_>, client: &str) -> Option<&'p AppConnection> {
     let old_connections = &pair.old.state.applications.connections;
-    let before: Vec<&Connection> =
+    let before: Vec<&AppConnection> =
         old_connections.iter().filter(|old| has_client(old, client)).collect();
 
     let new_connections = &pair.new.state.applications.connections;
@@ -77,37 +77,38 @@ fn added_connection<'p>(pair: &'p Pair<'_>, client: &str) -> Option<&'p Connecti
         .find(|new| !before.iter().any(|old| has_same_target(old, new)))
 }
 
-fn has_client(connection: &Connection, client: &str) -> bool {
+fn has_client(connection: &AppConnection, client: &str) -> bool {
     connection.clients.iter().any(|name| name == client)
 }
 
-fn has_same_target(old: &Connection, new: &Connection) -> bool {
+fn has_same_target(old: &AppConnection, new: &AppConnection) -> bool {
     old.address == new.address && database_of(old) == database_of(new)
 }
 
-fn may_reach_same_database(old: &Connection, new: &Connection) -> bool {
+fn may_reach_same_database(old: &AppConnection, new: &AppConnection) -> bool {
     !new.is_external && (database_of(new).is_none() || database_of(new) == database_of(old))
 }
 
-fn database_of(connection: &Connection) -> Option<u32> {
+fn database_of(connection: &AppConnection) -> Option<u32> {
     connection.dial.as_ref().map(|dial| dial.database)
 }
 
 /// Whether the name of the setting, such as `CACHE_URL`, suggests a cache.
-fn is_for_cache(connection: &Connection) -> bool {
+fn is_for_cache(connection: &AppConnection) -> bool {
     connection.setting.to_lowercase().contains("cache")
 }
 
 /// Returns a warning for each client that stays, and whose settings no longer lead to any Redis of
 /// these files. No run has a connection to test for such a client.
-fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let new_workloads = redis.pair.new.state.rendered.set.workloads();
     let subjects: BTreeSet<String> =
         new_workloads.map(|workload| workload.object.subject()).collect();
 
     let mut losses = Vec::new();
     for old in redis.old_connections() {
-        let was_broken = old.fault.as_ref().is_some_and(|fault| !fault.kind.needs_event());
+        let was_broken =
+            old.fault.as_ref().is_some_and(|fault| !fault.kind.needs_restart_or_failover());
         if was_broken {
             continue;
         }
@@ -127,8 +128,8 @@ fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<Loss> {
 /// Returns the connections after the change that may take the place of the `old` one.
 fn possible_replacements<'r>(
     redis: &'r ComparedRedis<'_>,
-    old: &Connection,
-) -> Vec<&'r Connection> {
+    old: &AppConnection,
+) -> Vec<&'r AppConnection> {
     // `clients_that_leave` reports an external address if data stays behind.
     let is_external_reported = redis.severity_of_leaving().is_some() && !is_for_cache(old);
     let before = &redis.pair.old.state.applications.connections;
@@ -146,14 +147,14 @@ fn possible_replacements<'r>(
     replacements
 }
 
-fn is_same_setting(old: &Connection, new: &Connection) -> bool {
+fn is_same_setting(old: &AppConnection, new: &AppConnection) -> bool {
     old.clients == new.clients && old.setting == new.setting && old.address == new.address
 }
 
 /// Does the same as [`clients_without_address`] for the clients whose address is not a setting: it
 /// is in a script, or in a file of another format.
-fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<Loss> {
-    let Pair { old, new, .. } = redis.pair;
+fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
+    let DeploymentPair { old, new, .. } = redis.pair;
     let old_routes = routes_to(old, redis.old);
     let new_routes = routes_to(new, redis.new);
     let closed_routes: Vec<&ServicePort> =
@@ -210,11 +211,16 @@ fn has_stranded_command(
 }
 
 /// Returns the clients without init containers, which often only wait for Redis.
-fn main_clients<'v>(view: &'v View<'_>) -> impl Iterator<Item = &'v Client> {
+fn main_clients<'v>(view: &'v DeploymentView<'_>) -> impl Iterator<Item = &'v Client> {
     view.roles.clients.iter().filter(|client| !client.id.pointer.contains("/initContainers/"))
 }
 
-fn lost_address(redis: &ComparedRedis<'_>, client: &str, address: &str, place: &Place) -> Loss {
+fn lost_address(
+    redis: &ComparedRedis<'_>,
+    client: &str,
+    address: &str,
+    place: &Place,
+) -> PredictedLoss {
     let text =
         format!("{client} reached Redis at {address}, and its settings no longer lead there.");
     let fix = "If it still needs this Redis, give it that address again.";

@@ -1,10 +1,12 @@
 //! Finds the data that a change leaves behind, or that a deployment tool deletes even if the
 //! objects stay equal.
 
-use super::view::Pair;
+use super::view::DeploymentPair;
 use crate::{
-    compare::gate::{loss::Loss, set::Set, state::claims, stock::Stock, version::BASE},
-    manifest::{ObjectKey, Place, Removal, compose::in_compose_words, roles::Redis},
+    compare::gate::{
+        loss::PredictedLoss, set::ComparedSet, state::claims, stock::AppliedObjects, version::BASE,
+    },
+    manifest::{ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +14,16 @@ use std::collections::{BTreeMap, BTreeSet};
 const MIGRATE: &str = "Migrate the data first, and then accept this finding.";
 
 /// Returns the losses of data of each Redis of the base.
-pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
+pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = Vec::new();
     for old in &pair.old.roles.redis {
         let key = &old.server.id.workload;
-        let new =
-            pair.redis().find(|(known, _)| known.server.id == old.server.id).map(|(_, new)| new);
+        let new = pair
+            .redis_in_both()
+            .find(|(known, _)| known.server.id == old.server.id)
+            .map(|(_, new)| new);
         let (kept_claims, dropped_claims): (Vec<String>, Vec<String>) =
-            claims(pair.old.index.all, key)
+            claims(pair.old.index.manifests, key)
                 .into_iter()
                 .partition(|claim| pair.new.state.claims.contains(claim));
 
@@ -36,7 +40,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
     losses
 }
 
-fn describe_dropped_claim(pair: &Pair<'_>, redis: &Redis, claim: &str) -> String {
+fn describe_dropped_claim(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str) -> String {
     let text = match deletion_of(pair, redis, claim) {
         Some(deletion) => format!("Redis no longer mounts the {claim}, and {deletion}."),
         None => format!("Redis no longer mounts the {claim}: what is on it stays behind."),
@@ -45,24 +49,32 @@ fn describe_dropped_claim(pair: &Pair<'_>, redis: &Redis, claim: &str) -> String
 }
 
 /// Returns a loss at this Redis that asks the user to migrate the data.
-fn needs_migration(redis: &Redis, text: String) -> Loss {
+fn needs_migration(redis: &Redis, text: String) -> PredictedLoss {
     let id = &redis.server.id;
-    Loss::new(VOLUME_REPLACED, Severity::Untested, &id.workload, id.place.clone(), text, MIGRATE)
+    PredictedLoss::new(
+        VOLUME_REPLACED,
+        Severity::Untested,
+        &id.workload,
+        id.place.clone(),
+        text,
+        MIGRATE,
+    )
 }
 
 /// Returns for each Redis workload that loses a claim why the change deletes its data. The reason
 /// is `None` if the deployment tool keeps the claim.
-pub(super) fn deletions(pair: &Pair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
+pub(super) fn deletions(pair: &DeploymentPair<'_>) -> BTreeMap<ObjectKey, Option<String>> {
     let mut deletions = BTreeMap::new();
     for redis in pair.old.roles.redis.iter().filter(|redis| !pair.old.is_of_compose(redis)) {
         let key = &redis.server.id.workload;
-        let deletion = redis.claim_deletion(pair.old.index.all, |holder| removal_of(pair, holder));
+        let deletion =
+            redis.claim_deletion(pair.old.index.manifests, |holder| removal_of(pair, holder));
         if deletion.is_some() {
             deletions.insert(key.clone(), deletion);
             continue;
         }
 
-        let old_claims = claims(pair.old.index.all, key);
+        let old_claims = claims(pair.old.index.manifests, key);
         if old_claims.iter().any(|claim| !pair.new.state.claims.contains(claim)) {
             deletions.entry(key.clone()).or_default();
         }
@@ -71,7 +83,10 @@ pub(super) fn deletions(pair: &Pair<'_>) -> BTreeMap<ObjectKey, Option<String>> 
 }
 
 /// Records the deletions in the objects that the upgrade starts from, so that its run sees them.
-pub(super) fn record_deletions(set: &mut Set, mut deletions: BTreeMap<ObjectKey, Option<String>>) {
+pub(super) fn record_deletions(
+    set: &mut ComparedSet,
+    mut deletions: BTreeMap<ObjectKey, Option<String>>,
+) {
     let Some(state) = &mut set.states[BASE] else { return };
     for object in &mut state.running.objects {
         if let Some(deletion) = deletions.remove(&object.key()) {
@@ -81,7 +96,7 @@ pub(super) fn record_deletions(set: &mut Set, mut deletions: BTreeMap<ObjectKey,
 }
 
 /// Returns why the change deletes a claim that this Redis mounts in the base, or its data.
-fn deletion_of(pair: &Pair<'_>, redis: &Redis, claim: &str) -> Option<String> {
+fn deletion_of(pair: &DeploymentPair<'_>, redis: &Redis, claim: &str) -> Option<String> {
     if pair.old.is_of_compose(redis) {
         return None;
     }
@@ -89,8 +104,8 @@ fn deletion_of(pair: &Pair<'_>, redis: &Redis, claim: &str) -> Option<String> {
     let (_, name) = claim.rsplit_once('/')?;
     let key = claim_key(&redis.server.id.workload.namespace, name);
     match removal_of(pair, &key) {
-        Some(removal) => Some(removal.of(&key)),
-        None => redis.claim_deletion(pair.old.index.all, |holder| removal_of(pair, holder)),
+        Some(removal) => Some(removal.describe(&key)),
+        None => redis.claim_deletion(pair.old.index.manifests, |holder| removal_of(pair, holder)),
     }
 }
 
@@ -103,16 +118,21 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 }
 
 /// Returns why the change deletes an object of the base, or `None` if it stays.
-fn removal_of(pair: &Pair<'_>, key: &ObjectKey) -> Option<Removal> {
-    let old = pair.old.stock.find(key)?;
-    pair.old.stock.removal(&pair.new.stock, old, pair.new.stock.find(key))
+fn removal_of(pair: &DeploymentPair<'_>, key: &ObjectKey) -> Option<ObjectRemoval> {
+    let old = pair.old.applied.find(key)?;
+    pair.old.applied.removal(&pair.new.applied, old, pair.new.applied.find(key))
 }
 
 /// Returns the losses that a deployment tool causes for a Redis that both versions have.
 /// `kept_claims` are the claims that it mounts in both.
-fn losses_by_tools(pair: &Pair<'_>, old: &Redis, new: &Redis, kept_claims: &[String]) -> Vec<Loss> {
-    let before = &pair.old.stock;
-    let after = &pair.new.stock;
+fn losses_by_tools(
+    pair: &DeploymentPair<'_>,
+    old: &Redis,
+    new: &Redis,
+    kept_claims: &[String],
+) -> Vec<PredictedLoss> {
+    let before = &pair.old.applied;
+    let after = &pair.new.applied;
     let old_key = &old.server.id.workload;
     let new_key = &new.server.id.workload;
     let holders = data_holders(old_key, new_key, kept_claims);
@@ -174,13 +194,18 @@ fn data_holders(
     holders
 }
 
-fn loss_of_removal(removal: Removal, holder: &ObjectKey, redis: &ObjectKey, place: Place) -> Loss {
-    let Removal { why, unless, mark, .. } = removal;
+fn loss_of_removal(
+    removal: ObjectRemoval,
+    holder: &ObjectKey,
+    redis: &ObjectKey,
+    place: Place,
+) -> PredictedLoss {
+    let ObjectRemoval { why, kept_by_versions: unless, keep_annotation: mark, .. } = removal;
     if let Some(versions) = unless {
         let text =
             format!("{holder} has the data of {redis}, and stays only with {versions}: {why}.");
         let fix = "Check the version in your cluster.";
-        return Loss::new(VOLUME_REPLACED, Severity::Warning, redis, place, text, fix);
+        return PredictedLoss::new(VOLUME_REPLACED, Severity::Warning, redis, place, text, fix);
     }
 
     let text = format!("The change would delete {holder}, which has the data of {redis}: {why}.");
@@ -191,7 +216,7 @@ fn loss_of_removal(removal: Removal, holder: &ObjectKey, redis: &ObjectKey, plac
         ),
         None => MIGRATE.to_owned(),
     };
-    Loss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
+    PredictedLoss::new(VOLUME_REPLACED, Severity::Untested, redis, place, text, &fix)
 }
 
 /// A release, and the cluster that it deploys to.
@@ -202,7 +227,10 @@ struct ReleaseOnCluster {
 }
 
 /// Returns the releases that apply these objects, directly or through other releases.
-fn releases_with_clusters(applied: &Stock, keys: &[&ObjectKey]) -> BTreeSet<ReleaseOnCluster> {
+fn releases_with_clusters(
+    applied: &AppliedObjects,
+    keys: &[&ObjectKey],
+) -> BTreeSet<ReleaseOnCluster> {
     keys.iter()
         .filter_map(|key| applied.find(key))
         .flat_map(|object| applied.releases_of(object))

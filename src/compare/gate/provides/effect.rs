@@ -1,8 +1,8 @@
 //! Finds changes that do not take effect, or that keep Redis from coming back by itself.
 
-use super::view::{Pair, View};
+use super::view::{DeploymentPair, DeploymentView};
 use crate::{
-    compare::gate::{loss::Loss, state::State},
+    compare::gate::{loss::PredictedLoss, state::DeploymentState},
     manifest::{
         Object, ObjectKey, Place, Releases, Workload,
         applications::{changed_configuration, is_reloaded},
@@ -17,13 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns warnings about pods that are not restarted, lost restart policies, and unset Flux
 /// variables.
-pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
+pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let changed = changed_configuration(&pair.old.state.needed, &pair.new.state.needed);
     let mut losses = Vec::new();
     for server in pair.new.roles.servers() {
         losses.extend(not_restarted(pair, &server.id, &changed));
     }
-    for (old, new) in pair.redis() {
+    for (old, new) in pair.redis_in_both() {
         losses.extend(lost_restart_policy(pair, old, new));
     }
     losses.extend(newly_unset_variables(pair));
@@ -31,7 +31,11 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
 }
 
 /// Returns a warning if the running pods of a server keep their old configuration after the change.
-fn not_restarted(pair: &Pair<'_>, id: &ContainerId, changed: &BTreeSet<String>) -> Option<Loss> {
+fn not_restarted(
+    pair: &DeploymentPair<'_>,
+    id: &ContainerId,
+    changed: &BTreeSet<String>,
+) -> Option<PredictedLoss> {
     let key = &id.workload;
     let old = pair.old.workload(key)?;
     if !old.lasts() || old.replicas() == Some(0) {
@@ -70,7 +74,7 @@ fn blocked_by_update_strategy(
     key: &ObjectKey,
     applied: &Object,
     workload: &Object,
-) -> Option<Loss> {
+) -> Option<PredictedLoss> {
     let strategy = "/spec/updateStrategy/type";
     if applied.str_at(strategy) != Some("OnDelete") {
         return None;
@@ -80,10 +84,15 @@ fn blocked_by_update_strategy(
         format!("The change replaces no pod of {key}, because its update strategy is OnDelete.");
     let fix = "Delete its pods one by one after the rollout.";
     let place = workload.place_of(strategy);
-    Some(Loss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix))
+    Some(PredictedLoss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix))
 }
 
-fn stale_until_restart(key: &ObjectKey, workload: &Object, effect: &str, place: Place) -> Loss {
+fn stale_until_restart(
+    key: &ObjectKey,
+    workload: &Object,
+    effect: &str,
+    place: Place,
+) -> PredictedLoss {
     let unit = if workload.is_of_compose() { "container" } else { "pod" };
     let text = format!(
         "The change restarts no {unit} of {}, so it {effect} until its next restart.",
@@ -95,7 +104,7 @@ fn stale_until_restart(key: &ObjectKey, workload: &Object, effect: &str, place: 
         "Put a checksum of the ConfigMap or Secret into the annotations of the pod template, or \
          restart it after the rollout."
     };
-    Loss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix)
+    PredictedLoss::new(WORKLOAD_NOT_RESTARTED, Severity::Warning, key, place, text, fix)
 }
 
 /// The content of a variable or file that a server reads when it starts.
@@ -107,7 +116,7 @@ struct StartupValue {
 /// Returns the known variables and mounted files of a server and its init containers, by name or
 /// path. Comments and the scripts of probes are left out.
 fn read_at_start(
-    view: &View<'_>,
+    view: &DeploymentView<'_>,
     workload: Workload<'_>,
     id: &ContainerId,
 ) -> BTreeMap<String, StartupValue> {
@@ -159,7 +168,11 @@ fn first_difference<'v>(
 }
 
 /// Returns a warning if a Redis of Compose had a restart policy and no longer has one.
-fn lost_restart_policy(pair: &Pair<'_>, old: &Redis, new: &Redis) -> Option<Loss> {
+fn lost_restart_policy(
+    pair: &DeploymentPair<'_>,
+    old: &Redis,
+    new: &Redis,
+) -> Option<PredictedLoss> {
     let old_service = pair.old.index.get(&old.server.id.workload)?;
     if !old_service.is_of_compose() || old_service.missing_restart_policy().is_some() {
         return None;
@@ -169,11 +182,18 @@ fn lost_restart_policy(pair: &Pair<'_>, old: &Redis, new: &Redis) -> Option<Loss
     let place = pair.new.index.get(key)?.missing_restart_policy()?;
     let text = "Redis loses its restart policy, and would stay down after a reboot of the host.";
     let fix = "Set `restart: unless-stopped`.";
-    Some(Loss::new(COMPOSE_NO_RESTART_POLICY, Severity::Warning, key, place, text.to_owned(), fix))
+    Some(PredictedLoss::new(
+        COMPOSE_NO_RESTART_POLICY,
+        Severity::Warning,
+        key,
+        place,
+        text.to_owned(),
+        fix,
+    ))
 }
 
 /// Returns a warning for each Flux variable that has no value only after the change.
-fn newly_unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
+fn newly_unset_variables(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let Some(redis) = pair.new.roles.redis.first() else { return Vec::new() };
     let key = &redis.server.id.workload;
     let unset_before = unset_variables(pair.old.state);
@@ -192,7 +212,7 @@ fn newly_unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
             "Set it in `postBuild`, give it a default with `${{{name}:=}}`, or write \
              `$${{{name}}}` if it is meant for a shell."
         );
-        losses.push(Loss::new(
+        losses.push(PredictedLoss::new(
             FLUX_VARIABLE_UNSET,
             Severity::Warning,
             key,
@@ -204,6 +224,6 @@ fn newly_unset_variables(pair: &Pair<'_>) -> Vec<Loss> {
     losses
 }
 
-fn unset_variables(state: &State) -> BTreeMap<&str, &Place> {
+fn unset_variables(state: &DeploymentState) -> BTreeMap<&str, &Place> {
     state.rendered.subject.releases().into_iter().flat_map(Releases::unset_variables).collect()
 }

@@ -2,7 +2,7 @@
 //! ways to Redis, and a change's effect.
 //!
 //! These checks read only the files. Each thing that the base provides and the change takes away
-//! becomes a [`Loss`].
+//! becomes a [`PredictedLoss`].
 
 mod clients;
 mod data;
@@ -15,25 +15,25 @@ mod ways;
 
 use super::{
     diff::{Diff, objects_in},
-    loss::Loss,
-    set::Set,
-    side::Side,
-    uses::Uses,
+    loss::PredictedLoss,
+    set::ComparedSet,
+    side::ComparedSide,
+    uses::JudgedUses,
     version::{BASE, CHANGE},
 };
 use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example};
 use std::{collections::BTreeSet, path::Path};
-use view::{Pair, View};
+use view::{DeploymentPair, DeploymentView};
 
 /// Fills in the losses of each deployment that has a Redis in both versions.
-pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) {
+pub(super) fn compare(sets: &mut [ComparedSet], sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
     let configs = sides.each_ref().map(|side| side.config.clone());
     let added = added_objects(sides, diff);
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
-        let old = View::of(&mut sides[BASE], old);
-        let new = View::of(&mut sides[CHANGE], new);
-        let pair = Pair::of(old, new, Uses::of(set, &configs).caches, &added);
+        let old = DeploymentView::new(&mut sides[BASE], old);
+        let new = DeploymentView::new(&mut sides[CHANGE], new);
+        let pair = DeploymentPair::new(old, new, JudgedUses::for_set(set, &configs).caches, &added);
 
         let losses = distinct_losses(&pair);
         let deletions = data::deletions(&pair);
@@ -43,7 +43,7 @@ pub(super) fn compare(sets: &mut [Set], sides: &mut [Side<'_>; 2], diff: &Diff) 
 }
 
 /// Returns the objects that the change adds to any file of the repository, except examples.
-fn added_objects([base, change]: &[Side<'_>; 2], diff: &Diff) -> ManifestSet {
+fn added_objects([base, change]: &[ComparedSide<'_>; 2], diff: &Diff) -> ManifestSet {
     let mut added = ManifestSet::default();
     for file in diff.edited.iter().filter(|file| !is_example(Path::new(""), file)) {
         let old_keys: BTreeSet<ObjectKey> =
@@ -56,7 +56,7 @@ fn added_objects([base, change]: &[Side<'_>; 2], diff: &Diff) -> ManifestSet {
 }
 
 /// Runs all checks. Of several losses with the same text, only the first is kept.
-fn distinct_losses(pair: &Pair<'_>) -> Vec<Loss> {
+fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = data::losses(pair);
     losses.extend(references::losses(pair));
     losses.extend(ways::losses(pair));

@@ -11,7 +11,7 @@ const MAX_CASES: usize = 2_000;
 
 /// The sources that may connect to a port.
 #[derive(Default)]
-pub(super) struct Admitted {
+pub(super) struct AdmittedSources {
     /// Whether every source is admitted.
     pub(super) anyone: bool,
     /// For each peer, its requirements on the labels of a pod and of its namespace.
@@ -20,7 +20,7 @@ pub(super) struct Admitted {
     blocks: Vec<Value>,
 }
 
-impl Admitted {
+impl AdmittedSources {
     /// Adds a peer of a policy in this namespace.
     pub(super) fn add(&mut self, peer: &Value, namespace: &str) {
         if !peer["ipBlock"].is_null() {
@@ -195,8 +195,8 @@ mod tests {
     const BOTH: &str =
         "{podSelector: {matchExpressions: [{key: app, operator: In, values: [web, job]}]}}";
 
-    fn admitted(peers: &str) -> Admitted {
-        let mut all = Admitted::default();
+    fn admitted(peers: &str) -> AdmittedSources {
+        let mut all = AdmittedSources::default();
         for peer in json::list(&embedded(&format!("from: [{peers}]")).expect("YAML"), "/from") {
             all.add(peer, "shop");
         }

@@ -3,12 +3,12 @@
 //! A plugin policy is a custom resource of a network plugin. No run enforces those, so a change
 //! that depends on one stays untested.
 
-use super::{peers::Admitted, view::View, ways::ComparedRedis};
+use super::{peers::AdmittedSources, view::DeploymentView, ways::ComparedRedis};
 use crate::{
-    compare::gate::loss::Loss,
+    compare::gate::loss::PredictedLoss,
     manifest::{
         Object, json,
-        network_policy::{Direction, Pod, not_evaluated},
+        network_policy::{Direction, PolicyPod, plugin_policy_message},
         roles::Redis,
     },
     verdicts::finding::Severity,
@@ -16,7 +16,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// Returns at most one loss for the NetworkPolicies of a Redis, and one for plugin policies.
-pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
+pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let mut losses = Vec::new();
     losses.extend(narrowed_policies(redis));
     losses.extend(changed_plugin_policy(redis).or_else(|| client_left_to_plugin(redis)));
@@ -25,7 +25,7 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<Loss> {
 
 /// Returns a loss if the NetworkPolicies shut out a source that they admitted before. A run tests
 /// only the clients in the repository.
-fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<Loss> {
+fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let view = &redis.pair.new;
     let before = admitted_sources(&redis.pair.old, redis.old)?;
     let after = admitted_sources(view, redis.new)?;
@@ -34,7 +34,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<Loss> {
     }
 
     let workload = view.workload(&redis.new.server.id.workload)?;
-    let pod = Pod::of(&view.index, &workload);
+    let pod = PolicyPod::for_workload(&view.index, &workload);
     let policy = *pod.policies(&view.index, Direction::Ingress).first()?;
     let place = Some(policy.place_of("/spec/ingress"));
     let key = policy.key();
@@ -44,7 +44,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<Loss> {
         // In this case, no run tests the clients in the repository either.
         let text = format!(
             "{key} admits {which} clients than before, and {}.",
-            not_evaluated(plugin_policy)
+            plugin_policy_message(plugin_policy)
         );
         let fix = "Check that one of these policies admits each client.";
         return Some(redis.loss(Severity::Untested, place, text, fix));
@@ -64,7 +64,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<Loss> {
 
 /// Returns a loss if the plugin policies that select the Redis change. No run shows which clients
 /// that shuts out.
-fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<Loss> {
+fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let before = plugin_policies(&redis.pair.old, redis.old);
     let after = plugin_policies(&redis.pair.new, redis.new);
     if after.is_empty() && admitted_sources(&redis.pair.new, redis.new)?.anyone {
@@ -75,7 +75,8 @@ fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<Loss> {
         .iter()
         .chain(&before)
         .find(|policy| !has_rules_of(&before, policy) || !has_rules_of(&after, policy))?;
-    let text = format!("The policies that select Redis change, and {}.", not_evaluated(policy));
+    let text =
+        format!("The policies that select Redis change, and {}.", plugin_policy_message(policy));
     let place = has_rules_of(&after, policy).then(|| policy.place_of("/spec"));
     let fix = "Check that the policies admit each client, replica and Sentinel.";
     Some(redis.loss(Severity::Untested, place, text, fix))
@@ -83,7 +84,7 @@ fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<Loss> {
 
 /// Returns a loss if the labels or policies of a client change so that a plugin policy decides
 /// whether it is admitted.
-fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<Loss> {
+fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let old_connections = &redis.pair.old.state.applications.connections;
     let undecided_before: BTreeSet<&String> = old_connections
         .iter()
@@ -109,9 +110,9 @@ fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<Loss> {
 }
 
 /// Returns the plugin policies that may select the pods of a Redis, in either direction.
-fn plugin_policies<'s>(view: &View<'s>, redis: &Redis) -> Vec<&'s Object> {
+fn plugin_policies<'s>(view: &DeploymentView<'s>, redis: &Redis) -> Vec<&'s Object> {
     let Some(workload) = view.workload(&redis.server.id.workload) else { return Vec::new() };
-    let pod = Pod::of(&view.index, &workload);
+    let pod = PolicyPod::for_workload(&view.index, &workload);
     Direction::BOTH
         .into_iter()
         .flat_map(|direction| pod.plugin_policies(&view.index, direction))
@@ -127,15 +128,15 @@ fn has_rules_of(policies: &[&Object], policy: &Object) -> bool {
 
 /// Returns the sources that the NetworkPolicies let connect to a port of this Redis. Returns `None`
 /// if the version lacks its workload.
-fn admitted_sources(view: &View<'_>, redis: &Redis) -> Option<Admitted> {
+fn admitted_sources(view: &DeploymentView<'_>, redis: &Redis) -> Option<AdmittedSources> {
     let server = &redis.server;
     let workload = view.workload(&server.id.workload)?;
-    let pod = Pod::of(&view.index, &workload);
+    let pod = PolicyPod::for_workload(&view.index, &workload);
     let policies = pod.policies(&view.index, Direction::Ingress);
     let mut ports = vec![server.port];
     ports.extend(server.tls.as_ref().map(|tls| tls.port));
 
-    let mut admitted = Admitted::default();
+    let mut admitted = AdmittedSources::default();
     admitted.anyone = policies.is_empty();
     for rule in policies.iter().flat_map(|policy| json::list(&policy.json, "/spec/ingress")) {
         if !ports.iter().any(|port| pod.has_port_in(rule, *port)) {

@@ -2,11 +2,12 @@
 //!
 //! A run can miss these, because it makes up a stand-in for an object that no file has.
 
-use super::view::{Pair, View};
+use super::view::{DeploymentPair, DeploymentView};
 use crate::{
-    compare::gate::loss::Loss,
+    compare::gate::loss::PredictedLoss,
     manifest::{
-        Maker, Object, ObjectKey, Reference, TlsFile, Workload, is_built_in, json, mentions_redis,
+        Object, ObjectKey, SecretGenerator, TlsFile, Workload, WorkloadReference, is_built_in,
+        json, mentions_redis,
     },
     verdicts::{finding::Severity, rule_ids::REFERENCE_MISSING},
 };
@@ -21,26 +22,26 @@ const POD_REFERENCES: [(&str, &str); 3] = [
 
 /// Resolves references within one version of a deployment.
 struct ReferenceResolver<'v> {
-    view: &'v View<'v>,
+    view: &'v DeploymentView<'v>,
     /// The objects that an operator makes, each with the custom resource that asks for it.
-    makers: BTreeMap<ObjectKey, Maker>,
+    makers: BTreeMap<ObjectKey, SecretGenerator>,
     /// The workloads that run Redis or Sentinel.
     servers: BTreeSet<&'v ObjectKey>,
 }
 
 impl<'v> ReferenceResolver<'v> {
-    fn new(view: &'v View<'v>) -> Self {
+    fn new(view: &'v DeploymentView<'v>) -> Self {
         Self {
             view,
-            makers: Maker::all_of(view.index.all),
+            makers: SecretGenerator::find_all(view.index.manifests),
             servers: view.roles.servers().map(|server| &server.id.workload).collect(),
         }
     }
 
     /// Returns the references of a workload. Only those of a server include [`POD_REFERENCES`].
-    fn references(&self, key: &ObjectKey) -> Vec<Reference> {
+    fn references(&self, key: &ObjectKey) -> Vec<WorkloadReference> {
         let Some(workload) = self.view.workload(key) else { return Vec::new() };
-        let mut references = Reference::all_of(&self.view.index, &workload);
+        let mut references = WorkloadReference::for_workload(&self.view.index, &workload);
         if self.servers.contains(key) {
             for (field, kind) in POD_REFERENCES {
                 references.extend(reference_in_field(workload, field, kind));
@@ -56,8 +57,8 @@ impl<'v> ReferenceResolver<'v> {
             return Some(object);
         }
 
-        let maker = self.makers.get(key).filter(|maker| !maker.leaves_it)?;
-        self.view.index.all.objects.get(maker.index)
+        let maker = self.makers.get(key).filter(|maker| !maker.keeps_secret)?;
+        self.view.index.manifests.objects.get(maker.index)
     }
 
     /// Whether a file has the object, or an operator makes it.
@@ -72,25 +73,34 @@ impl<'v> ReferenceResolver<'v> {
     }
 
     /// Whether the object has the key that the reference needs. `None` if no file has the object.
-    fn meets(&self, reference: &Reference) -> Option<bool> {
+    fn meets(&self, reference: &WorkloadReference) -> Option<bool> {
         reference.is_met(&self.view.index, &self.makers)
     }
 }
 
 /// Returns the reference in a field of the pod spec, unless the field is absent or `default`.
-fn reference_in_field(workload: Workload<'_>, field: &str, kind: &str) -> Option<Reference> {
+fn reference_in_field(
+    workload: Workload<'_>,
+    field: &str,
+    kind: &str,
+) -> Option<WorkloadReference> {
     let object = workload.object;
     let pointer = format!("{}/{field}", workload.pod_spec());
     let name = object.str_at(&pointer).filter(|name| *name != "default")?;
 
     let namespace = if kind == "PriorityClass" { "" } else { object.namespace() };
     let to = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
-    Some(Reference { to, entry: None, variable: String::new(), place: object.place_of(&pointer) })
+    Some(WorkloadReference {
+        to,
+        entry: None,
+        variable: String::new(),
+        place: object.place_of(&pointer),
+    })
 }
 
 /// Decides which references matter for Redis. Anything else that a client needs decides nothing.
 struct RedisRelevance<'r> {
-    base: &'r View<'r>,
+    base: &'r DeploymentView<'r>,
     /// The objects that a server refers to in either version.
     used_by_servers: BTreeSet<ObjectKey>,
     /// The names of the settings through which a client connects in either version.
@@ -111,8 +121,8 @@ impl<'r> RedisRelevance<'r> {
         Self { base: old.view, used_by_servers, settings }
     }
 
-    fn matters(&self, reference: &Reference) -> bool {
-        let Reference { to, entry, variable, .. } = reference;
+    fn matters(&self, reference: &WorkloadReference) -> bool {
+        let WorkloadReference { to, entry, variable, .. } = reference;
         if self.used_by_servers.contains(to) || mentions_redis(&to.name) {
             return true;
         }
@@ -138,7 +148,7 @@ struct MissingReference {
 }
 
 /// Returns the losses of referenced objects, keys, certificates and namespaces.
-pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
+pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let old = ReferenceResolver::new(&pair.old);
     let new = ReferenceResolver::new(&pair.new);
 
@@ -151,10 +161,10 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
 }
 
 fn broken_references<'v>(
-    pair: &Pair<'_>,
+    pair: &DeploymentPair<'_>,
     old: &ReferenceResolver<'v>,
     new: &ReferenceResolver<'v>,
-) -> Vec<Loss> {
+) -> Vec<PredictedLoss> {
     let relevance = RedisRelevance::new(old, new);
     let running = pair.old.state.running.workloads().chain(pair.new.state.running.workloads());
     let mut workloads: BTreeSet<ObjectKey> =
@@ -177,9 +187,16 @@ fn broken_references<'v>(
             let Some(MissingReference { severity, description, fix }) = missing else { continue };
 
             let text = format!("{workload} needs {description}.");
-            let loss = Loss::new(REFERENCE_MISSING, severity, workload, reference.place, text, fix);
+            let loss = PredictedLoss::new(
+                REFERENCE_MISSING,
+                severity,
+                workload,
+                reference.place,
+                text,
+                fix,
+            );
             let stops_redis = severity > Severity::Warning && new.servers.contains(workload);
-            losses.push(Loss { stops_redis, ..loss });
+            losses.push(PredictedLoss { stops_redis, ..loss });
         }
     }
     losses
@@ -191,10 +208,10 @@ fn missing_key(
     old: &ReferenceResolver<'_>,
     new: &ReferenceResolver<'_>,
     workload: &ObjectKey,
-    reference: &Reference,
+    reference: &WorkloadReference,
 ) -> Option<MissingReference> {
-    let Reference { to, entry, .. } = reference;
-    let is_same = |other: &Reference| other.to == *to && other.entry == *entry;
+    let WorkloadReference { to, entry, .. } = reference;
+    let is_same = |other: &WorkloadReference| other.to == *to && other.entry == *entry;
     let is_lost = match old.meets(reference) {
         Some(true) => true,
         // The reference was broken in the base already.
@@ -215,14 +232,14 @@ fn missing_key(
 }
 
 /// Whether a controller may add keys to the object. Any annotation may ask for that.
-fn may_gain_keys(view: &View<'_>, key: &ObjectKey) -> bool {
+fn may_gain_keys(view: &DeploymentView<'_>, key: &ObjectKey) -> bool {
     let Some(object) = view.index.get(key) else { return true };
     !json::map(&object.json, "/metadata/annotations").is_empty()
 }
 
 /// Whether the change moves the object to another deployment, or adds or edits a custom resource
 /// that may make it.
-fn is_made_elsewhere(pair: &Pair<'_>, key: &ObjectKey) -> bool {
+fn is_made_elsewhere(pair: &DeploymentPair<'_>, key: &ObjectKey) -> bool {
     if pair.is_moved(key) {
         return true;
     }
@@ -230,7 +247,7 @@ fn is_made_elsewhere(pair: &Pair<'_>, key: &ObjectKey) -> bool {
     let is_new_or_edited = |object: &Object| {
         pair.old.index.get(&object.key()).is_none_or(|old| old.json != object.json)
     };
-    let mut objects = pair.new.index.all.objects.iter().chain(&pair.added.objects);
+    let mut objects = pair.new.index.manifests.objects.iter().chain(&pair.added.objects);
     key.kind == "Secret"
         && objects.any(|object| may_make_secret(object, &key.name) && is_new_or_edited(object))
 }
@@ -238,7 +255,7 @@ fn is_made_elsewhere(pair: &Pair<'_>, key: &ObjectKey) -> bool {
 /// Whether the object is a custom resource of an unknown kind for Secrets, and mentions this name.
 fn may_make_secret(object: &Object, name: &str) -> bool {
     let is_custom = !is_built_in(object.api_version());
-    if !is_custom || !object.kind().contains("Secret") || Maker::knows(object.kind()) {
+    if !is_custom || !object.kind().contains("Secret") || SecretGenerator::knows(object.kind()) {
         return false;
     }
 
@@ -281,12 +298,12 @@ fn redirected_reference(
 /// Checks an object that only the files of the base have. Returns `None` if the deployment tool
 /// leaves it in the cluster.
 fn removed_object(
-    pair: &Pair<'_>,
+    pair: &DeploymentPair<'_>,
     old: &ReferenceResolver<'_>,
     key: &ObjectKey,
 ) -> Option<MissingReference> {
     let provider = old.provider(key)?;
-    let removal = pair.old.stock.removal(&pair.new.stock, provider, None)?;
+    let removal = pair.old.applied.removal(&pair.new.applied, provider, None)?;
     let fix = if key.kind == "Secret" {
         "Keep it, or add an ExternalSecret or SealedSecret for it. If something else creates it, \
          accept this finding."
@@ -294,7 +311,7 @@ fn removed_object(
         "Keep it. If something else creates it, accept this finding."
     };
 
-    if let Some(versions) = removal.unless {
+    if let Some(versions) = removal.kept_by_versions {
         let description = format!("{key}, which stays only with {versions}: {}", removal.why);
         return Some(MissingReference { severity: Severity::Warning, description, fix });
     }
@@ -312,20 +329,20 @@ fn removed_object(
 /// A run generates a certificate under any name. That proves nothing for a new name, or for a
 /// certificate that the change removes.
 fn unproven_certificates(
-    pair: &Pair<'_>,
+    pair: &DeploymentPair<'_>,
     old: &ReferenceResolver<'_>,
     new: &ReferenceResolver<'_>,
-) -> Vec<Loss> {
+) -> Vec<PredictedLoss> {
     let old_servers = pair.old.roles.servers();
     let old_files: BTreeSet<TlsFile> =
-        old_servers.flat_map(|server| TlsFile::all_of(&pair.old.index, server)).collect();
+        old_servers.flat_map(|server| TlsFile::for_server(&pair.old.index, server)).collect();
     let is_removed = |holder: &ObjectKey| {
         old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder)
     };
 
     let mut losses = Vec::new();
     for server in pair.new.roles.servers() {
-        let unproven = TlsFile::all_of(&pair.new.index, server)
+        let unproven = TlsFile::for_server(&pair.new.index, server)
             .into_iter()
             .filter(|file| !new.knows(file))
             .find(|file| !old_files.contains(file) || is_removed(&file.holder));
@@ -338,8 +355,9 @@ fn unproven_certificates(
         );
         let fix = "Make sure that something else creates and renews it, and accept this finding.";
         let place = server.id.place.clone();
-        let loss = Loss::new(REFERENCE_MISSING, Severity::Untested, workload, place, text, fix);
-        losses.push(Loss { stops_redis: is_removed(&holder), ..loss });
+        let loss =
+            PredictedLoss::new(REFERENCE_MISSING, Severity::Untested, workload, place, text, fix);
+        losses.push(PredictedLoss { stops_redis: is_removed(&holder), ..loss });
     }
     losses
 }
@@ -348,20 +366,23 @@ fn unproven_certificates(
 ///
 /// A run assumes the servers' namespace for an object that they need. That proves nothing if the
 /// base did not rely on it.
-fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
-    let objects = &pair.new.index.all.objects;
-    if !objects.iter().any(Object::shows_namespace) {
+fn unstated_namespaces(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
+    let objects = &pair.new.index.manifests.objects;
+    if !objects.iter().any(Object::is_needed_in_server_namespace) {
         return Vec::new();
     }
 
-    let assumed_before = pair.old.index.all.inferred_namespace().map(|(namespace, _)| namespace);
+    let assumed_before =
+        pair.old.index.manifests.inferred_namespace().map(|(namespace, _)| namespace);
     let mut losses = Vec::new();
     for object in objects.iter().filter(|object| object.has_inferred_namespace()) {
         let key = object.key();
         let namespace = object.namespace();
-        let is_newly_assumed = object.shows_namespace() && assumed_before != Some(namespace);
+        let is_newly_assumed =
+            object.is_needed_in_server_namespace() && assumed_before != Some(namespace);
         let was_stated = pair.old.index.get(&key).is_some_and(|old| !old.has_inferred_namespace());
-        let matters = object.shows_namespace() || pair.new.state.running.get(&key).is_some();
+        let matters =
+            object.is_needed_in_server_namespace() || pair.new.state.running.get(&key).is_some();
         if is_newly_assumed || (was_stated && matters) {
             losses.push(unstated_namespace(object));
         }
@@ -369,7 +390,7 @@ fn unstated_namespaces(pair: &Pair<'_>) -> Vec<Loss> {
     losses
 }
 
-fn unstated_namespace(object: &Object) -> Loss {
+fn unstated_namespace(object: &Object) -> PredictedLoss {
     let namespace = object.namespace();
     let text = format!(
         "{} {} states no namespace after the change. It is in {namespace} only if it is applied \
@@ -382,5 +403,5 @@ fn unstated_namespace(object: &Object) -> Loss {
          apply it there."
     );
     let place = object.place.clone();
-    Loss::new(REFERENCE_MISSING, Severity::Untested, &object.key(), place, text, &fix)
+    PredictedLoss::new(REFERENCE_MISSING, Severity::Untested, &object.key(), place, text, &fix)
 }

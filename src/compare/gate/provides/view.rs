@@ -2,38 +2,38 @@
 //! the one that it becomes.
 
 use crate::{
-    compare::gate::{side::Side, state::State, stock::Stock},
+    compare::gate::{side::ComparedSide, state::DeploymentState, stock::AppliedObjects},
     config_file::Config,
     manifest::{
-        Container, Index, Maker, ManifestSet, Object, ObjectKey, Roles, Workload,
-        applications::Usage,
-        roles::{Call, Proxy, Redis},
+        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,
+        applications::RedisUsage,
+        roles::{HostCall, Proxy, Redis},
     },
 };
 use std::cell::OnceCell;
 
 /// One version of a deployment, with lookups for all its objects.
-pub(super) struct View<'s> {
-    pub(super) state: &'s State,
-    pub(super) index: Index<'s>,
+pub(super) struct DeploymentView<'s> {
+    pub(super) state: &'s DeploymentState,
+    pub(super) index: ObjectIndex<'s>,
     pub(super) roles: Roles,
     pub(super) proxies: Vec<Proxy>,
-    pub(super) stock: Stock,
+    pub(super) applied: AppliedObjects,
     config: Config,
     /// The result of [`Self::calls`], computed on first use.
-    calls: OnceCell<Vec<Call>>,
+    calls: OnceCell<Vec<HostCall>>,
 }
 
-impl<'s> View<'s> {
-    pub(super) fn of(side: &mut Side<'_>, state: &'s State) -> Self {
-        let index = Index::of(&state.rendered.set);
-        let roles = Roles::of_index(&index);
+impl<'s> DeploymentView<'s> {
+    pub(super) fn new(side: &mut ComparedSide<'_>, state: &'s DeploymentState) -> Self {
+        let index = ObjectIndex::new(&state.rendered.set);
+        let roles = Roles::from_index(&index);
         Self {
             state,
             proxies: roles.proxies(&index),
             roles,
             index,
-            stock: Stock::of(side, &state.rendered),
+            applied: AppliedObjects::new(side, &state.rendered),
             config: side.config.clone(),
             calls: OnceCell::new(),
         }
@@ -41,11 +41,12 @@ impl<'s> View<'s> {
 
     /// Returns the hosts that the commands of containers name. The commands of Redis and Sentinel
     /// are left out, because a run tests those.
-    pub(super) fn calls(&self) -> &[Call] {
-        let containers = self.index.all.workloads().flat_map(|workload| workload.containers());
+    pub(super) fn calls(&self) -> &[HostCall] {
+        let containers =
+            self.index.manifests.workloads().flat_map(|workload| workload.containers());
         let others = containers.filter(|container| !self.is_server(container));
         self.calls.get_or_init(|| {
-            others.flat_map(|container| Call::all_of(&self.index, &container)).collect()
+            others.flat_map(|container| HostCall::for_container(&self.index, &container)).collect()
         })
     }
 
@@ -61,7 +62,7 @@ impl<'s> View<'s> {
     }
 
     /// Returns the connections to a Redis, and the purpose for which it is used.
-    pub(super) fn usage(&self, redis: &Redis) -> Usage {
+    pub(super) fn usage(&self, redis: &Redis) -> RedisUsage {
         self.config.usage(&self.state.applications, redis)
     }
 
@@ -71,9 +72,9 @@ impl<'s> View<'s> {
 }
 
 /// Both versions of a deployment.
-pub(super) struct Pair<'s> {
-    pub(super) old: View<'s>,
-    pub(super) new: View<'s>,
+pub(super) struct DeploymentPair<'s> {
+    pub(super) old: DeploymentView<'s>,
+    pub(super) new: DeploymentView<'s>,
     /// The workloads of the base that may lose their data.
     pub(super) caches: Vec<ObjectKey>,
     /// For each Redis of the change, its index in the base. `None` if it is new.
@@ -82,10 +83,10 @@ pub(super) struct Pair<'s> {
     pub(super) added: &'s ManifestSet,
 }
 
-impl<'s> Pair<'s> {
-    pub(super) fn of(
-        old: View<'s>,
-        new: View<'s>,
+impl<'s> DeploymentPair<'s> {
+    pub(super) fn new(
+        old: DeploymentView<'s>,
+        new: DeploymentView<'s>,
         caches: Vec<ObjectKey>,
         added: &'s ManifestSet,
     ) -> Self {
@@ -93,7 +94,7 @@ impl<'s> Pair<'s> {
     }
 
     /// Returns the old and the new form of each Redis that both versions have.
-    pub(super) fn redis(&self) -> impl Iterator<Item = (&Redis, &Redis)> {
+    pub(super) fn redis_in_both(&self) -> impl Iterator<Item = (&Redis, &Redis)> {
         self.counterparts
             .iter()
             .zip(&self.new.roles.redis)
@@ -107,7 +108,7 @@ impl<'s> Pair<'s> {
         }
 
         let written = self.added.objects.iter().map(Object::key);
-        let made_by_operators = Maker::all_of(self.added).into_keys();
+        let made_by_operators = SecretGenerator::find_all(self.added).into_keys();
         written.chain(made_by_operators).any(|added| may_be_same_object(&added, key))
     }
 }

@@ -6,15 +6,15 @@
 
 use super::{
     clients, policies,
-    view::{Pair, View},
+    view::{DeploymentPair, DeploymentView},
 };
 use crate::{
-    compare::gate::loss::Loss,
+    compare::gate::loss::PredictedLoss,
     manifest::{
         Object, Place,
-        applications::{Connection, Usage, Use},
+        applications::{AppConnection, RedisUsage, Use},
         json,
-        roles::{Call, Redis, ServicePort},
+        roles::{HostCall, Redis, ServicePort},
         selector,
     },
     survival::run::peers,
@@ -28,12 +28,12 @@ const NO_CLIENT: &str =
     "No client of this Redis is in these files, so nothing shows that they follow.";
 
 /// Returns the losses of routes, clients and network access of each Redis that both versions have.
-pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
+pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let routes_to_any_redis: Vec<ServicePort> =
         pair.new.roles.redis.iter().flat_map(|redis| routes_to(&pair.new, redis)).collect();
 
     let mut losses = Vec::new();
-    for (old, new) in pair.redis() {
+    for (old, new) in pair.redis_in_both() {
         let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
         losses.extend(clients::losses(&redis));
         losses.extend(redis.unpublished_ports());
@@ -51,7 +51,7 @@ pub(super) fn losses(pair: &Pair<'_>) -> Vec<Loss> {
 }
 
 /// Returns the ports of Services that lead to a Redis, its replicas, its Sentinels or its proxies.
-pub(super) fn routes_to(view: &View<'_>, redis: &Redis) -> Vec<ServicePort> {
+pub(super) fn routes_to(view: &DeploymentView<'_>, redis: &Redis) -> Vec<ServicePort> {
     let servers: Vec<_> = peers(&view.roles, redis).into_iter().map(|(server, _)| server).collect();
 
     let mut routes = Vec::new();
@@ -75,11 +75,11 @@ fn has_route(routes: &[ServicePort], route: &ServicePort) -> bool {
 
 /// One Redis in both versions.
 pub(super) struct ComparedRedis<'p> {
-    pub(super) pair: &'p Pair<'p>,
+    pub(super) pair: &'p DeploymentPair<'p>,
     pub(super) old: &'p Redis,
     pub(super) new: &'p Redis,
     /// How the Redis is used in the base.
-    usage: Usage,
+    usage: RedisUsage,
 }
 
 impl ComparedRedis<'_> {
@@ -91,14 +91,14 @@ impl ComparedRedis<'_> {
         place: Option<Place>,
         text: String,
         fix: &str,
-    ) -> Loss {
+    ) -> PredictedLoss {
         let id = &self.new.server.id;
         let place = place.unwrap_or_else(|| id.place.clone());
-        Loss::new(WAY_CLOSED, severity, &id.workload, place, text, fix)
+        PredictedLoss::new(WAY_CLOSED, severity, &id.workload, place, text, fix)
     }
 
     /// Returns the connections that reach this Redis in the base.
-    pub(super) fn old_connections(&self) -> impl Iterator<Item = &Connection> {
+    pub(super) fn old_connections(&self) -> impl Iterator<Item = &AppConnection> {
         self.usage.connections.iter().filter(|connection| connection.dial.is_some())
     }
 
@@ -113,7 +113,7 @@ impl ComparedRedis<'_> {
 
     /// Returns a loss if a Redis of Compose listens on another port and has no known client. In
     /// Compose, clients name the port on which Redis listens.
-    fn changed_port(&self) -> Option<Loss> {
+    fn changed_port(&self) -> Option<PredictedLoss> {
         let before = known_port(self.old)?;
         let after = known_port(self.new)?;
         if before == after || !self.has_no_client() {
@@ -126,7 +126,7 @@ impl ComparedRedis<'_> {
     }
 
     /// Returns a loss for each route of the base that no longer leads to this Redis.
-    fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<Loss> {
+    fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<PredictedLoss> {
         let before = routes_to(&self.pair.old, self.old);
         let after = routes_to(&self.pair.new, self.new);
         let keeps_a_route = before.iter().any(|route| has_route(&after, route));
@@ -149,13 +149,13 @@ impl ComparedRedis<'_> {
     }
 
     /// Returns a loss if data stays behind now that the route leads to another Redis.
-    fn redirected_route(&self, route: &ServicePort) -> Option<Loss> {
+    fn redirected_route(&self, route: &ServicePort) -> Option<PredictedLoss> {
         let place = self.pair.new.index.get(&route.key)?.place_of("/spec/selector");
         self.data_left_behind(&format!("{} leads to another Redis", route.key), place)
     }
 
     /// Returns a loss if the Service of a closed route selects no pod, or still has the port.
-    fn broken_route(&self, route: &ServicePort) -> Option<Loss> {
+    fn broken_route(&self, route: &ServicePort) -> Option<PredictedLoss> {
         let ServicePort { key, port, .. } = route;
         let service = self.pair.new.index.get(key)?;
         if selects_nothing(&self.pair.new, service) {
@@ -178,7 +178,7 @@ impl ComparedRedis<'_> {
 
     /// Returns the loss for a route whose Service or port is removed. `keeps_a_route` says whether
     /// another route of the base is still open.
-    fn removed_route(&self, route: &ServicePort, keeps_a_route: bool) -> Loss {
+    fn removed_route(&self, route: &ServicePort, keeps_a_route: bool) -> PredictedLoss {
         let ServicePort { key, port, .. } = route;
         let service = self.pair.new.index.get(key);
         let place = service.map(|service| service.place_of("/spec/ports"));
@@ -217,8 +217,8 @@ impl ComparedRedis<'_> {
 
     /// Returns a warning for each closed route from other machines. They are only warnings, because
     /// closing one is often the purpose of a change.
-    fn unpublished_ports(&self) -> Vec<Loss> {
-        let Pair { old, new, .. } = self.pair;
+    fn unpublished_ports(&self) -> Vec<PredictedLoss> {
+        let DeploymentPair { old, new, .. } = self.pair;
         let fix = "Make sure that no client on another machine uses it.";
 
         let mut losses = Vec::new();
@@ -246,7 +246,7 @@ impl ComparedRedis<'_> {
     fn stranded_client(&self, route: &ServicePort) -> Option<&String> {
         let new_connections = &self.pair.new.state.applications.connections;
         for old in self.old_connections().filter(|old| uses_route(old, route)) {
-            let failing: Vec<&Connection> = new_connections
+            let failing: Vec<&AppConnection> = new_connections
                 .iter()
                 .filter(|new| new.address == old.address)
                 .filter(|new| new.dial.is_none() || new.fault.is_some())
@@ -262,7 +262,7 @@ impl ComparedRedis<'_> {
 
     /// Returns a command that still has the address of this closed route after the change. It
     /// prefers one that certainly connects.
-    pub(super) fn stranded_command(&self, route: &ServicePort) -> Option<&Call> {
+    pub(super) fn stranded_command(&self, route: &ServicePort) -> Option<&HostCall> {
         let service = self.pair.new.index.get(&route.key);
         // An alias passes every port on.
         if service.is_some_and(|service| service.str_at("/spec/type") == Some("ExternalName")) {
@@ -313,7 +313,7 @@ impl ComparedRedis<'_> {
 
     /// Returns the loss for clients that leave the data of this Redis behind, or `None` if it keeps
     /// no data. `cause` is the first sentence of the finding.
-    pub(super) fn data_left_behind(&self, cause: &str, place: Place) -> Option<Loss> {
+    pub(super) fn data_left_behind(&self, cause: &str, place: Place) -> Option<PredictedLoss> {
         let redis = self.pair.old.index.get(&self.old.server.id.workload)?.subject();
         let severity = self.severity_of_leaving()?;
 
@@ -325,7 +325,7 @@ impl ComparedRedis<'_> {
         } else {
             "Copy the data first."
         };
-        Some(Loss::new(
+        Some(PredictedLoss::new(
             CLIENT_LEAVES_DATA,
             severity,
             &self.new.server.id.workload,
@@ -345,7 +345,7 @@ fn known_port(redis: &Redis) -> Option<u16> {
     Some(port)
 }
 
-fn has_published_port(view: &View<'_>, redis: &Redis) -> bool {
+fn has_published_port(view: &DeploymentView<'_>, redis: &Redis) -> bool {
     view.index.get(&redis.server.id.workload).and_then(Object::open_port).is_some()
 }
 
@@ -371,13 +371,13 @@ fn lost_external_address<'o>(
     if keeps_type && keeps_node_port { None } else { Some(kind) }
 }
 
-fn uses_route(connection: &Connection, route: &ServicePort) -> bool {
+fn uses_route(connection: &AppConnection, route: &ServicePort) -> bool {
     let Some(dial) = &connection.dial else { return false };
     dial.service == route.key && dial.hosts.iter().any(|(_, port)| *port == route.port)
 }
 
 /// Whether it is certain that the selector of a Service matches no pod.
-fn selects_nothing(view: &View<'_>, service: &Object) -> bool {
+fn selects_nothing(view: &DeploymentView<'_>, service: &Object) -> bool {
     let wanted = &service.json["spec"]["selector"];
     let Some(labels) = wanted.as_object().filter(|labels| !labels.is_empty()) else { return false };
 
@@ -389,7 +389,7 @@ fn selects_nothing(view: &View<'_>, service: &Object) -> bool {
         return false;
     }
 
-    let workloads = view.index.all.workloads();
+    let workloads = view.index.manifests.workloads();
     !workloads
         .filter(|workload| workload.object.namespace() == service.namespace())
         .any(|workload| selector::selects(wanted, workload.labels()))

@@ -14,7 +14,7 @@ const NAME_FIELDS: [&str; 4] = ["name", "alert", "record", "mountPath"];
 
 /// A field before and after the change.
 #[derive(Clone, Default)]
-pub(super) struct Field<'v> {
+pub(super) struct FieldEdit<'v> {
     /// The path that the summary shows, such as `spec.containers[redis].image`.
     pub(super) path: String,
     /// The key of the field. For the `value` of a named item, it is the name of that item.
@@ -25,7 +25,7 @@ pub(super) struct Field<'v> {
     pub(super) values: [Option<&'v Value>; 2],
 }
 
-impl<'v> Field<'v> {
+impl<'v> FieldEdit<'v> {
     /// Returns the innermost fields in which two documents differ.
     pub(super) fn differing(old: &'v Value, new: &'v Value) -> Vec<Self> {
         Self { values: [Some(old), Some(new)], ..Self::default() }.innermost_differences()

@@ -7,10 +7,10 @@ mod fields;
 mod objects;
 mod text;
 
-use super::{set::Set, side::Side, state::State, version::CHANGE};
+use super::{set::ComparedSet, side::ComparedSide, state::DeploymentState, version::CHANGE};
 use crate::{
     base::redact::Redactor,
-    manifest::{Index, ManifestSet, Object},
+    manifest::{ManifestSet, Object, ObjectIndex},
 };
 use objects::ObjectEdit;
 use std::{
@@ -38,8 +38,8 @@ struct SummaryLine {
 }
 
 /// Returns the lines of the summary for these sets.
-pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Vec<String> {
-    let mut sets: Vec<&Set> = sets.iter().filter(|set| set.has_other_content()).collect();
+pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> Vec<String> {
+    let mut sets: Vec<&ComparedSet> = sets.iter().filter(|set| set.has_other_content()).collect();
     if sets.is_empty() {
         return Vec::new();
     }
@@ -65,11 +65,11 @@ pub(super) fn of(sides: &[Side<'_>; 2], sets: &[Set]) -> Vec<String> {
 }
 
 /// Returns a redactor that knows the secrets of these sets in both versions.
-fn redactor_for(sides: &[Side<'_>; 2], sets: &[&Set]) -> Redactor {
+fn redactor_for(sides: &[ComparedSide<'_>; 2], sets: &[&ComparedSet]) -> Redactor {
     let redactor = Redactor::default();
     for side in sides {
         for (_, releases) in side.releases() {
-            releases.teach_secrets(&redactor);
+            releases.register_secrets(&redactor);
         }
 
         let mut chart_options = side.listing.charts.as_ref().clone();
@@ -80,12 +80,12 @@ fn redactor_for(sides: &[Side<'_>; 2], sets: &[&Set]) -> Redactor {
             state.rendered.subject.teach_secrets(&redactor);
             chart_options.values.extend(state.values.clone());
         }
-        chart_options.teach_secrets(&redactor, side.version.root());
+        chart_options.register_secrets(&redactor, side.version.root());
     }
     redactor
 }
 
-fn edits_of_set(set: &Set, redactor: &Redactor) -> Vec<ObjectEdit> {
+fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
     let edits = match &set.states {
         [Some(old), Some(new)] => {
             let old_objects = objects_to_compare(old, new);
@@ -109,7 +109,7 @@ fn edits_of_set(set: &Set, redactor: &Redactor) -> Vec<ObjectEdit> {
 }
 
 /// Returns the edit "WORKLOAD is `outcome`" for each Redis of a deployment.
-fn edit_for_each_redis(state: &State, outcome: &str) -> Vec<ObjectEdit> {
+fn edit_for_each_redis(state: &DeploymentState, outcome: &str) -> Vec<ObjectEdit> {
     let mut edits = Vec::new();
     for object in &state.needed.objects {
         if state.redis.contains(&object.key().to_string()) {
@@ -121,28 +121,32 @@ fn edit_for_each_redis(state: &State, outcome: &str) -> Vec<ObjectEdit> {
 }
 
 /// Returns the objects of the version `state` that Redis needs in either version.
-fn objects_to_compare(state: &State, other: &State) -> ManifestSet {
+fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> ManifestSet {
     // Guarantees may read any object.
     if state.has_guarantees {
         return state.rendered.set.as_ref().clone();
     }
 
     let mut set = state.needed.clone();
-    let index = Index::of(&state.rendered.set);
+    let index = ObjectIndex::new(&state.rendered.set);
     let needed_only_by_other =
         other.needed.objects.iter().map(Object::key).filter(|key| state.needed.get(key).is_none());
     set.objects.extend(needed_only_by_other.filter_map(|key| index.get(&key).cloned()));
     set
 }
 
-fn is_changed(sides: &[Side<'_>; 2], file: &Path) -> bool {
+fn is_changed(sides: &[ComparedSide<'_>; 2], file: &Path) -> bool {
     let [old, new] = sides.each_ref().map(|side| fs::read(side.version.top.join(file)).ok());
     old != new
 }
 
 /// Returns the file to name for an edit: the only changed one, such as the values of a chart, or
 /// else the changed file that has the field.
-fn edited_file(sides: &[Side<'_>; 2], edit: &ObjectEdit, changed: &[&PathBuf]) -> Option<PathBuf> {
+fn edited_file(
+    sides: &[ComparedSide<'_>; 2],
+    edit: &ObjectEdit,
+    changed: &[&PathBuf],
+) -> Option<PathBuf> {
     if let [only] = changed
         && edit.origin.is_some()
     {
@@ -157,7 +161,12 @@ fn edited_file(sides: &[Side<'_>; 2], edit: &ObjectEdit, changed: &[&PathBuf]) -
 }
 
 /// Adds an edit of a set to the line that has the same edit, or else to a new line.
-fn add_edit(lines: &mut Vec<SummaryLine>, set: &Set, edit: ObjectEdit, file: Option<PathBuf>) {
+fn add_edit(
+    lines: &mut Vec<SummaryLine>,
+    set: &ComparedSet,
+    edit: ObjectEdit,
+    file: Option<PathBuf>,
+) {
     let subject = edit.subject.clone();
     let position = lines.iter().position(|line| line.edit.is_same(&edit)).unwrap_or(lines.len());
     if position == lines.len() {
@@ -180,7 +189,7 @@ fn add_edit(lines: &mut Vec<SummaryLine>, set: &Set, edit: ObjectEdit, file: Opt
 }
 
 /// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
-fn name_with_switches(set: &Set) -> String {
+fn name_with_switches(set: &ComparedSet) -> String {
     let mut name = set.name.clone();
     for switch in set.states[CHANGE].iter().flat_map(|state| &state.switches) {
         name = format!("{name} --set={switch}");

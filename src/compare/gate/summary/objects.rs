@@ -3,12 +3,12 @@
 //! It shows no secrets, and leaves out the differences that a tool derives from an edit, such as
 //! checksums and generated names.
 
-use super::{fields::Field, text};
+use super::{fields::FieldEdit, text};
 use crate::{
     base::redact::{Redactor, is_switch, names::resembles},
     compare::gate::version::{BASE, CHANGE},
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Place,
+        ManifestSet, Object, ObjectIndex, ObjectKey, Place,
         compose::{BOUND_PATH, CONTAINER_LAYER},
     },
 };
@@ -81,7 +81,7 @@ pub(super) fn edits(
     let of_compose_only = compose_only_edits(&old, &new);
 
     let sets = [old, new].map(without_name_hashes);
-    let indexes = sets.each_ref().map(Index::of);
+    let indexes = sets.each_ref().map(ObjectIndex::new);
     let keys = differing_keys(&indexes);
     let explains_checksums = keys.iter().any(|key| holds_entries(&key.kind));
 
@@ -109,14 +109,14 @@ pub(super) fn edits(
 }
 
 /// Returns the keys of the objects that are added, removed or edited.
-fn differing_keys([old, new]: &[Index<'_>; 2]) -> BTreeSet<ObjectKey> {
-    let keys = old.all.objects.iter().chain(&new.all.objects).map(Object::key);
+fn differing_keys([old, new]: &[ObjectIndex<'_>; 2]) -> BTreeSet<ObjectKey> {
+    let keys = old.manifests.objects.iter().chain(&new.manifests.objects).map(Object::key);
     keys.filter(|key| old.get(key).map(|old| &old.json) != new.get(key).map(|new| &new.json))
         .collect()
 }
 
 /// Returns where a field is written in one version, or `None` if that version lacks it.
-fn place_of_field(field: &Field<'_>, object: Option<&Object>, side: usize) -> Option<Place> {
+fn place_of_field(field: &FieldEdit<'_>, object: Option<&Object>, side: usize) -> Option<Place> {
     match (object, field.values[side]) {
         (Some(object), Some(_)) => Some(object.place_of(&field.pointers[side])),
         _ => None,
@@ -127,8 +127,10 @@ fn place_of_field(field: &Field<'_>, object: Option<&Object>, side: usize) -> Op
 fn compose_only_edits(old: &ManifestSet, new: &ManifestSet) -> Vec<ObjectEdit> {
     let mut edits = Vec::new();
     for service in new.objects.iter().filter(|object| object.is_of_compose()) {
-        let Some(before) = old.get(&service.key()).and_then(Object::life) else { continue };
-        let Some(after) = service.life() else { continue };
+        let Some(before) = old.get(&service.key()).and_then(Object::compose_lifecycle) else {
+            continue;
+        };
+        let Some(after) = service.compose_lifecycle() else { continue };
 
         let keys = [
             ("restart", before.restart != after.restart),
@@ -197,12 +199,15 @@ fn subject_of(object: &Object, is_of_compose: bool) -> Option<String> {
 /// without a path.
 ///
 /// If `explains_checksums`, a ConfigMap or Secret is edited too, so changed checksums are left out.
-fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<Field<'_>> {
+fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<FieldEdit<'_>> {
     let mut fields = match objects {
-        [Some(old), Some(new)] => Field::differing(&old.json, &new.json),
+        [Some(old), Some(new)] => FieldEdit::differing(&old.json, &new.json),
         // The folder of a namespace is not always rendered.
         [Some(only), None] | [None, Some(only)] if only.kind() == "Namespace" => Vec::new(),
-        _ => vec![Field { values: objects.map(|object| Some(&object?.json)), ..Field::default() }],
+        _ => vec![FieldEdit {
+            values: objects.map(|object| Some(&object?.json)),
+            ..FieldEdit::default()
+        }],
     };
 
     // The volume that an image declares is in no file.
@@ -222,7 +227,7 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
 /// several.
 fn describe(
     object: &Object,
-    field: &Field<'_>,
+    field: &FieldEdit<'_>,
     is_of_compose: bool,
     redactor: &Redactor,
 ) -> Vec<String> {
@@ -261,7 +266,7 @@ fn compose_field(object: &Object, pointer: &str) -> Option<&'static str> {
 }
 
 /// Shows the old and the new value as `old → new`. Empty if they cannot or must not be shown.
-fn describe_values(object: &Object, field: &Field<'_>, redactor: &Redactor) -> Vec<String> {
+fn describe_values(object: &Object, field: &FieldEdit<'_>, redactor: &Redactor) -> Vec<String> {
     if let Some([old, new]) = field.replaced_block() {
         return vec![format!("{old} → {new}")];
     }
@@ -282,7 +287,7 @@ fn short_path(path: &str) -> &str {
     prefixes.iter().find_map(|prefix| path.strip_prefix(prefix)).unwrap_or(path)
 }
 
-fn may_be_secret(object: &Object, field: &Field<'_>) -> bool {
+fn may_be_secret(object: &Object, field: &FieldEdit<'_>) -> bool {
     let pointer = &field.pointers[CHANGE];
     let is_opaque = pointer.contains("/annotations") || pointer.starts_with("/binaryData");
     if object.kind().contains("Secret") || is_opaque || resembles(field.name) {

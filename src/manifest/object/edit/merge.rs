@@ -4,10 +4,9 @@
 //! file keeps its comments and layout.
 
 use super::{
-    Splice, replaced,
-    style::Style,
-    syntax::{Node, Syntax, indentation, line_start},
-    with_entries, with_key,
+    Splice, add_map_key, append_list_entries, replace_value,
+    style::FileStyle,
+    syntax::{SyntaxNode, SyntaxTree, indentation, line_start},
 };
 use crate::manifest::Place;
 use serde_json::Value;
@@ -18,7 +17,7 @@ use serde_json::Value;
 /// A place without a column is inside a block of text that itself holds YAML.
 pub(super) fn splices(
     text: &str,
-    syntax: &Syntax,
+    syntax: &SyntaxTree,
     place: &Place,
     key: &str,
     values: &Value,
@@ -45,7 +44,7 @@ fn merge_into_embedded_yaml(
         .take_while(|line| line.trim().is_empty() || indentation(line) >= block_indentation)
         .collect();
 
-    let syntax = Syntax::of(&block);
+    let syntax = SyntaxTree::parse(&block);
     let map = syntax.documents.first().filter(|map| map.value_of(&block, key).is_some())?;
     let mut splices = merge_into_map(&block, &syntax, map, values)?;
 
@@ -57,15 +56,20 @@ fn merge_into_embedded_yaml(
     Some(splices)
 }
 
-fn merge_into_map(text: &str, syntax: &Syntax, map: &Node, values: &Value) -> Option<Vec<Splice>> {
-    let style = Style::of(text, &syntax.documents);
+fn merge_into_map(
+    text: &str,
+    syntax: &SyntaxTree,
+    map: &SyntaxNode,
+    values: &Value,
+) -> Option<Vec<Splice>> {
+    let style = FileStyle::detect(text, &syntax.documents);
     let mut changes = Vec::new();
     let mut additions = Vec::new();
 
     for (key, value) in values.as_object()? {
         let existing = map.value_of(text, key);
         // An edit of a shared node would also change its aliases.
-        if syntax.is_shared(&existing.unwrap_or(map).range) {
+        if syntax.is_aliased(&existing.unwrap_or(map).range) {
             return None;
         }
 
@@ -75,7 +79,7 @@ fn merge_into_map(text: &str, syntax: &Syntax, map: &Node, values: &Value) -> Op
             // A new map could hide one that the merge key `<<` brings.
             return None;
         } else {
-            additions.push(with_key(text, map, key, value, style)?);
+            additions.push(add_map_key(text, map, key, value, style)?);
         }
     }
 
@@ -86,10 +90,10 @@ fn merge_into_map(text: &str, syntax: &Syntax, map: &Node, values: &Value) -> Op
 /// Merges `value` into the existing value of a key.
 fn merge_into_node(
     text: &str,
-    syntax: &Syntax,
-    node: &Node,
+    syntax: &SyntaxTree,
+    node: &SyntaxNode,
     value: &Value,
-    style: Style,
+    style: FileStyle,
 ) -> Option<Vec<Splice>> {
     // A new map would hide the keys that an alias brings.
     if value.is_object() && text[node.range.clone()].starts_with('*') {
@@ -102,13 +106,18 @@ fn merge_into_node(
     }
 
     let splice = append_to_list(text, node, value, style)
-        .unwrap_or_else(|| replaced(text, node, value, style));
+        .unwrap_or_else(|| replace_value(text, node, value, style));
     Some(vec![splice])
 }
 
 /// Appends to a list instead of replacing it, so that its comments stay. Returns `None` unless
 /// `value` is a list that begins with the strings that are already there.
-fn append_to_list(text: &str, list: &Node, value: &Value, style: Style) -> Option<Splice> {
+fn append_to_list(
+    text: &str,
+    list: &SyntaxNode,
+    value: &Value,
+    style: FileStyle,
+) -> Option<Splice> {
     if !list.is_list || list.children.is_empty() {
         return None;
     }
@@ -120,7 +129,7 @@ fn append_to_list(text: &str, list: &Node, value: &Value, style: Style) -> Optio
             return None;
         }
     }
-    with_entries(text, list, new_items, style)
+    append_list_entries(text, list, new_items, style)
 }
 
 #[cfg(test)]
@@ -160,7 +169,7 @@ mod tests {
             let outer = format!("values: |\n  {}\nnext: 1\n", VALUES.trim_end().replace('\n', "\n  "));
             let outer = embedded(&merged(&outer, 2, 0, values.clone()).expect("it fits")).expect("YAML");
             prop_assert_eq!((outer["values"].as_str().and_then(embedded), &outer["next"]), (Some(expected), &json!(1)));
-            prop_assert_eq!(embedded(&(Edit::yaml(&values) + "\n")), Some(values));
+            prop_assert_eq!(embedded(&(Edit::format_yaml(&values) + "\n")), Some(values));
         }
     }
 

@@ -10,11 +10,11 @@ mod syntax;
 
 use super::pointer;
 use crate::manifest::{Object, Place};
-pub(crate) use objects::addressed;
+pub(crate) use objects::with_field_addresses;
 use serde_json::Value;
 use std::{ops::Range, path::Path};
-use style::{Style, is_json};
-use syntax::{Node, Syntax, indentation, line_start};
+use style::{FileStyle, is_json};
+use syntax::{SyntaxNode, SyntaxTree, indentation, line_start};
 
 /// How many lines [`Edit::Replace`] searches whatever their indentation, since a value may follow
 /// its name on a later line. After these it goes on while lines are indented below the first.
@@ -106,8 +106,8 @@ impl Edit {
     }
 
     /// Formats a map as the YAML of a new file, without the final line end.
-    pub(crate) fn yaml(map: &Value) -> String {
-        Style::of("", &[]).fields(map, 0).trim_start().to_owned()
+    pub(crate) fn format_yaml(map: &Value) -> String {
+        FileStyle::detect("", &[]).fields(map, 0).trim_start().to_owned()
     }
 
     /// Returns the text with all edits made. Returns `None` if an edit does not fit, if two edits
@@ -119,13 +119,13 @@ impl Edit {
         let body = text.trim_start_matches('\u{feff}');
         let byte_order_mark = &text[..text.len() - body.len()];
 
-        let syntax = Syntax::of(body);
+        let syntax = SyntaxTree::parse(body);
         let mut splices = Vec::new();
         for edit in edits {
             splices.extend(edit.splices(body, &syntax)?);
         }
 
-        let edited = spliced(body, splices)?;
+        let edited = apply_splices(body, splices)?;
         if is_json(body) && !is_json(&edited) {
             return None;
         }
@@ -134,8 +134,8 @@ impl Edit {
 
     /// Returns the splices that make this edit, with `\n` for line ends. Returns `None` if the edit
     /// does not fit, or would change text that an alias repeats elsewhere.
-    fn splices(&self, text: &str, syntax: &Syntax) -> Option<Vec<Splice>> {
-        let style = Style::of(text, &syntax.documents);
+    fn splices(&self, text: &str, syntax: &SyntaxTree) -> Option<Vec<Splice>> {
+        let style = FileStyle::detect(text, &syntax.documents);
         let planned = match self {
             Self::Set { place, is_entry, keys, value } => {
                 let node = syntax
@@ -152,10 +152,10 @@ impl Edit {
             Self::Replace { place, after, from, to } => plan_replace(text, place, after, from, to)?,
             Self::Insert { place, lines } => plan_insert(text, place, lines)?,
             Self::Remove { place } => plan_remove(text, place)?,
-            Self::Append { line, .. } => return Some(vec![at_end(text, line)]),
+            Self::Append { line, .. } => return Some(vec![append_lines(text, line)]),
             Self::Document { object, .. } => {
                 let document = format!("---{}", style.fields(object, 0));
-                return Some(vec![at_end(text, &document)]);
+                return Some(vec![append_lines(text, &document)]);
             }
             Self::Merge { place, key, values } => {
                 return merge::splices(text, syntax, place, key, values);
@@ -165,7 +165,7 @@ impl Edit {
             }
         };
 
-        if syntax.is_shared(&planned.affected) {
+        if syntax.is_aliased(&planned.affected) {
             return None;
         }
         Some(vec![planned.splice])
@@ -174,39 +174,49 @@ impl Edit {
 
 fn plan_set(
     text: &str,
-    node: &Node,
+    node: &SyntaxNode,
     keys: &[String],
     value: &Value,
-    style: Style,
+    style: FileStyle,
 ) -> Option<PlannedSplice> {
     let splice = match keys.split_first() {
-        None => replaced(text, node, value, style),
+        None => replace_value(text, node, value, style),
         Some((outer_key, inner_keys)) => {
             let mut nested = value.clone();
             for key in inner_keys.iter().rev() {
                 nested = serde_json::json!({ key: nested });
             }
-            with_key(text, node, outer_key, &nested, style)?
+            add_map_key(text, node, outer_key, &nested, style)?
         }
     };
     Some(PlannedSplice { splice, affected: node.range.clone() })
 }
 
-fn plan_push(text: &str, node: &Node, values: &[Value], style: Style) -> Option<PlannedSplice> {
+fn plan_push(
+    text: &str,
+    node: &SyntaxNode,
+    values: &[Value],
+    style: FileStyle,
+) -> Option<PlannedSplice> {
     let splice = if node.is_list {
-        with_entries(text, node, values, style)?
+        append_list_entries(text, node, values, style)?
     } else {
         append_words(text, node, values)?
     };
     Some(PlannedSplice { splice, affected: node.range.clone() })
 }
 
-fn plan_prepend(text: &str, list: &Node, values: &[Value], style: Style) -> Option<PlannedSplice> {
+fn plan_prepend(
+    text: &str,
+    list: &SyntaxNode,
+    values: &[Value],
+    style: FileStyle,
+) -> Option<PlannedSplice> {
     if !list.is_list || list.is_flow {
         return None;
     }
 
-    let indent = list.dash(text)?;
+    let indent = list.dash_indent(text)?;
     let after_colon = list.key?.after_colon;
     let key_line_end = after_colon + text[after_colon..].find(['\r', '\n'])?;
     let entries: String = values
@@ -262,7 +272,7 @@ fn find_after(text: &str, start: usize, after: &str, wanted: &str) -> Option<Ran
 }
 
 /// Applies the splices, using the text's own line ends. Returns `None` if two splices overlap.
-fn spliced(text: &str, mut splices: Vec<Splice>) -> Option<String> {
+fn apply_splices(text: &str, mut splices: Vec<Splice>) -> Option<String> {
     splices.sort_by_key(|(range, _)| (range.start, range.end));
     splices.dedup();
 
@@ -282,13 +292,13 @@ fn spliced(text: &str, mut splices: Vec<Splice>) -> Option<String> {
 }
 
 /// Returns the splice that appends lines to the text.
-fn at_end(text: &str, lines: &str) -> Splice {
+fn append_lines(text: &str, lines: &str) -> Splice {
     let missing_line_end = if text.ends_with('\n') { "" } else { "\n" };
     (text.len()..text.len(), format!("{missing_line_end}{lines}\n"))
 }
 
 /// Returns the splice that replaces the node with `value`.
-fn replaced(text: &str, node: &Node, value: &Value, style: Style) -> Splice {
+fn replace_value(text: &str, node: &SyntaxNode, value: &Value, style: FileStyle) -> Splice {
     let is_block_collection = !node.is_flow && !node.children.is_empty();
     let end = content_end(text, node);
     let Some(key) = node.key else {
@@ -334,7 +344,13 @@ fn replace_keeping_comment(text: &str, old: Range<usize>, mut replacement: Strin
 
 /// Returns the splice that adds a key to a map. Returns `None` if the node is no map, or already
 /// has the key.
-fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> Option<Splice> {
+fn add_map_key(
+    text: &str,
+    map: &SyntaxNode,
+    key: &str,
+    value: &Value,
+    style: FileStyle,
+) -> Option<Splice> {
     if map.is_list || map.value_of(text, key).is_some() {
         return None;
     }
@@ -343,7 +359,7 @@ fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> O
     let Some(previous) = value_before_new_key(map, value) else {
         let is_blank_value = map.key.is_some() && map.range.is_empty();
         if is_blank_value {
-            return Some(replaced(text, map, &field, style));
+            return Some(replace_value(text, map, &field, style));
         }
         return map.is_flow.then(|| (map.range.clone(), style.inline(&field)));
     };
@@ -363,14 +379,14 @@ fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> O
     Some(insert_below(text, previous, added))
 }
 
-fn is_filled_flow_map(node: &Node) -> bool {
+fn is_filled_flow_map(node: &SyntaxNode) -> bool {
     node.is_flow && !node.is_list && !node.children.is_empty()
 }
 
 /// Returns the value of the map after which a new key goes, or `None` if the map is empty.
 ///
 /// People write short fields beside the scalar values of a map, and lists of objects at its end.
-fn value_before_new_key<'n>(map: &'n Node, new_value: &Value) -> Option<&'n Node> {
+fn value_before_new_key<'n>(map: &'n SyntaxNode, new_value: &Value) -> Option<&'n SyntaxNode> {
     let is_nested_block_map = !map.is_flow && map.indent() > 0;
     let is_list_of_objects = new_value[0].is_object();
     if !is_nested_block_map || is_list_of_objects {
@@ -383,7 +399,12 @@ fn value_before_new_key<'n>(map: &'n Node, new_value: &Value) -> Option<&'n Node
 }
 
 /// Returns the splice that appends entries to a list.
-fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Option<Splice> {
+fn append_list_entries(
+    text: &str,
+    list: &SyntaxNode,
+    values: &[Value],
+    style: FileStyle,
+) -> Option<Splice> {
     let Some(last) = list.children.last() else {
         return Some((list.range.clone(), style.inline(&values.to_vec().into())));
     };
@@ -394,7 +415,7 @@ fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Opti
         return Some((last.range.end..last.range.end, entries));
     }
 
-    let indent = list.dash(text)?;
+    let indent = list.dash_indent(text)?;
     let mut entries = String::new();
     for value in values {
         let entry = if last.is_flow { style.inline(value) } else { style.entry(value, indent + 2) };
@@ -405,7 +426,7 @@ fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Opti
 
 /// Returns the splice that appends words to a command line. They get a line of their own if the
 /// command has several lines.
-fn append_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
+fn append_words(text: &str, node: &SyntaxNode, words: &[Value]) -> Option<Splice> {
     let command = text[node.range.clone()].trim_end();
     let is_collection = !node.children.is_empty() || node.is_flow;
     let is_alias = command.starts_with('*');
@@ -433,14 +454,14 @@ fn append_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
 }
 
 /// Returns the splice that inserts text at the end of the node's last line, after any comment.
-fn insert_below(text: &str, node: &Node, added: String) -> Splice {
+fn insert_below(text: &str, node: &SyntaxNode, added: String) -> Splice {
     let end = content_end(text, node);
     let line_end = end + text[end..].find(['\r', '\n']).unwrap_or(text.len() - end);
     (line_end..line_end, added)
 }
 
 /// Returns the offset at which the node ends, not counting trailing white space.
-fn content_end(text: &str, node: &Node) -> usize {
+fn content_end(text: &str, node: &SyntaxNode) -> usize {
     text[..node.range.end].trim_end().len()
 }
 

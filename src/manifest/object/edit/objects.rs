@@ -1,10 +1,10 @@
 //! Applies edits to objects instead of files, so that a repair can be checked before it is written.
 //!
 //! An edit names its target by a [`Place`], which normally is a file, a line and a column.
-//! [`addressed`] puts the object's index and the field's JSON pointer where the file name was. The
+//! [`with_field_addresses`] puts the object's index and the field's JSON pointer where the file name was. The
 //! edits that are then computed from that set lead back to fields.
 
-use super::{Edit, Splice, at_end, find_after, spliced, syntax::line_start};
+use super::{Edit, Splice, append_lines, apply_splices, find_after, syntax::line_start};
 use crate::manifest::{
     ManifestSet, Object, Place,
     object::{json, pointer},
@@ -21,7 +21,7 @@ struct FieldAddress {
 }
 
 impl FieldAddress {
-    /// Decodes a place of an [`addressed`] set. Returns `None` if the place is no address.
+    /// Decodes a place of an [`with_field_addresses`] set. Returns `None` if the place is no address.
     fn from_place(place: &Place) -> Option<Self> {
         let path = place.file.to_str()?;
         let pointer_start = path.find('/').unwrap_or(path.len());
@@ -33,7 +33,7 @@ impl FieldAddress {
 /// Returns a copy of the set in which each place is the address of its field.
 ///
 /// The field itself is on line 1, so the first line of a string value is line 2.
-pub(crate) fn addressed(set: &ManifestSet) -> ManifestSet {
+pub(crate) fn with_field_addresses(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {
         for at in all_pointers(&object.json) {
@@ -94,8 +94,8 @@ impl Object {
 }
 
 impl ManifestSet {
-    /// Returns the object and the line of text that a place of an [`addressed`] set refers to.
-    pub(crate) fn written_at(&self, place: &Place) -> Option<(&Object, String)> {
+    /// Returns the object and the line of text that a place of an [`with_field_addresses`] set refers to.
+    pub(crate) fn object_and_line_at(&self, place: &Place) -> Option<(&Object, String)> {
         let address = FieldAddress::from_place(place)?;
         let object = self.objects.get(address.object_index)?;
         let text = object.text_at(&address.pointer)?;
@@ -103,7 +103,7 @@ impl ManifestSet {
         Some((object, line.trim().to_owned()))
     }
 
-    /// Returns a copy of an [`addressed`] set with the edits made, or `None` if one does not fit.
+    /// Returns a copy of an [`with_field_addresses`] set with the edits made, or `None` if one does not fit.
     pub(crate) fn edited(&self, edits: &[Edit]) -> Option<Self> {
         let mut editor = ObjectEditor { set: self.clone(), splices: BTreeMap::new() };
         for edit in edits {
@@ -150,7 +150,7 @@ impl ObjectEditor {
             Edit::Append { place, line } => {
                 let address = FieldAddress::from_place(place)?;
                 let text = self.text_at(&address)?;
-                self.add_splice(address, at_end(&text, line));
+                self.add_splice(address, append_lines(&text, line));
             }
             Edit::Document { object, .. } => {
                 self.set.add(object.clone());
@@ -167,7 +167,7 @@ impl ObjectEditor {
         for (address, field_splices) in splices {
             let object = &mut set.objects[address.object_index];
             let text = object.text_at(&address.pointer)?;
-            object.set_text(&address.pointer, spliced(&text, field_splices)?);
+            object.set_text(&address.pointer, apply_splices(&text, field_splices)?);
         }
         Some(set)
     }

@@ -1,6 +1,6 @@
 //! Formats values as YAML or JSON, in the style of the file that they are added to.
 
-use super::syntax::Node;
+use super::syntax::SyntaxNode;
 use crate::manifest::object::scalar;
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ const DEFAULT_INDENT: usize = 2;
 
 /// How a file is formatted.
 #[derive(Clone, Copy)]
-pub(super) struct Style {
+pub(super) struct FileStyle {
     /// How much further than its key a nested map is indented.
     map_indent: usize,
     /// How much further than its key the dashes of a nested list are indented.
@@ -17,14 +17,14 @@ pub(super) struct Style {
     is_json: bool,
 }
 
-impl Style {
+impl FileStyle {
     /// Takes the style from the file's first nested block map and its first nested block list.
-    pub(super) fn of(text: &str, documents: &[Node]) -> Self {
+    pub(super) fn detect(text: &str, documents: &[SyntaxNode]) -> Self {
         let map_indent = first_relative_indent(documents, &|node| {
             if node.is_list { None } else { Some(node.indent()) }
         });
         let list_indent = first_relative_indent(documents, &|node| {
-            if node.is_list { node.dash(text) } else { None }
+            if node.is_list { node.dash_indent(text) } else { None }
         });
 
         Self {
@@ -90,8 +90,8 @@ pub(super) fn is_json(text: &str) -> bool {
 /// Finds the first block map or list below a key for which `indent_of` returns an indentation.
 /// Returns how much further than its key it is indented.
 fn first_relative_indent(
-    nodes: &[Node],
-    indent_of: &dyn Fn(&Node) -> Option<usize>,
+    nodes: &[SyntaxNode],
+    indent_of: &dyn Fn(&SyntaxNode) -> Option<usize>,
 ) -> Option<usize> {
     for node in nodes {
         let is_block_collection = !node.is_flow && !node.children.is_empty();

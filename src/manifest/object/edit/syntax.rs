@@ -2,7 +2,7 @@
 
 use crate::manifest::{
     Place,
-    object::{tree::Mark, yaml::quotes::Blanked},
+    object::{tree::YamlMark, yaml::quotes::BlankedText},
 };
 use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 use std::{collections::BTreeMap, ops::Range};
@@ -12,9 +12,9 @@ const NO_ANCHOR: usize = 0;
 
 /// A YAML value with its position in the text.
 #[derive(Default)]
-pub(super) struct Node {
+pub(super) struct SyntaxNode {
     pub(super) range: Range<usize>,
-    mark: Mark,
+    mark: YamlMark,
     /// The position of its key. `None` unless the node is a value in a block map.
     pub(super) key: Option<KeyPosition>,
     /// Whether it is written in brackets or braces.
@@ -22,7 +22,7 @@ pub(super) struct Node {
     pub(super) is_list: bool,
     pub(super) is_quoted: bool,
     /// The entries of a list, or the keys and values of a map in alternation.
-    pub(super) children: Vec<Node>,
+    pub(super) children: Vec<SyntaxNode>,
 }
 
 /// The position of a key in a block map.
@@ -35,15 +35,15 @@ pub(super) struct KeyPosition {
 
 /// The parsed documents of a file. It is empty for a file that is not YAML.
 #[derive(Default)]
-pub(super) struct Syntax {
-    pub(super) documents: Vec<Node>,
+pub(super) struct SyntaxTree {
+    pub(super) documents: Vec<SyntaxNode>,
     /// The ranges of the values that an alias refers to.
     aliased: Vec<Range<usize>>,
 }
 
-impl Syntax {
+impl SyntaxTree {
     /// Parses the text with its template actions masked, or else as it is.
-    pub(super) fn of(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         Self::parse_leniently(&mask_template_actions(text))
             .or_else(|| Self::parse_leniently(text))
             .unwrap_or_default()
@@ -51,7 +51,7 @@ impl Syntax {
 
     /// Also accepts quoted values that are indented too little, as kubectl does.
     fn parse_leniently(text: &str) -> Option<Self> {
-        Self::parse_strictly(text).or_else(|| Self::parse_strictly(&Blanked::of(text)?.text))
+        Self::parse_strictly(text).or_else(|| Self::parse_strictly(&BlankedText::new(text)?.text))
     }
 
     fn parse_strictly(text: &str) -> Option<Self> {
@@ -67,14 +67,14 @@ impl Syntax {
     }
 
     /// Whether the range lies inside a value that an alias refers to.
-    pub(super) fn is_shared(&self, range: &Range<usize>) -> bool {
+    pub(super) fn is_aliased(&self, range: &Range<usize>) -> bool {
         self.aliased.iter().any(|value| value.start <= range.start && range.end <= value.end)
     }
 
     /// Returns the map that has a key at this place.
-    pub(super) fn map_with_key(&self, place: &Place) -> Option<&Node> {
-        let target = Mark { line: place.line, column: place.column };
-        let mut pending: Vec<&Node> = self.documents.iter().collect();
+    pub(super) fn map_with_key(&self, place: &Place) -> Option<&SyntaxNode> {
+        let target = YamlMark { line: place.line, column: place.column };
+        let mut pending: Vec<&SyntaxNode> = self.documents.iter().collect();
         while let Some(node) = pending.pop() {
             let mut keys = node.children.iter().step_by(2);
             if !node.is_list && keys.any(|key| key.starts_at(target)) {
@@ -87,7 +87,7 @@ impl Syntax {
 
     /// With `is_entry`, returns the list entry or document that starts at a place. Otherwise
     /// returns the value of the key at that place.
-    pub(super) fn find(&self, text: &str, place: &Place, is_entry: bool) -> Option<&Node> {
+    pub(super) fn find(&self, text: &str, place: &Place, is_entry: bool) -> Option<&SyntaxNode> {
         let line = &text[line_start(text, place.line)?..];
 
         // A place in a template is the start of its line, so it may be on the dash of an entry.
@@ -95,14 +95,14 @@ impl Syntax {
             line.trim_start().starts_with("- ") && indentation(line) as u64 + 1 == place.column;
         let column = if is_at_dash { place.column + 2 } else { place.column };
 
-        find_in_entries(&self.documents, Mark { line: place.line, column }, is_entry)
+        find_in_entries(&self.documents, YamlMark { line: place.line, column }, is_entry)
     }
 }
 
-/// Builds a [`Syntax`] from the parser's events.
+/// Builds a [`SyntaxTree`] from the parser's events.
 #[derive(Default)]
 struct SyntaxBuilder {
-    syntax: Syntax,
+    syntax: SyntaxTree,
     /// The maps and lists that have begun and not yet ended, outermost first.
     unfinished: Vec<UnfinishedNode>,
     /// The range of each anchored value, by anchor ID.
@@ -110,7 +110,7 @@ struct SyntaxBuilder {
 }
 
 struct UnfinishedNode {
-    node: Node,
+    node: SyntaxNode,
     anchor: usize,
 }
 
@@ -118,7 +118,8 @@ impl SyntaxBuilder {
     /// Returns `None` if the event cannot be located in the text.
     fn handle_event(&mut self, text: &str, event: &Event<'_>, span: &Span) -> Option<()> {
         let range = span.start.byte_offset()?..span.end.byte_offset()?;
-        let mut node = Node { range, mark: Mark::of(&span.start), ..Node::default() };
+        let mut node =
+            SyntaxNode { range, mark: YamlMark::from_marker(&span.start), ..SyntaxNode::default() };
 
         match event {
             Event::SequenceStart(style, anchor, ..) | Event::MappingStart(style, anchor, ..) => {
@@ -148,7 +149,7 @@ impl SyntaxBuilder {
     }
 
     /// Adds a complete node to its parent, or to the documents if it has none.
-    fn add(&mut self, node: Node, anchor: usize) {
+    fn add(&mut self, node: SyntaxNode, anchor: usize) {
         if anchor != NO_ANCHOR {
             self.anchors.insert(anchor, node.range.clone());
         }
@@ -159,8 +160,12 @@ impl SyntaxBuilder {
     }
 }
 
-/// Searches the entries of a list, or the documents of a file. See [`Syntax::find`].
-fn find_in_entries(entries: &[Node], target: Mark, is_entry: bool) -> Option<&Node> {
+/// Searches the entries of a list, or the documents of a file. See [`SyntaxTree::find`].
+fn find_in_entries(
+    entries: &[SyntaxNode],
+    target: YamlMark,
+    is_entry: bool,
+) -> Option<&SyntaxNode> {
     for entry in entries {
         if is_entry && entry.starts_at(target) {
             return Some(entry);
@@ -172,7 +177,7 @@ fn find_in_entries(entries: &[Node], target: Mark, is_entry: bool) -> Option<&No
     None
 }
 
-impl Node {
+impl SyntaxNode {
     /// Completes a map or list once it has all its children. `end_event` is the offset of the
     /// parser's end event, which in flow style is the closing bracket.
     fn finish_collection(&mut self, text: &str, end_event: usize) -> Option<()> {
@@ -200,12 +205,12 @@ impl Node {
         Some(())
     }
 
-    fn starts_at(&self, mark: Mark) -> bool {
+    fn starts_at(&self, mark: YamlMark) -> bool {
         self.mark.line == mark.line && self.mark.column == mark.column
     }
 
-    /// Searches everything inside this node. See [`Syntax::find`].
-    fn find_below(&self, target: Mark, is_entry: bool) -> Option<&Self> {
+    /// Searches everything inside this node. See [`SyntaxTree::find`].
+    fn find_below(&self, target: YamlMark, is_entry: bool) -> Option<&Self> {
         if self.is_list {
             return find_in_entries(&self.children, target, is_entry);
         }
@@ -244,7 +249,7 @@ impl Node {
     }
 
     /// Returns the indentation of a block list's dashes.
-    pub(super) fn dash(&self, text: &str) -> Option<usize> {
+    pub(super) fn dash_indent(&self, text: &str) -> Option<usize> {
         let before_first_entry = &text[..self.children.first()?.range.start];
         let mut lines_upwards = before_first_entry.rsplit('\n');
         lines_upwards.find(|line| line.trim_start().starts_with('-')).map(indentation)

@@ -8,7 +8,7 @@
 mod tests;
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{ManifestError, Place},
 };
 use std::{
@@ -60,7 +60,7 @@ impl Cost {
 
 /// Why a reference is not followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum GuardError {
     #[error("refers back to itself")]
     Cycle,
     #[error("has references more than {MAX_CHAIN} levels deep")]
@@ -69,7 +69,7 @@ pub(crate) enum Refused {
     TooLarge(Cost),
 }
 
-impl Refused {
+impl GuardError {
     /// Returns the error to show for the reference at this place.
     pub(in crate::manifest) fn at(self, place: Place) -> ManifestError {
         let remedy = if self == Self::Cycle {
@@ -100,15 +100,15 @@ struct SharedReadBudget {
     /// The hashes of all targets visited so far.
     visited: Mutex<HashSet<u64>>,
     /// The first limit that was exceeded.
-    exceeded: OnceLock<Refused>,
+    exceeded: OnceLock<GuardError>,
 }
 
 impl Guard {
-    /// Returns the guard for reading the target of a reference. A path must come from [`real`].
-    pub(in crate::manifest) fn follow(&self, target: impl Hash) -> Result<Self, Refused> {
+    /// Returns the guard for reading the target of a reference. A path must come from [`canonical_path`].
+    pub(in crate::manifest) fn follow(&self, target: impl Hash) -> Result<Self, GuardError> {
         let target_hash = Some(self.budget.hasher.hash_one(&target));
         if self.chain.contains(&target_hash) {
-            return Err(Refused::Cycle);
+            return Err(GuardError::Cycle);
         }
 
         let is_repeat = !self.is_first_visit(target);
@@ -118,13 +118,13 @@ impl Guard {
 
     /// Returns the guard for a part of the current input, such as an archive in an archive. A part
     /// cannot form a cycle.
-    pub(in crate::manifest) fn nest(&self) -> Result<Self, Refused> {
+    pub(in crate::manifest) fn nest(&self) -> Result<Self, GuardError> {
         self.descend(None)
     }
 
-    fn descend(&self, target_hash: Option<u64>) -> Result<Self, Refused> {
+    fn descend(&self, target_hash: Option<u64>) -> Result<Self, GuardError> {
         if self.chain.len() == MAX_CHAIN {
-            self.budget.exceeded.get_or_init(|| Refused::TooDeep);
+            self.budget.exceeded.get_or_init(|| GuardError::TooDeep);
         }
         self.check()?;
 
@@ -141,10 +141,10 @@ impl Guard {
     }
 
     /// Takes an amount from the budget. Fails if this or any other limit is exceeded.
-    pub(in crate::manifest) fn spend(&self, cost: Cost, amount: usize) -> Result<(), Refused> {
+    pub(in crate::manifest) fn spend(&self, cost: Cost, amount: usize) -> Result<(), GuardError> {
         let spent_before = self.budget.spent[cost as usize].fetch_add(amount, Ordering::Relaxed);
         if spent_before.saturating_add(amount) > cost.limit() {
-            self.budget.exceeded.get_or_init(|| Refused::TooLarge(cost));
+            self.budget.exceeded.get_or_init(|| GuardError::TooLarge(cost));
         }
         self.check()
     }
@@ -153,13 +153,13 @@ impl Guard {
     pub(in crate::manifest) fn spend_texts<'t>(
         &self,
         texts: impl Iterator<Item = &'t str>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), GuardError> {
         let overhead = size_of::<(String, Place)>();
         self.spend(Cost::Text, texts.map(|text| text.len() + overhead).sum())
     }
 
     /// Fails if a limit was exceeded.
-    pub(in crate::manifest) fn check(&self) -> Result<(), Refused> {
+    pub(in crate::manifest) fn check(&self) -> Result<(), GuardError> {
         match self.budget.exceeded.get() {
             Some(&refused) => Err(refused),
             None => Ok(()),
@@ -174,8 +174,8 @@ impl Guard {
 
 /// Returns the absolute path of a file or folder, with all links resolved. A path that does not
 /// exist is returned unchanged.
-pub(crate) fn real(path: &Path) -> PathBuf {
-    Root::CURRENT.real(path)
+pub(crate) fn canonical_path(path: &Path) -> PathBuf {
+    BaseFolder::CURRENT.real(path)
 }
 
 /// Calls `read` once for `start` and for each path that `read` returns, depth first.
@@ -184,7 +184,7 @@ pub(crate) fn real(path: &Path) -> PathBuf {
 /// take them all.
 pub(crate) fn traverse(
     start: &Path,
-    root: &Root,
+    root: &BaseFolder,
     mut read: impl FnMut(&Path) -> Result<Vec<PathBuf>, ManifestError>,
 ) -> Result<(), ManifestError> {
     let mut pending = vec![(start.to_owned(), Guard::default())];
@@ -193,7 +193,7 @@ pub(crate) fn traverse(
     while let Some((path, parent_guard)) = pending.pop() {
         let guard = match parent_guard.follow(root.real(&path)) {
             Ok(guard) => guard,
-            Err(Refused::Cycle) => continue,
+            Err(GuardError::Cycle) => continue,
             Err(refused) => return Err(refused.at(Place::of_file(&path))),
         };
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    base::root::Root,
-    manifest::{Index, ManifestSet, Roles, sources, unknowable},
+    base::root::BaseFolder,
+    manifest::{ManifestSet, ObjectIndex, Roles, sources, unanalyzable_servers},
 };
 use proptest::prelude::*;
 use rstest::rstest;
@@ -108,7 +108,7 @@ async fn what_is_reached_again_is_read_once(#[case] files: Files) {
     assert_eq!(
         (
             Roles::of(&set).redis.len(),
-            sources(&top.path().join("0"), &crate::manifest::LoadOptions::of_library()).is_empty()
+            sources(&top.path().join("0"), &crate::manifest::LoadOptions::for_library()).is_empty()
         ),
         (1, false)
     );
@@ -121,7 +121,7 @@ async fn the_name_of_a_chart_in_a_helm_repository_is_no_path() {
     let top =
         repository(files(&[("wiki/release.yaml", &release.to_string()), ("wiki/pod.yaml", POD)]));
     let (_, releases) =
-        ManifestSet::load_with_releases(top.path(), &crate::manifest::LoadOptions::of_library())
+        ManifestSet::load_with_releases(top.path(), &crate::manifest::LoadOptions::for_library())
             .await
             .expect("a set");
     assert_eq!((releases.untested.len(), releases.left_out.len()), (0, 1));
@@ -152,7 +152,7 @@ fn a_start_that_cannot_be_read_is_not_tested(
     set.add(
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "default"}, "data": {"a": file, "*": ""}}),
     );
-    let untested = unknowable(&Index::of(&set), &Roles::of(&set));
+    let untested = unanalyzable_servers(&ObjectIndex::new(&set), &Roles::of(&set));
     assert!(untested.iter().any(|one| one.reason.contains(expected)), "{untested:?}");
 }
 
@@ -163,7 +163,7 @@ proptest! {
     fn a_traversal_reads_all_that_it_can_reach_once(edges in prop::collection::vec(("[a-f]", "[a-f]"), 0..14)) {
         let targets = |path: &Path| edges.iter().filter(|(from, _)| path == Path::new(from)).map(|(_, to)| PathBuf::from(to)).collect::<Vec<_>>();
         let mut read = BTreeSet::new();
-        traverse(Path::new("a"), Root::CURRENT, |path| {
+        traverse(Path::new("a"), BaseFolder::CURRENT, |path| {
             assert!(read.insert(path.to_owned()));
             Ok(targets(path))
         })?;

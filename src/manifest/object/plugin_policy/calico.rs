@@ -4,8 +4,8 @@
 
 use super::{
     calico_selector::evaluate,
-    labels::{Label, Match, NAMESPACE_NAME, Pod},
-    traffic::{Direction, Effect, Traffic, may_hold_name_server},
+    labels::{LabelValue, Match, NAMESPACE_NAME, PolicyPod},
+    traffic::{Direction, PolicyEffect, Traffic, may_hold_name_server},
 };
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
@@ -17,9 +17,9 @@ const CALICO_LABEL_PREFIXES: [&str; 3] = ["projectcalico.org/", "pcns.", "pcsa."
 const SUPPORTED_ENDPOINT_FIELDS: [&str; 3] = ["selector", "namespaceSelector", "ports"];
 
 /// Whether the policy applies to the pod's traffic in this direction.
-pub(super) fn applies(spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
+pub(super) fn applies(spec: &Value, pod: &PolicyPod<'_>, direction: Direction) -> Match {
     let is_for_hosts = spec["preDNAT"] == true || spec["doNotTrack"] == true;
-    let selects_account = evaluate(text(spec, "/serviceAccountSelector"), &|_| Label::Unknown);
+    let selects_account = evaluate(text(spec, "/serviceAccountSelector"), &|_| LabelValue::Unknown);
 
     Match::from(has_direction(spec, direction) && !is_for_hosts)
         .min(selects(spec, pod))
@@ -47,15 +47,15 @@ fn rules(spec: &Value, direction: Direction) -> &[Value] {
 
 /// Returns what the policy does with the traffic. The first rule that certainly covers the traffic
 /// ends the evaluation.
-pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Effect {
-    let mut effect = Effect { isolates: Match::Yes, ..Effect::default() };
+pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> PolicyEffect {
+    let mut effect = PolicyEffect { isolates: Match::Yes, ..PolicyEffect::default() };
     for rule in rules(spec, traffic.direction) {
         let covers = rule_covers(rule, namespace, traffic);
         match text(rule, "/action") {
             "Log" => continue,
             "Allow" => effect.allows = effect.allows.max(covers),
             "Deny" => effect.denies = effect.denies.max(covers),
-            _ => effect = effect.or(Effect::UNKNOWN.limited_to(covers)),
+            _ => effect = effect.or(PolicyEffect::UNKNOWN.limited_to(covers)),
         }
         if covers == Match::Yes {
             return effect;
@@ -65,7 +65,7 @@ pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_
     // At the end of any other tier, Calico drops or passes the traffic, whatever the standard
     // NetworkPolicies allow.
     let is_default_tier = matches!(text(spec, "/tier"), "" | "default");
-    if is_default_tier { effect } else { effect.or(Effect::UNKNOWN) }
+    if is_default_tier { effect } else { effect.or(PolicyEffect::UNKNOWN) }
 }
 
 fn rule_covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
@@ -102,7 +102,11 @@ fn field_covers(
 }
 
 /// Whether a rule's `source` or `destination` matches a pod. `pod` is `None` for the name server.
-fn endpoint_matches(endpoint: &Value, namespace: Option<&str>, pod: Option<&Pod<'_>>) -> Match {
+fn endpoint_matches(
+    endpoint: &Value,
+    namespace: Option<&str>,
+    pod: Option<&PolicyPod<'_>>,
+) -> Match {
     // A `selector` without a `namespaceSelector` means the policy's own namespace.
     let is_namespace_local =
         !text(endpoint, "/selector").is_empty() && text(endpoint, "/namespaceSelector").is_empty();
@@ -130,7 +134,7 @@ fn port_matches(port: &Value, traffic: &Traffic<'_>) -> Match {
 }
 
 /// Whether both the `selector` and the `namespaceSelector` among the fields select the pod.
-fn selects(fields: &Value, pod: &Pod<'_>) -> Match {
+fn selects(fields: &Value, pod: &PolicyPod<'_>) -> Match {
     let by_pod = evaluate(text(fields, "/selector"), &|key| pod_label(pod, key));
     let by_namespace =
         evaluate(text(fields, "/namespaceSelector"), &|key| namespace_label(pod, key));
@@ -138,17 +142,19 @@ fn selects(fields: &Value, pod: &Pod<'_>) -> Match {
 }
 
 /// Looks up a label of the pod, including the labels that Calico adds.
-fn pod_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+fn pod_label<'a>(pod: &PolicyPod<'a>, key: &str) -> LabelValue<'a> {
     match key {
         "projectcalico.org/namespace" => pod.namespace_label(NAMESPACE_NAME),
-        "projectcalico.org/orchestrator" => Label::Is("k8s"),
-        _ if CALICO_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) => Label::Unknown,
+        "projectcalico.org/orchestrator" => LabelValue::Is("k8s"),
+        _ if CALICO_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) => {
+            LabelValue::Unknown
+        }
         _ => pod.label(key),
     }
 }
 
 /// Looks up a label of the pod's namespace, including Calico's label for its name.
-fn namespace_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+fn namespace_label<'a>(pod: &PolicyPod<'a>, key: &str) -> LabelValue<'a> {
     match key {
         "projectcalico.org/name" => pod.namespace_label(NAMESPACE_NAME),
         _ => pod.namespace_label(key),

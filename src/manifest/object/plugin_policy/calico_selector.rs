@@ -1,6 +1,6 @@
 //! Evaluates a Calico selector, such as `app == 'redis' && !has(canary)`.
 
-use super::labels::{Label, Match};
+use super::labels::{LabelValue, Match};
 
 /// The deepest allowed nesting of parentheses and negations.
 const MAX_NESTING: usize = 32;
@@ -10,7 +10,7 @@ const OPERATORS: [&str; 7] = ["==", "!=", "in", "not in", "contains", "starts wi
 /// Evaluates a selector against the labels that `look_up` returns.
 ///
 /// An empty selector selects everything. One that cannot be parsed gives [`Match::Maybe`].
-pub(super) fn evaluate<'a>(selector: &str, look_up: &dyn Fn(&str) -> Label<'a>) -> Match {
+pub(super) fn evaluate<'a>(selector: &str, look_up: &dyn Fn(&str) -> LabelValue<'a>) -> Match {
     if selector.trim().is_empty() {
         return Match::Yes;
     }
@@ -26,7 +26,7 @@ pub(super) fn evaluate<'a>(selector: &str, look_up: &dyn Fn(&str) -> Label<'a>) 
 struct CalicoSelectorParser<'p, 'a> {
     /// The part of the selector that has not been read yet.
     rest: &'p str,
-    look_up: &'p dyn Fn(&str) -> Label<'a>,
+    look_up: &'p dyn Fn(&str) -> LabelValue<'a>,
 }
 
 impl<'p> CalicoSelectorParser<'p, '_> {
@@ -78,7 +78,7 @@ impl<'p> CalicoSelectorParser<'p, '_> {
     }
 
     /// Reads the operator and the operand that follow the name of a label.
-    fn comparison(&mut self, label: Label<'_>) -> Option<Match> {
+    fn comparison(&mut self, label: LabelValue<'_>) -> Option<Match> {
         let operator = OPERATORS.into_iter().find(|operator| self.consume(operator))?;
         if matches!(operator, "in" | "not in") {
             let values = self.string_set()?;
@@ -144,9 +144,9 @@ mod tests {
 
     fn of_redis(selector: &str) -> Match {
         evaluate(selector, &|key| match key {
-            "app" => Label::Is("redis"),
-            "unknown" => Label::Unknown,
-            _ => Label::Absent,
+            "app" => LabelValue::Is("redis"),
+            "unknown" => LabelValue::Unknown,
+            _ => LabelValue::Absent,
         })
     }
 

@@ -3,8 +3,8 @@
 //! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{
-    labels::{Label, Match, NAMESPACE_NAME, Pod, selected},
-    traffic::{Direction, Effect, Traffic, may_hold_name_server},
+    labels::{LabelValue, Match, NAMESPACE_NAME, PolicyPod, selector_matches},
+    traffic::{Direction, PolicyEffect, Traffic, may_hold_name_server},
 };
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
@@ -20,24 +20,24 @@ const NODE_ENTITIES: [&str; 3] = ["host", "remote-node", "kube-apiserver"];
 const NON_POD_ENTITIES: [&str; 5] = ["world", "world-ipv4", "world-ipv6", "health", "ingress"];
 
 /// Whether the policy applies to the pod's traffic in this direction.
-pub(super) fn applies(spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
+pub(super) fn applies(spec: &Value, pod: &PolicyPod<'_>, direction: Direction) -> Match {
     let has_rules = !spec[direction.field()].is_null() || !deny_rules(spec, direction).is_empty();
     let has_direction = has_rules || spec["enableDefaultDeny"][direction.field()] == true;
     let is_for_pods = spec["nodeSelector"].is_null();
 
-    let selects_pod = selected(&spec["endpointSelector"], |key| pod_label(pod, key));
+    let selects_pod = selector_matches(&spec["endpointSelector"], |key| pod_label(pod, key));
     Match::from(has_direction && is_for_pods).min(selects_pod)
 }
 
 /// Returns what the policy does with the traffic.
-pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Effect {
+pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> PolicyEffect {
     let field = traffic.direction.field();
     let allow_rules = list(&spec[field], "");
     if allow_rules.iter().any(narrows_other_policies) {
-        return Effect::UNKNOWN;
+        return PolicyEffect::UNKNOWN;
     }
 
-    Effect {
+    PolicyEffect {
         isolates: Match::from(spec["enableDefaultDeny"][field] != false),
         allows: any_rule_covers(allow_rules, namespace, traffic),
         denies: any_rule_covers(deny_rules(spec, traffic.direction), namespace, traffic),
@@ -54,13 +54,13 @@ fn deny_rules(spec: &Value, direction: Direction) -> &[Value] {
 }
 
 /// Looks up a label of the pod, including the labels that Cilium adds.
-fn pod_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+fn pod_label<'a>(pod: &PolicyPod<'a>, key: &str) -> LabelValue<'a> {
     // Cilium writes the source of a label before a colon, as in `k8s:app`.
     let key = key.split_once(':').map_or(key, |(_, key)| key);
     match key.strip_prefix(NAMESPACE_LABELS_PREFIX) {
         Some(key) => pod.namespace_label(key),
         None if key == NAMESPACE_LABEL => pod.namespace_label(NAMESPACE_NAME),
-        None if key.starts_with("io.cilium.") => Label::Unknown,
+        None if key.starts_with("io.cilium.") => LabelValue::Unknown,
         None => pod.label(key),
     }
 }
@@ -100,7 +100,7 @@ fn field_covers_pod(
     field: &str,
     entries: &[Value],
     namespace: Option<&str>,
-    peer: &Pod<'_>,
+    peer: &PolicyPod<'_>,
 ) -> Match {
     if peer.spec["hostNetwork"] == true {
         return Match::Maybe;
@@ -133,10 +133,10 @@ fn field_covers_name_server(field: &str, entries: &[Value], namespace: Option<&s
 
 /// Whether an endpoint selector matches the peer. A selector that does not mention namespaces is
 /// limited to the policy's own namespace.
-fn selects_peer(selector: &Value, namespace: Option<&str>, peer: &Pod<'_>) -> Match {
+fn selects_peer(selector: &Value, namespace: Option<&str>, peer: &PolicyPod<'_>) -> Match {
     let is_in_scope = mentions_namespaces(selector)
         || namespace.is_none_or(|namespace| namespace == peer.namespace);
-    Match::from(is_in_scope).min(selected(selector, |key| pod_label(peer, key)))
+    Match::from(is_in_scope).min(selector_matches(selector, |key| pod_label(peer, key)))
 }
 
 fn mentions_namespaces(selector: &Value) -> bool {

@@ -56,7 +56,7 @@ impl Not for Match {
 
 /// The value of a label, as far as the manifests show it.
 #[derive(Clone, Copy)]
-pub(super) enum Label<'a> {
+pub(super) enum LabelValue<'a> {
     Is(&'a str),
     /// The value is likely but not certain. This is used for the namespace `default`, because
     /// manifests without a namespace may be applied to any other.
@@ -66,7 +66,7 @@ pub(super) enum Label<'a> {
     Unknown,
 }
 
-impl Label<'_> {
+impl LabelValue<'_> {
     /// Whether the label exists and its value passes the test.
     pub(super) fn satisfies(self, test: impl Fn(&str) -> bool) -> Match {
         match self {
@@ -83,7 +83,7 @@ impl Label<'_> {
 }
 
 /// The properties of a pod that network policies select by.
-pub(crate) struct Pod<'a> {
+pub(crate) struct PolicyPod<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) labels: &'a Map<String, Value>,
     /// `None` if no manifest declares the Namespace.
@@ -92,31 +92,34 @@ pub(crate) struct Pod<'a> {
     pub(crate) spec: &'a Value,
 }
 
-impl<'a> Pod<'a> {
-    pub(super) fn label(&self, key: &str) -> Label<'a> {
+impl<'a> PolicyPod<'a> {
+    pub(super) fn label(&self, key: &str) -> LabelValue<'a> {
         match self.labels.get(key).and_then(Value::as_str) {
-            Some(value) => Label::Is(value),
-            None if is_added_later(key) => Label::Unknown,
-            None => Label::Absent,
+            Some(value) => LabelValue::Is(value),
+            None if is_added_later(key) => LabelValue::Unknown,
+            None => LabelValue::Absent,
         }
     }
 
-    pub(super) fn namespace_label(&self, key: &str) -> Label<'a> {
+    pub(super) fn namespace_label(&self, key: &str) -> LabelValue<'a> {
         if key == NAMESPACE_NAME {
             if self.namespace == "default" && self.namespace_labels.is_none() {
-                return Label::Presumably(self.namespace);
+                return LabelValue::Presumably(self.namespace);
             }
-            return Label::Is(self.namespace);
+            return LabelValue::Is(self.namespace);
         }
 
-        let Some(labels) = self.namespace_labels else { return Label::Unknown };
-        labels.get(key).and_then(Value::as_str).map_or(Label::Absent, Label::Is)
+        let Some(labels) = self.namespace_labels else { return LabelValue::Unknown };
+        labels.get(key).and_then(Value::as_str).map_or(LabelValue::Absent, LabelValue::Is)
     }
 }
 
 /// Evaluates `matchLabels` and `matchExpressions` against the labels that `look_up` returns. A
 /// selector that is left out selects everything.
-pub(super) fn selected<'a>(selector: &Value, look_up: impl Fn(&str) -> Label<'a>) -> Match {
+pub(super) fn selector_matches<'a>(
+    selector: &Value,
+    look_up: impl Fn(&str) -> LabelValue<'a>,
+) -> Match {
     let mut result = Match::Yes;
     for (key, wanted) in map(selector, "/matchLabels") {
         let has_value = look_up(key).satisfies(|value| wanted.as_str() == Some(value));
@@ -129,7 +132,7 @@ pub(super) fn selected<'a>(selector: &Value, look_up: impl Fn(&str) -> Label<'a>
     result
 }
 
-fn expression_matches(expression: &Value, label: Label<'_>) -> Match {
+fn expression_matches(expression: &Value, label: LabelValue<'_>) -> Match {
     let values = list(expression, "/values");
     let is_listed = label.satisfies(|value| values.contains(&Value::from(value)));
     match text(expression, "/operator") {

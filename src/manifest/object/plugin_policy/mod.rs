@@ -11,9 +11,9 @@ pub(super) mod traffic;
 
 use super::json::list;
 use crate::manifest::Object;
-use labels::{Match, Pod, selected};
+use labels::{Match, PolicyPod, selector_matches};
 use serde_json::Value;
-use traffic::{Direction, Effect, Traffic};
+use traffic::{Direction, PolicyEffect, Traffic};
 
 enum PolicyPlugin {
     Cilium,
@@ -33,13 +33,13 @@ impl PolicyPlugin {
 }
 
 /// Whether the policy may apply to the pod's traffic in this direction.
-pub(super) fn may_select(policy: &Object, pod: &Pod<'_>, direction: Direction) -> bool {
+pub(super) fn may_select(policy: &Object, pod: &PolicyPod<'_>, direction: Direction) -> bool {
     specs(policy).any(|spec| spec_applies(policy, spec, pod, direction) != Match::No)
 }
 
 /// Returns the combined effect of the policies on the traffic.
-pub(super) fn effect(policies: &[&Object], traffic: &Traffic<'_>) -> Effect {
-    let mut combined = Effect::default();
+pub(super) fn effect(policies: &[&Object], traffic: &Traffic<'_>) -> PolicyEffect {
+    let mut combined = PolicyEffect::default();
     for policy in policies {
         for spec in specs(policy) {
             let applies = spec_applies(policy, spec, traffic.own, traffic.direction);
@@ -50,7 +50,7 @@ pub(super) fn effect(policies: &[&Object], traffic: &Traffic<'_>) -> Effect {
             let effect = match PolicyPlugin::for_policy(policy) {
                 PolicyPlugin::Cilium => cilium::effect(spec, own_namespace(policy), traffic),
                 PolicyPlugin::Calico => calico::effect(spec, own_namespace(policy), traffic),
-                PolicyPlugin::Other => Effect::UNKNOWN,
+                PolicyPlugin::Other => PolicyEffect::UNKNOWN,
             };
             combined = combined.or(effect.limited_to(applies));
         }
@@ -70,7 +70,7 @@ fn own_namespace(policy: &Object) -> Option<&str> {
     if is_cluster_wide { None } else { Some(policy.namespace()) }
 }
 
-fn spec_applies(policy: &Object, spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
+fn spec_applies(policy: &Object, spec: &Value, pod: &PolicyPod<'_>, direction: Direction) -> Match {
     if own_namespace(policy).is_some_and(|namespace| namespace != pod.namespace) {
         return Match::No;
     }
@@ -85,15 +85,15 @@ fn spec_applies(policy: &Object, spec: &Value, pod: &Pod<'_>, direction: Directi
 }
 
 /// Whether the `podSelector` and the selectors in `subject` all select the pod.
-fn is_subject(spec: &Value, pod: &Pod<'_>) -> Match {
+fn is_subject(spec: &Value, pod: &PolicyPod<'_>) -> Match {
     let subject = &spec["subject"];
 
     let mut result = Match::Yes;
     for selector in [&spec["podSelector"], &subject["pods"]["podSelector"]] {
-        result = result.min(selected(selector, |key| pod.label(key)));
+        result = result.min(selector_matches(selector, |key| pod.label(key)));
     }
     for selector in [&subject["namespaces"], &subject["pods"]["namespaceSelector"]] {
-        result = result.min(selected(selector, |key| pod.namespace_label(key)));
+        result = result.min(selector_matches(selector, |key| pod.namespace_label(key)));
     }
     result
 }

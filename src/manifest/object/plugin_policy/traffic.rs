@@ -1,6 +1,6 @@
 //! Describes a connection from the view of one of its two pods, and the effect of policies on it.
 
-use super::labels::{Match, Pod};
+use super::labels::{Match, PolicyPod};
 use serde_json::Value;
 
 /// The direction of a new connection, as the isolated pod sees it.
@@ -32,9 +32,9 @@ pub(super) fn may_hold_name_server(namespace: Option<&str>) -> bool {
 pub(in crate::manifest::object) struct Traffic<'t> {
     pub(in crate::manifest::object) direction: Direction,
     /// The pod whose policies are evaluated.
-    pub(in crate::manifest::object) own: &'t Pod<'t>,
+    pub(in crate::manifest::object) own: &'t PolicyPod<'t>,
     /// The other pod. `None` for the name server, whose labels depend on the cluster.
-    pub(in crate::manifest::object) peer: Option<&'t Pod<'t>>,
+    pub(in crate::manifest::object) peer: Option<&'t PolicyPod<'t>>,
     pub(in crate::manifest::object) protocol: &'static str,
     pub(in crate::manifest::object) port: u16,
 }
@@ -67,14 +67,14 @@ fn port_number(port: &Value) -> Option<u64> {
 
 /// The effect of one or more policies on a connection.
 #[derive(Clone, Copy, Default)]
-pub(in crate::manifest::object) struct Effect {
+pub(in crate::manifest::object) struct PolicyEffect {
     /// Whether traffic that no rule allows is dropped.
     pub(in crate::manifest::object) isolates: Match,
     pub(in crate::manifest::object) allows: Match,
     pub(in crate::manifest::object) denies: Match,
 }
 
-impl Effect {
+impl PolicyEffect {
     pub(super) const UNKNOWN: Self =
         Self { isolates: Match::Maybe, allows: Match::Maybe, denies: Match::Maybe };
 

@@ -1,17 +1,21 @@
 //! Validates one container: its name, image, ports, environment, resources, probes and mounts.
 
-use super::words::{self, Report};
+use super::words::{self, RefusalCollector};
 use crate::manifest::{Container, Quantity, object::pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// `volumes` has the names that the container may mount.
-pub(super) fn check(report: &mut Report<'_>, container: &Container<'_>, volumes: &BTreeSet<&str>) {
+pub(super) fn check(
+    report: &mut RefusalCollector<'_>,
+    container: &Container<'_>,
+    volumes: &BTreeSet<&str>,
+) {
     let at = container.pointer.as_str();
-    report.name(&format!("{at}/name"), words::is_label, words::LABEL);
+    report.name(&format!("{at}/name"), words::is_dns_label, words::DNS_LABEL_MESSAGE);
     check_image(report, at);
     for field in ["runAsUser", "runAsGroup"] {
-        user_id(report, &format!("{at}/securityContext/{field}"));
+        check_user_id(report, &format!("{at}/securityContext/{field}"));
     }
 
     check_ports(report, container);
@@ -21,7 +25,7 @@ pub(super) fn check(report: &mut Report<'_>, container: &Container<'_>, volumes:
     check_mounts(report, container, volumes);
 }
 
-fn check_image(report: &mut Report<'_>, container_at: &str) {
+fn check_image(report: &mut RefusalCollector<'_>, container_at: &str) {
     let image_at = format!("{container_at}/image");
     let image = report.needed(&image_at, "");
     let has_outer_space = image.is_some_and(|image| image.trim() != image);
@@ -35,13 +39,13 @@ fn check_image(report: &mut Report<'_>, container_at: &str) {
 }
 
 /// Checks that a user or group ID is in the allowed range.
-pub(super) fn user_id(report: &mut Report<'_>, at: &str) {
+pub(super) fn check_user_id(report: &mut RefusalCollector<'_>, at: &str) {
     if report.integer(at).is_some_and(|id| !(0..=i64::from(i32::MAX)).contains(&id)) {
         report.invalid(at, "must be between 0 and 2147483647, inclusive");
     }
 }
 
-fn check_ports(report: &mut Report<'_>, container: &Container<'_>) {
+fn check_ports(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
     let mut names = BTreeSet::new();
     for (at, port) in container.items("ports") {
         let number_at = format!("{at}/containerPort");
@@ -63,7 +67,7 @@ fn check_ports(report: &mut Report<'_>, container: &Container<'_>) {
     }
 }
 
-fn check_environment(report: &mut Report<'_>, container: &Container<'_>) {
+fn check_environment(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
     for (at, variable) in container.items("env") {
         let name_at = format!("{at}/name");
         let name = report.needed(&name_at, "");
@@ -80,7 +84,7 @@ fn check_environment(report: &mut Report<'_>, container: &Container<'_>) {
 }
 
 /// `at` is the pointer to the variable's `valueFrom`.
-fn check_value_from(report: &mut Report<'_>, at: &str, variable: &Value) {
+fn check_value_from(report: &mut RefusalCollector<'_>, at: &str, variable: &Value) {
     let Some(sources) = variable.get("valueFrom").and_then(Value::as_object) else { return };
 
     let value = variable.get("value").and_then(Value::as_str).unwrap_or_default();
@@ -105,7 +109,7 @@ fn check_value_from(report: &mut Report<'_>, at: &str, variable: &Value) {
     }
 }
 
-fn check_resources(report: &mut Report<'_>, container_at: &str) {
+fn check_resources(report: &mut RefusalCollector<'_>, container_at: &str) {
     let requests_at = format!("{container_at}/resources/requests");
     let limits_at = format!("{container_at}/resources/limits");
 
@@ -128,7 +132,7 @@ fn check_resources(report: &mut Report<'_>, container_at: &str) {
 }
 
 /// Returns the quantity at a pointer, and refuses it if it is negative.
-fn checked_quantity(report: &mut Report<'_>, at: &str) -> Option<Quantity> {
+fn checked_quantity(report: &mut RefusalCollector<'_>, at: &str) -> Option<Quantity> {
     let quantity = Quantity::of(report.at(at)?).ok()?;
     if quantity.is_negative() {
         report.invalid(at, "must be greater than or equal to 0");
@@ -136,7 +140,7 @@ fn checked_quantity(report: &mut Report<'_>, at: &str) -> Option<Quantity> {
     Some(quantity)
 }
 
-fn check_probes(report: &mut Report<'_>, container: &Container<'_>) {
+fn check_probes(report: &mut RefusalCollector<'_>, container: &Container<'_>) {
     for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let at = format!("{}/{probe}", container.pointer);
         if !report.at(&at).is_some_and(Value::is_object) {
@@ -155,7 +159,7 @@ fn check_probes(report: &mut Report<'_>, container: &Container<'_>) {
 }
 
 /// Checks that the probe has exactly one handler, and that the handler is complete.
-fn check_probe_handler(report: &mut Report<'_>, at: &str) {
+fn check_probe_handler(report: &mut RefusalCollector<'_>, at: &str) {
     let handlers: Vec<&str> = ["exec", "httpGet", "tcpSocket", "grpc"]
         .into_iter()
         .filter(|handler| report.is_set(&format!("{at}/{handler}")))
@@ -184,7 +188,7 @@ fn check_probe_handler(report: &mut Report<'_>, at: &str) {
     }
 }
 
-fn check_probe_timing(report: &mut Report<'_>, at: &str, restarts_container: bool) {
+fn check_probe_timing(report: &mut RefusalCollector<'_>, at: &str, restarts_container: bool) {
     for field in [
         "initialDelaySeconds",
         "timeoutSeconds",
@@ -201,7 +205,11 @@ fn check_probe_timing(report: &mut Report<'_>, at: &str, restarts_container: boo
     }
 }
 
-fn check_mounts(report: &mut Report<'_>, container: &Container<'_>, volumes: &BTreeSet<&str>) {
+fn check_mounts(
+    report: &mut RefusalCollector<'_>,
+    container: &Container<'_>,
+    volumes: &BTreeSet<&str>,
+) {
     let mut paths = BTreeSet::new();
     for (at, _) in container.items("volumeMounts") {
         let name_at = format!("{at}/name");

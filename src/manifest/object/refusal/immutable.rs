@@ -84,7 +84,7 @@ impl Object {
 
     /// Whether this claim names no StorageClass, and `new` differs only by naming one. A cluster
     /// accepts that change if it had given the claim that class.
-    pub(crate) fn only_gets_a_class(&self, new: &Self) -> bool {
+    pub(crate) fn only_adds_storage_class(&self, new: &Self) -> bool {
         let mut old_spec = self.json["spec"].clone();
         let mut new_spec = new.json["spec"].clone();
         let old_class = pointer::remove(&mut old_spec, "/storageClassName").unwrap_or_default();
@@ -161,6 +161,6 @@ mod tests {
             );
             ManifestSet::parse(&text, "claim.yaml").unwrap().objects.remove(0)
         });
-        assert_eq!(before.only_gets_a_class(&after), may);
+        assert_eq!(before.only_adds_storage_class(&after), may);
     }
 }

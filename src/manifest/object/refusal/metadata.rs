@@ -1,19 +1,19 @@
 //! Validates names and labels, and the keys of ConfigMaps and Secrets.
 
-use super::words::{self, Report};
+use super::words::{self, RefusalCollector};
 use crate::manifest::object::pointer;
 use serde_json::Value;
 
-pub(super) fn check(report: &mut Report<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>) {
     check_name(report);
-    labels(report, "/metadata/labels");
+    check_labels(report, "/metadata/labels");
     if matches!(report.object.kind(), "ConfigMap" | "Secret") {
         check_data_keys(report);
         check_tls_keys(report);
     }
 }
 
-fn check_name(report: &mut Report<'_>) {
+fn check_name(report: &mut RefusalCollector<'_>) {
     let at = "/metadata/name";
     let kind = report.object.kind();
     let name = report.text(at);
@@ -29,15 +29,15 @@ fn check_name(report: &mut Report<'_>) {
     }
 
     let (is_valid, message): (fn(&str) -> bool, &str) = match kind {
-        "Service" => (words::is_old_label, words::OLD_LABEL),
-        "Namespace" => (words::is_label, words::LABEL),
-        _ => (words::is_subdomain, words::SUBDOMAIN),
+        "Service" => (words::is_dns_1035_label, words::DNS_1035_LABEL_MESSAGE),
+        "Namespace" => (words::is_dns_label, words::DNS_LABEL_MESSAGE),
+        _ => (words::is_subdomain, words::SUBDOMAIN_MESSAGE),
     };
     report.name(at, is_valid, message);
 }
 
 /// Checks the keys and values of the map of labels at a pointer.
-pub(super) fn labels(report: &mut Report<'_>, at: &str) {
+pub(super) fn check_labels(report: &mut RefusalCollector<'_>, at: &str) {
     let Some(labels) = report.at(at).and_then(Value::as_object) else { return };
     for (key, value) in labels {
         let label_at = pointer::join(at, key);
@@ -75,7 +75,7 @@ fn is_label_key(key: &str) -> bool {
     }
 }
 
-fn check_data_keys(report: &mut Report<'_>) {
+fn check_data_keys(report: &mut RefusalCollector<'_>) {
     for field in ["data", "binaryData", "stringData"] {
         let at = format!("/{field}");
         let Some(entries) = report.at(&at).and_then(Value::as_object) else { continue };
@@ -92,7 +92,7 @@ fn check_data_keys(report: &mut Report<'_>) {
 }
 
 /// Checks that a TLS Secret has both a certificate and a key.
-fn check_tls_keys(report: &mut Report<'_>) {
+fn check_tls_keys(report: &mut RefusalCollector<'_>) {
     if report.text("/type") != Some("kubernetes.io/tls") {
         return;
     }

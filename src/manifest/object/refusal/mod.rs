@@ -21,7 +21,7 @@ mod workload;
 use super::{pointer, schema};
 use crate::manifest::{Object, Place};
 use serde::Serialize;
-use words::Report;
+use words::RefusalCollector;
 
 /// One reason for which an API server would refuse an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -40,12 +40,12 @@ impl Refusal {
     #[must_use]
     #[track_caller]
     pub fn of(object: &Object, at: &str, words: &str) -> Self {
-        Self::named(object, at, &pointer::dotted(&object.json, at), words)
+        Self::with_field_name(object, at, &pointer::dotted(&object.json, at), words)
     }
 
     /// Like [`Self::of`], for a field that the server's message calls `field` instead of its path.
     #[track_caller]
-    fn named(object: &Object, at: &str, field: &str, message: &str) -> Self {
+    fn with_field_name(object: &Object, at: &str, field: &str, message: &str) -> Self {
         let kind = object.kind();
         let group = object.group();
         let name = object.name();
@@ -98,14 +98,14 @@ impl Object {
             SchemaOutcome::Decoded(refusals) => refusals,
         };
 
-        let mut report = Report::new(self);
+        let mut report = RefusalCollector::new(self);
         metadata::check(&mut report);
         workload::check(&mut report);
         service::check(&mut report);
         storage::check(&mut report);
         policy::check(&mut report);
 
-        refusals.append(&mut report.found);
+        refusals.append(&mut report.refusals);
         refusals
     }
 
@@ -123,13 +123,13 @@ impl Object {
             return SchemaOutcome::Undecodable(Refusal::verbatim(self, "/apiVersion", reason));
         };
 
-        if let Some(misfit) = decoded.misfit {
-            let reason = schema::unhandled(api_version, kind, &misfit);
-            return SchemaOutcome::Undecodable(Refusal::verbatim(self, &misfit.at, reason));
+        if let Some(misfit) = decoded.type_mismatch {
+            let reason = schema::type_mismatch_message(api_version, kind, &misfit);
+            return SchemaOutcome::Undecodable(Refusal::verbatim(self, &misfit.pointer, reason));
         }
 
         let mut refusals = Vec::new();
-        for at in &decoded.unknown {
+        for at in &decoded.unknown_fields {
             let field = pointer::dotted(&self.json, at);
             let reason = format!(".{field}: field not declared in schema");
             refusals.push(Refusal::verbatim(self, at, reason));

@@ -2,7 +2,7 @@
 
 use super::{
     container,
-    words::{self, Report},
+    words::{self, RefusalCollector},
 };
 use crate::manifest::Workload;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const REQUIRED_VOLUME_FIELDS: [(&str, &str); 3] =
     [("persistentVolumeClaim", "claimName"), ("hostPath", "path"), ("secret", "secretName")];
 
-pub(super) fn check(report: &mut Report<'_>, workload: &Workload<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>, workload: &Workload<'_>) {
     let spec = workload.pod_spec();
 
     // A container may mount a claim template like a volume.
@@ -27,14 +27,18 @@ pub(super) fn check(report: &mut Report<'_>, workload: &Workload<'_>) {
     let dns_policies = ["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
     report.one_of(&format!("{spec}/dnsPolicy"), &dns_policies);
     for field in ["runAsUser", "runAsGroup", "fsGroup"] {
-        container::user_id(report, &format!("{spec}/securityContext/{field}"));
+        container::check_user_id(report, &format!("{spec}/securityContext/{field}"));
     }
     for field in ["podAffinity", "podAntiAffinity"] {
         check_affinity(report, &format!("{spec}/affinity/{field}"));
     }
 }
 
-fn check_containers(report: &mut Report<'_>, workload: &Workload<'_>, volumes: &BTreeSet<&str>) {
+fn check_containers(
+    report: &mut RefusalCollector<'_>,
+    workload: &Workload<'_>,
+    volumes: &BTreeSet<&str>,
+) {
     let containers_at = format!("{}/containers", workload.pod_spec());
     if report.has_no_items(&containers_at) {
         report.required(&containers_at, "");
@@ -52,11 +56,11 @@ fn check_containers(report: &mut Report<'_>, workload: &Workload<'_>, volumes: &
 }
 
 /// Checks the list of volumes at a pointer, and returns their names.
-fn check_volumes<'o>(report: &mut Report<'o>, volumes_at: &str) -> BTreeSet<&'o str> {
+fn check_volumes<'o>(report: &mut RefusalCollector<'o>, volumes_at: &str) -> BTreeSet<&'o str> {
     let mut names = BTreeSet::new();
     for (at, volume) in report.object.items_at(volumes_at) {
         let name_at = format!("{at}/name");
-        report.name(&name_at, words::is_label, words::LABEL);
+        report.name(&name_at, words::is_dns_label, words::DNS_LABEL_MESSAGE);
 
         let name = report.text(&name_at).unwrap_or_default();
         let is_repeated = !names.insert(name);
@@ -69,7 +73,7 @@ fn check_volumes<'o>(report: &mut Report<'o>, volumes_at: &str) -> BTreeSet<&'o 
     names
 }
 
-fn check_volume_source(report: &mut Report<'_>, at: &str, volume: &Value) {
+fn check_volume_source(report: &mut RefusalCollector<'_>, at: &str, volume: &Value) {
     // A volume without a source is valid: it becomes an emptyDir.
     let mut sources = report.set_fields(at);
     sources.retain(|field| *field != "name");
@@ -91,7 +95,7 @@ fn check_volume_source(report: &mut Report<'_>, at: &str, volume: &Value) {
     }
 }
 
-fn check_affinity(report: &mut Report<'_>, affinity_at: &str) {
+fn check_affinity(report: &mut RefusalCollector<'_>, affinity_at: &str) {
     let required_at = format!("{affinity_at}/requiredDuringSchedulingIgnoredDuringExecution");
     for (at, _) in report.object.items_at(&required_at) {
         report.needed(&format!("{at}/topologyKey"), "can not be empty");

@@ -1,12 +1,12 @@
 //! Validates PodDisruptionBudgets and NetworkPolicies.
 
-use super::words::Report;
+use super::words::RefusalCollector;
 use serde_json::Value;
 use std::net::IpAddr;
 
 const MALFORMED_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
-pub(super) fn check(report: &mut Report<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>) {
     match report.object.kind() {
         "PodDisruptionBudget" => check_disruption_budget(report),
         "NetworkPolicy" => check_network_policy(report),
@@ -14,7 +14,7 @@ pub(super) fn check(report: &mut Report<'_>) {
     }
 }
 
-fn check_disruption_budget(report: &mut Report<'_>) {
+fn check_disruption_budget(report: &mut RefusalCollector<'_>) {
     let min_available = "/spec/minAvailable";
     let max_unavailable = "/spec/maxUnavailable";
     if report.is_set(min_available) && report.is_set(max_unavailable) {
@@ -31,7 +31,7 @@ fn check_disruption_budget(report: &mut Report<'_>) {
 }
 
 /// Checks that the field, if it is a string, is a percentage of at most 100.
-fn check_percentage(report: &mut Report<'_>, at: &str) {
+fn check_percentage(report: &mut RefusalCollector<'_>, at: &str) {
     let Some(text) = report.text(at) else { return };
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
     match percent {
@@ -45,7 +45,7 @@ fn check_percentage(report: &mut Report<'_>, at: &str) {
     }
 }
 
-fn check_network_policy(report: &mut Report<'_>) {
+fn check_network_policy(report: &mut RefusalCollector<'_>) {
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         for (rule_at, _) in report.object.items_at(&format!("/spec/{direction}")) {
             for (peer_at, _) in report.object.items_at(&format!("{rule_at}/{peers}")) {
@@ -64,7 +64,7 @@ fn check_network_policy(report: &mut Report<'_>) {
     }
 }
 
-fn check_peer(report: &mut Report<'_>, at: &str) {
+fn check_peer(report: &mut RefusalCollector<'_>, at: &str) {
     let fields = report.set_fields(at);
     let has_ip_block = fields.contains(&"ipBlock");
     if fields.is_empty() {
@@ -76,7 +76,7 @@ fn check_peer(report: &mut Report<'_>, at: &str) {
     }
 }
 
-fn check_end_port(report: &mut Report<'_>, port_at: &str, port: &Value) {
+fn check_end_port(report: &mut RefusalCollector<'_>, port_at: &str, port: &Value) {
     let Some(last) = port.get("endPort").and_then(Value::as_i64) else { return };
     let problem = match port.get("port") {
         None | Some(Value::Null) => Some("may not be specified when `port` is not specified"),
@@ -94,7 +94,7 @@ fn check_end_port(report: &mut Report<'_>, port_at: &str, port: &Value) {
     }
 }
 
-fn check_ip_block(report: &mut Report<'_>, at: &str) {
+fn check_ip_block(report: &mut RefusalCollector<'_>, at: &str) {
     let cidr_at = format!("{at}/cidr");
     let Some(text) = report.needed(&cidr_at, "") else { return };
     let Some(block) = CidrBlock::parse(text) else {

@@ -1,12 +1,12 @@
 //! Validates a Service: its type, its address and its ports.
 
-use super::words::{self, Report};
+use super::words::{self, RefusalCollector};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 const NODE_PORTS: RangeInclusive<i64> = 30_000..=32_767;
 
-pub(super) fn check(report: &mut Report<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>) {
     if report.object.kind() != "Service" {
         return;
     }
@@ -21,13 +21,13 @@ pub(super) fn check(report: &mut Report<'_>) {
 }
 
 /// Checks the fields that this type of Service requires or rules out.
-fn check_fields_for_type(report: &mut Report<'_>, service_type: &str) {
+fn check_fields_for_type(report: &mut RefusalCollector<'_>, service_type: &str) {
     let is_headless = report.text("/spec/clusterIP") == Some("None");
     let lacks_external_name = report.text("/spec/externalName").is_none_or(str::is_empty);
 
     match service_type {
         "ExternalName" if lacks_external_name => {
-            let message = format!("Invalid value: \"\": {}", words::SUBDOMAIN);
+            let message = format!("Invalid value: \"\": {}", words::SUBDOMAIN_MESSAGE);
             report.refuse("/spec/externalName", message);
         }
         "ExternalName" => {}
@@ -44,7 +44,7 @@ fn check_fields_for_type(report: &mut Report<'_>, service_type: &str) {
     }
 }
 
-fn check_ports(report: &mut Report<'_>, service_type: &str) {
+fn check_ports(report: &mut RefusalCollector<'_>, service_type: &str) {
     let ports: Vec<(String, &Value)> = report.object.items_at("/spec/ports").collect();
     let mut seen_names: BTreeSet<&str> = BTreeSet::new();
     let mut seen_ports = BTreeSet::new();
@@ -57,7 +57,7 @@ fn check_ports(report: &mut Report<'_>, service_type: &str) {
             name if seen_names.contains(name) => report.duplicate(&name_at),
             name => {
                 seen_names.insert(name);
-                report.name(&name_at, words::is_label, words::LABEL);
+                report.name(&name_at, words::is_dns_label, words::DNS_LABEL_MESSAGE);
             }
         }
 
@@ -73,7 +73,7 @@ fn check_ports(report: &mut Report<'_>, service_type: &str) {
     }
 }
 
-fn check_port_and_protocol(report: &mut Report<'_>, at: &str, port: &Value) {
+fn check_port_and_protocol(report: &mut RefusalCollector<'_>, at: &str, port: &Value) {
     let number_at = format!("{at}/port");
     if port.get("port").is_none() {
         report.refuse(&number_at, "Invalid value: 0: must be between 1 and 65535, inclusive");
@@ -86,7 +86,12 @@ fn check_port_and_protocol(report: &mut Report<'_>, at: &str, port: &Value) {
     report.one_of(&format!("{at}/protocol"), &["SCTP", "TCP", "UDP"]);
 }
 
-fn check_node_port(report: &mut Report<'_>, port_at: &str, port: &Value, service_type: &str) {
+fn check_node_port(
+    report: &mut RefusalCollector<'_>,
+    port_at: &str,
+    port: &Value,
+    service_type: &str,
+) {
     let node_port = port.get("nodePort").and_then(Value::as_i64).unwrap_or(0);
     if node_port == 0 {
         return;

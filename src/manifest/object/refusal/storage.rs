@@ -1,12 +1,12 @@
 //! Validates the access modes and the size of PersistentVolumeClaims and claim templates.
 
-use super::words::Report;
+use super::words::RefusalCollector;
 use crate::manifest::{Quantity, object::pointer};
 
 const ACCESS_MODES: [&str; 4] =
     ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
-pub(super) fn check(report: &mut Report<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>) {
     match report.object.kind() {
         "PersistentVolumeClaim" => check_claim(report, "/spec"),
         "StatefulSet" => {
@@ -18,12 +18,12 @@ pub(super) fn check(report: &mut Report<'_>) {
     }
 }
 
-fn check_claim(report: &mut Report<'_>, spec_at: &str) {
+fn check_claim(report: &mut RefusalCollector<'_>, spec_at: &str) {
     check_access_modes(report, &format!("{spec_at}/accessModes"));
     check_size(report, spec_at);
 }
 
-fn check_access_modes(report: &mut Report<'_>, at: &str) {
+fn check_access_modes(report: &mut RefusalCollector<'_>, at: &str) {
     if report.has_no_items(at) {
         report.required(at, "at least 1 access mode is required");
     }
@@ -39,7 +39,7 @@ fn check_access_modes(report: &mut Report<'_>, at: &str) {
     }
 }
 
-fn check_size(report: &mut Report<'_>, spec_at: &str) {
+fn check_size(report: &mut RefusalCollector<'_>, spec_at: &str) {
     let at = format!("{spec_at}/resources/requests/storage");
     let resources_at = pointer::join(spec_at, "resources");
     let field = pointer::dotted(&report.object.json, &resources_at) + "[storage]";

@@ -14,33 +14,33 @@ const MAX_SUBDOMAIN_LENGTH: usize = 253;
 const MAX_PORT_NAME_LENGTH: usize = 15;
 
 /// The server's message for a name that fails [`is_subdomain`].
-pub(super) const SUBDOMAIN: &str = "\
+pub(super) const SUBDOMAIN_MESSAGE: &str = "\
     a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or \
     '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used \
     for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
-/// The server's message for a name that fails [`is_label`].
-pub(super) const LABEL: &str = "\
+/// The server's message for a name that fails [`is_dns_label`].
+pub(super) const DNS_LABEL_MESSAGE: &str = "\
     a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and \
     must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used \
     for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
 
-/// The server's message for a name that fails [`is_old_label`].
-pub(super) const OLD_LABEL: &str = "\
+/// The server's message for a name that fails [`is_dns_1035_label`].
+pub(super) const DNS_1035_LABEL_MESSAGE: &str = "\
     a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an \
     alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', \
     regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
 
 /// An object that is being validated, with the refusals so far. In all methods, `at` is the JSON
 /// pointer to a field of that object.
-pub(super) struct Report<'o> {
+pub(super) struct RefusalCollector<'o> {
     pub(super) object: &'o Object,
-    pub(super) found: Vec<Refusal>,
+    pub(super) refusals: Vec<Refusal>,
 }
 
-impl<'o> Report<'o> {
+impl<'o> RefusalCollector<'o> {
     pub(super) fn new(object: &'o Object) -> Self {
-        Self { object, found: Vec::new() }
+        Self { object, refusals: Vec::new() }
     }
 
     pub(super) fn at(&self, at: &str) -> Option<&'o Value> {
@@ -74,13 +74,13 @@ impl<'o> Report<'o> {
     /// Refuses a field. The server's message ends with `PATH: MESSAGE`.
     #[track_caller]
     pub(super) fn refuse(&mut self, at: &str, message: impl AsRef<str>) {
-        self.found.push(Refusal::of(self.object, at, message.as_ref()));
+        self.refusals.push(Refusal::of(self.object, at, message.as_ref()));
     }
 
     /// Refuses a field that the server's message calls `field` instead of its path.
     #[track_caller]
     pub(super) fn refuse_as(&mut self, at: &str, field: &str, message: impl AsRef<str>) {
-        self.found.push(Refusal::named(self.object, at, field, message.as_ref()));
+        self.refusals.push(Refusal::with_field_name(self.object, at, field, message.as_ref()));
     }
 
     /// Refuses a field as `Required value`. `detail` may be empty.
@@ -186,13 +186,13 @@ impl<'o> Report<'o> {
 }
 
 /// Whether the name is an RFC 1123 label: at most 63 of `a-z0-9-`, with no hyphen at either end.
-pub(super) fn is_label(name: &str) -> bool {
+pub(super) fn is_dns_label(name: &str) -> bool {
     name.len() <= MAX_LABEL_LENGTH && has_label_syntax(name)
 }
 
 /// Whether the name is an RFC 1035 label, which must also begin with a letter.
-pub(super) fn is_old_label(name: &str) -> bool {
-    is_label(name) && name.starts_with(|letter: char| letter.is_ascii_lowercase())
+pub(super) fn is_dns_1035_label(name: &str) -> bool {
+    is_dns_label(name) && name.starts_with(|letter: char| letter.is_ascii_lowercase())
 }
 
 /// Whether the name is an RFC 1123 subdomain: labels joined by dots, at most 253 characters long.

@@ -1,11 +1,11 @@
 //! Validates Deployments, StatefulSets and other workloads: their selector, update strategy and pod
 //! template.
 
-use super::{metadata, pod, words::Report};
+use super::{metadata, pod, words::RefusalCollector};
 use crate::manifest::{Workload, object::selector};
 use serde_json::Value;
 
-pub(super) fn check(report: &mut Report<'_>) {
+pub(super) fn check(report: &mut RefusalCollector<'_>) {
     let Some(workload) = Workload::of(report.object) else { return };
 
     report.not_negative("/spec/replicas");
@@ -26,14 +26,14 @@ pub(super) fn check(report: &mut Report<'_>) {
     }
 
     if !workload.template.is_empty() {
-        metadata::labels(report, &format!("{}/metadata/labels", workload.template));
+        metadata::check_labels(report, &format!("{}/metadata/labels", workload.template));
     }
     check_restart_policy(report, &workload);
     pod::check(report, &workload);
 }
 
 /// Checks that the selector exists, is not empty, and matches the labels of the pod template.
-fn check_selector(report: &mut Report<'_>, workload: &Workload<'_>) {
+fn check_selector(report: &mut RefusalCollector<'_>, workload: &Workload<'_>) {
     let at = "/spec/selector";
     let Some(pod_selector) = report.at(at).filter(|value| !value.is_null()) else {
         report.required(at, "");
@@ -61,7 +61,7 @@ fn has_entries(value: &Value) -> bool {
     }
 }
 
-fn check_deployment_strategy(report: &mut Report<'_>) {
+fn check_deployment_strategy(report: &mut RefusalCollector<'_>) {
     let type_at = "/spec/strategy/type";
     report.one_of(type_at, &["Recreate", "RollingUpdate"]);
 
@@ -78,7 +78,7 @@ fn check_deployment_strategy(report: &mut Report<'_>) {
     }
 }
 
-fn check_stateful_set_strategy(report: &mut Report<'_>) {
+fn check_stateful_set_strategy(report: &mut RefusalCollector<'_>) {
     report.one_of("/spec/podManagementPolicy", &["OrderedReady", "Parallel"]);
 
     let type_at = "/spec/updateStrategy/type";
@@ -90,7 +90,7 @@ fn check_stateful_set_strategy(report: &mut Report<'_>) {
     }
 }
 
-fn check_restart_policy(report: &mut Report<'_>, workload: &Workload<'_>) {
+fn check_restart_policy(report: &mut RefusalCollector<'_>, workload: &Workload<'_>) {
     let at = format!("{}/restartPolicy", workload.pod_spec());
     match report.object.kind() {
         "Pod" => report.one_of(&at, &["Always", "Never", "OnFailure"]),

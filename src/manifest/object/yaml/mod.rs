@@ -12,11 +12,13 @@ use super::{
     json::bytes,
     pointer::FEW_KEYS,
     scalar,
-    tree::{Entry, Key, Kind, MAX_DEPTH, Mark, Node, YamlError, too_much},
+    tree::{
+        MAX_DEPTH, YamlContent, YamlEntry, YamlError, YamlKey, YamlMark, YamlNode, limit_error,
+    },
 };
 use crate::manifest::{Object, Place};
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
-use quotes::Blanked;
+use quotes::BlankedText;
 use serde_json::Value;
 use std::{
     borrow::Cow,
@@ -35,7 +37,7 @@ const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, 
                               of that name: quote it if it is meant as text";
 
 /// The non-empty documents of a file, and the warnings about it, each with its location.
-pub(in crate::manifest) type Read = (Vec<Object>, Vec<(Place, String)>);
+pub(in crate::manifest) type ParsedYaml = (Vec<Object>, Vec<(Place, String)>);
 
 /// The tool whose YAML parser is imitated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +70,7 @@ pub(in crate::manifest) fn documents(text: &str, file: &Arc<PathBuf>) -> Vec<Obj
 ///
 /// # Errors
 /// Fails if the text is not YAML or exceeds a limit.
-pub(in crate::manifest) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+pub(in crate::manifest) fn read(text: &str, file: &Arc<PathBuf>) -> Result<ParsedYaml, YamlError> {
     read_as(Dialect::Kubernetes, text, file)
 }
 
@@ -78,7 +80,7 @@ pub(in crate::manifest) fn read_as(
     dialect: Dialect,
     text: &str,
     file: &Arc<PathBuf>,
-) -> Result<Read, YamlError> {
+) -> Result<ParsedYaml, YamlError> {
     let as_written = compose(dialect, text, file);
     if !text.contains(NO_BREAK_SPACE) {
         return as_written;
@@ -94,7 +96,7 @@ pub(in crate::manifest) fn read_as(
     }
 
     let message = "this is a no-break space (U+00A0), which YAML takes for a letter: use a space";
-    Err(YamlError { place: locate_no_break_space(text).place(file), words: message.into() })
+    Err(YamlError { place: locate_no_break_space(text).place(file), message: message.into() })
 }
 
 fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
@@ -106,7 +108,7 @@ fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
 
 /// Returns the position of the no-break space that most likely changes the meaning. It prefers
 /// lines that are not comments, and among those the ones where YAML's syntax expects a space.
-fn locate_no_break_space(text: &str) -> Mark {
+fn locate_no_break_space(text: &str) -> YamlMark {
     let (line, number) = text
         .lines()
         .zip(1_u64..)
@@ -115,7 +117,7 @@ fn locate_no_break_space(text: &str) -> Mark {
         .unwrap_or_default();
 
     let letters_before = line.chars().take_while(|letter| *letter != NO_BREAK_SPACE).count();
-    Mark { line: number, column: letters_before as u64 + 1 }
+    YamlMark { line: number, column: letters_before as u64 + 1 }
 }
 
 /// Whether a no-break space is at either end of the line, or follows a colon or a dash.
@@ -125,7 +127,7 @@ fn has_no_break_in_syntax(line: &str) -> bool {
 }
 
 /// Reads the text, and works around what kubectl accepts but our parser does not.
-fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
+fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYaml, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
 
     // Tabs are white space in JSON but may not indent YAML. Replacing them changes no value,
@@ -135,31 +137,31 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, Ya
         if is_json_with_tabs { text.replace('\t', " ").into() } else { text.into() };
 
     compose_documents(dialect, &text, &BTreeMap::new(), file).or_else(|error| {
-        let blanked = Blanked::of(&text).ok_or(error)?;
+        let blanked = BlankedText::new(&text).ok_or(error)?;
         compose_documents(dialect, &blanked.text, &blanked.values, file)
     })
 }
 
-/// `blanked_values` has the quoted values that [`Blanked`] took out of the text, by their offset.
+/// `blanked_values` has the quoted values that [`BlankedText`] took out of the text, by their offset.
 fn compose_documents(
     dialect: Dialect,
     text: &str,
     blanked_values: &BTreeMap<usize, String>,
     file: &Arc<PathBuf>,
-) -> Result<Read, YamlError> {
+) -> Result<ParsedYaml, YamlError> {
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
 
     let mut composer = Composer::new(dialect, text, file);
     let expansion_guard = Guard::default();
     let mut documents = Vec::new();
-    let mut document_start = Mark::default();
+    let mut document_start = YamlMark::default();
 
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| composer.explain_parser_error(&error))?;
         match event {
             Event::DocumentStart(..) => {
-                document_start = Mark::of(&span.start);
+                document_start = YamlMark::from_marker(&span.start);
                 composer.anchors.clear();
             }
             Event::DocumentEnd => {
@@ -178,7 +180,7 @@ fn compose_documents(
                 }
                 composer.add_scalar(value, style, anchor, tag.as_deref(), &span)?;
             }
-            event => composer.handle_structure(&event, Mark::of(&span.start))?,
+            event => composer.handle_structure(&event, YamlMark::from_marker(&span.start))?,
         }
     }
     Ok((documents, composer.remarks))
@@ -186,8 +188,8 @@ fn compose_documents(
 
 /// Expands the tree of a document into JSON, with the place of each field.
 fn expand_document(
-    root: &Node<'_>,
-    document_start: Mark,
+    root: &YamlNode<'_>,
+    document_start: YamlMark,
     guard: &Guard,
     file: &Arc<PathBuf>,
 ) -> Result<Object, YamlError> {
@@ -204,7 +206,7 @@ fn expand_document(
 
 /// A map or list that has begun and not yet ended.
 struct OpenCollection<'t> {
-    mark: Mark,
+    mark: YamlMark,
     /// Compose's `!reset` or `!override`, if the collection has such a tag.
     compose_tag: Option<Cow<'t, str>>,
     anchor: usize,
@@ -212,11 +214,11 @@ struct OpenCollection<'t> {
 }
 
 enum CollectionContent<'t> {
-    List(Vec<Rc<Node<'t>>>),
+    List(Vec<Rc<YamlNode<'t>>>),
     Map {
-        entries: Vec<Entry<'t>>,
+        entries: Vec<YamlEntry<'t>>,
         /// The key that still waits for its value.
-        pending_key: Option<Key<'t>>,
+        pending_key: Option<YamlKey<'t>>,
     },
 }
 
@@ -228,11 +230,11 @@ struct Composer<'t> {
     /// The open collections, outermost first.
     stack: Vec<OpenCollection<'t>>,
     /// The anchored values of the current document, by anchor ID.
-    anchors: HashMap<usize, Rc<Node<'t>>>,
+    anchors: HashMap<usize, Rc<YamlNode<'t>>>,
     remarks: Vec<(Place, String)>,
     guard: Guard,
     /// The tree of the current document, once it is complete.
-    root: Option<Rc<Node<'t>>>,
+    root: Option<Rc<YamlNode<'t>>>,
 }
 
 impl<'t> Composer<'t> {
@@ -251,12 +253,12 @@ impl<'t> Composer<'t> {
 
     /// Rewords an error of the parser, and moves it to the position that the user must change.
     fn explain_parser_error(&self, error: &ScanError) -> YamlError {
-        if let Some(quote) = quotes::opening(self.text, error) {
+        if let Some(quote) = quotes::opening_quote_for_error(self.text, error) {
             let message = "this quote is not closed, or the quoted text is invalid";
-            return self.error_at(Mark::of(&quote), message);
+            return self.error_at(YamlMark::from_marker(&quote), message);
         }
 
-        let mark = Mark::of(error.marker());
+        let mark = YamlMark::from_marker(error.marker());
         match error.kind() {
             ErrorKind::TabNotAllowed
             | ErrorKind::TabInBlockIndentation
@@ -276,16 +278,16 @@ impl<'t> Composer<'t> {
     }
 
     /// Creates an error, with an added hint if the text seems to be a template.
-    fn error_at(&self, mark: Mark, message: impl Into<String>) -> YamlError {
+    fn error_at(&self, mark: YamlMark, message: impl Into<String>) -> YamlError {
         let mut message = message.into();
         if looks_like_template(self.text, mark.line) {
             message.push_str(TEMPLATE);
         }
-        YamlError { place: mark.place(self.file), words: message }
+        YamlError { place: mark.place(self.file), message }
     }
 
     /// Handles the start or end of a collection, or an alias.
-    fn handle_structure(&mut self, event: &Event<'_>, mark: Mark) -> Result<(), YamlError> {
+    fn handle_structure(&mut self, event: &Event<'_>, mark: YamlMark) -> Result<(), YamlError> {
         match event {
             Event::SequenceStart(_, anchor, tag) => {
                 let content = CollectionContent::List(Vec::new());
@@ -312,7 +314,8 @@ impl<'t> Composer<'t> {
         span: &Span,
     ) -> Result<(), YamlError> {
         let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
-        let mark = if is_block { self.block_header(span) } else { Mark::of(&span.start) };
+        let mark =
+            if is_block { self.block_header(span) } else { YamlMark::from_marker(&span.start) };
 
         if !self.expects_key() {
             let kind = self.resolve_scalar(text, style, tag, mark)?;
@@ -322,13 +325,13 @@ impl<'t> Composer<'t> {
 
         let key = self.resolve_key(text, style, tag, mark)?;
         if anchor != NO_ANCHOR {
-            self.anchors.insert(anchor, Rc::new(leaf(Kind::Text(key.text.clone()), mark)));
+            self.anchors.insert(anchor, Rc::new(leaf(YamlContent::Text(key.text.clone()), mark)));
         }
         self.set_pending_key(key);
         Ok(())
     }
 
-    fn add_alias(&mut self, anchor: usize, mark: Mark) -> Result<(), YamlError> {
+    fn add_alias(&mut self, anchor: usize, mark: YamlMark) -> Result<(), YamlError> {
         let Some(node) = self.anchors.get(&anchor).cloned() else {
             return Err(self.error_at(mark, "an alias stands inside the value that it refers to"));
         };
@@ -336,10 +339,10 @@ impl<'t> Composer<'t> {
             return self.attach(node, mark);
         }
 
-        let Kind::Text(text) = &node.kind else {
+        let YamlContent::Text(text) = &node.kind else {
             return Err(self.error_at(mark, "a key must be a string"));
         };
-        self.set_pending_key(Key { text: text.clone(), mark, merge: false });
+        self.set_pending_key(YamlKey { text: text.clone(), mark, is_merge: false });
         Ok(())
     }
 
@@ -347,8 +350,8 @@ impl<'t> Composer<'t> {
     ///
     /// The parser's event points at the content. The header ends the nearest line above it that is
     /// not blank.
-    fn block_header(&self, span: &Span) -> Mark {
-        let content = Mark::of(&span.start);
+    fn block_header(&self, span: &Span) -> YamlMark {
+        let content = YamlMark::from_marker(&span.start);
         let before =
             span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
         let mut lines_above = before.rsplit('\n').skip(1).zip(1_u64..);
@@ -364,7 +367,10 @@ impl<'t> Composer<'t> {
         if !header.ends_with(['|', '>']) {
             return content;
         }
-        Mark { line: content.line.saturating_sub(distance), column: header.chars().count() as u64 }
+        YamlMark {
+            line: content.line.saturating_sub(distance),
+            column: header.chars().count() as u64,
+        }
     }
 
     /// Whether the innermost open collection is a map whose next item is a key.
@@ -373,7 +379,7 @@ impl<'t> Composer<'t> {
         matches!(content, Some(CollectionContent::Map { pending_key: None, .. }))
     }
 
-    fn set_pending_key(&mut self, key: Key<'t>) {
+    fn set_pending_key(&mut self, key: YamlKey<'t>) {
         let content = self.stack.last_mut().map(|collection| &mut collection.content);
         if let Some(CollectionContent::Map { pending_key, .. }) = content {
             *pending_key = Some(key);
@@ -383,7 +389,7 @@ impl<'t> Composer<'t> {
     fn open_collection(
         &mut self,
         content: CollectionContent<'t>,
-        mark: Mark,
+        mark: YamlMark,
         anchor: usize,
         tag: Option<&Tag>,
     ) -> Result<(), YamlError> {
@@ -404,8 +410,10 @@ impl<'t> Composer<'t> {
             return Ok(());
         };
         let kind = match content {
-            CollectionContent::List(items) => Kind::List(items),
-            CollectionContent::Map { entries, .. } => Kind::Map(self.merge_entries(entries)?),
+            CollectionContent::List(items) => YamlContent::List(items),
+            CollectionContent::Map { entries, .. } => {
+                YamlContent::Map(self.merge_entries(entries)?)
+            }
         };
 
         let child_depth = kind.children().map(|child| child.depth).max().unwrap_or(0);
@@ -414,8 +422,12 @@ impl<'t> Composer<'t> {
             return Err(self.error_at(mark, message));
         }
 
-        let weight = kind.children().map(|child| child.weight).fold(1, usize::saturating_add);
-        self.add_node(Node { mark, depth: child_depth + 1, weight, kind }, anchor, compose_tag)
+        let weight = kind.children().map(|child| child.value_count).fold(1, usize::saturating_add);
+        self.add_node(
+            YamlNode { mark, depth: child_depth + 1, value_count: weight, kind },
+            anchor,
+            compose_tag,
+        )
     }
 
     /// Returns `!reset` or `!override` if this is a Compose file and the tag is one of them.
@@ -430,15 +442,15 @@ impl<'t> Composer<'t> {
     /// Wraps a finished node in its Compose tag, registers its anchor, and attaches it.
     fn add_node(
         &mut self,
-        node: Node<'t>,
+        node: YamlNode<'t>,
         anchor: usize,
         compose_tag: Option<Cow<'t, str>>,
     ) -> Result<(), YamlError> {
-        let Node { mark, depth, weight, .. } = node;
+        let YamlNode { mark, depth, value_count: weight, .. } = node;
         let mut node = Rc::new(node);
         if let Some(text) = compose_tag {
-            let kind = Kind::Map(vec![(Key { text, mark, merge: false }, node)]);
-            node = Rc::new(Node { mark, depth: depth + 1, weight, kind });
+            let kind = YamlContent::Map(vec![(YamlKey { text, mark, is_merge: false }, node)]);
+            node = Rc::new(YamlNode { mark, depth: depth + 1, value_count: weight, kind });
         }
 
         if anchor != NO_ANCHOR {
@@ -448,7 +460,7 @@ impl<'t> Composer<'t> {
     }
 
     /// Adds a value to the innermost open collection, or makes it the root if none is open.
-    fn attach(&mut self, node: Rc<Node<'t>>, mark: Mark) -> Result<(), YamlError> {
+    fn attach(&mut self, node: Rc<YamlNode<'t>>, mark: YamlMark) -> Result<(), YamlError> {
         self.spend_values(1, mark)?;
         match self.stack.last_mut().map(|collection| &mut collection.content) {
             None => self.root = Some(node),
@@ -462,19 +474,24 @@ impl<'t> Composer<'t> {
         Ok(())
     }
 
-    fn spend_values(&self, count: usize, mark: Mark) -> Result<(), YamlError> {
-        self.guard.spend(Cost::Values, count).map_err(|refused| too_much(refused, mark, self.file))
+    fn spend_values(&self, count: usize, mark: YamlMark) -> Result<(), YamlError> {
+        self.guard
+            .spend(Cost::Values, count)
+            .map_err(|refused| limit_error(refused, mark, self.file))
     }
 
     /// Resolves `<<` and duplicate keys in the order of the text. As in kubectl's parser, a later
     /// entry overwrites an earlier one.
-    fn merge_entries(&mut self, mut entries: Vec<Entry<'t>>) -> Result<Vec<Entry<'t>>, YamlError> {
+    fn merge_entries(
+        &mut self,
+        mut entries: Vec<YamlEntry<'t>>,
+    ) -> Result<Vec<YamlEntry<'t>>, YamlError> {
         if self.dialect == Dialect::Compose {
             // `<<` goes first, so that explicit keys overwrite what it brings.
-            entries.sort_by_key(|(key, _)| !key.merge);
+            entries.sort_by_key(|(key, _)| !key.is_merge);
         }
 
-        let has_merge_key = entries.iter().any(|(key, _)| key.merge);
+        let has_merge_key = entries.iter().any(|(key, _)| key.is_merge);
         let has_duplicates = self.warn_about_duplicates(&entries);
         if !has_merge_key && !has_duplicates {
             return Ok(entries);
@@ -482,7 +499,7 @@ impl<'t> Composer<'t> {
 
         let mut merged = MergedEntries::default();
         for (key, value) in entries {
-            if key.merge {
+            if key.is_merge {
                 self.merge_maps(&mut merged, &value, key.mark)?;
             } else {
                 merged.insert(key, value);
@@ -492,15 +509,15 @@ impl<'t> Composer<'t> {
     }
 
     /// Adds a warning for each repeated key other than `<<`, and returns whether there was one.
-    fn warn_about_duplicates(&mut self, entries: &[Entry<'t>]) -> bool {
+    fn warn_about_duplicates(&mut self, entries: &[YamlEntry<'t>]) -> bool {
         // Most maps are small and have no duplicates, and this check allocates nothing.
         if entries.len() <= FEW_KEYS && has_distinct_keys(entries) {
             return false;
         }
 
-        let mut value_marks: BTreeMap<&str, Mark> = BTreeMap::new();
+        let mut value_marks: BTreeMap<&str, YamlMark> = BTreeMap::new();
         let mut has_duplicates = false;
-        for (key, value) in entries.iter().filter(|(key, _)| !key.merge) {
+        for (key, value) in entries.iter().filter(|(key, _)| !key.is_merge) {
             let Some(earlier) = value_marks.insert(&key.text, value.mark) else { continue };
             has_duplicates = true;
 
@@ -518,8 +535,8 @@ impl<'t> Composer<'t> {
     fn merge_maps(
         &self,
         merged: &mut MergedEntries<'t>,
-        value: &Node<'t>,
-        key_mark: Mark,
+        value: &YamlNode<'t>,
+        key_mark: YamlMark,
     ) -> Result<(), YamlError> {
         let Some(maps) = maps_to_merge(value) else {
             let message = "map merge requires map or sequence of maps as the value";
@@ -542,18 +559,20 @@ impl<'t> Composer<'t> {
         text: Cow<'t, str>,
         style: ScalarStyle,
         tag: Option<&Tag>,
-        mark: Mark,
-    ) -> Result<Key<'t>, YamlError> {
+        mark: YamlMark,
+    ) -> Result<YamlKey<'t>, YamlError> {
         let is_merge_key = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
         let text = match self.resolve_scalar(text, style, tag, mark)? {
-            Kind::Text(text) => text,
-            Kind::Scalar(Value::Null) => return Err(self.error_at(mark, "a key must not be null")),
-            Kind::Scalar(value) => value.to_string().into(),
-            Kind::List(_) | Kind::Map(_) => {
+            YamlContent::Text(text) => text,
+            YamlContent::Scalar(Value::Null) => {
+                return Err(self.error_at(mark, "a key must not be null"));
+            }
+            YamlContent::Scalar(value) => value.to_string().into(),
+            YamlContent::List(_) | YamlContent::Map(_) => {
                 return Err(self.error_at(mark, "a key must be a string"));
             }
         };
-        Ok(Key { text, mark, merge: is_merge_key })
+        Ok(YamlKey { text, mark, is_merge: is_merge_key })
     }
 
     /// Decides the type of a scalar. One that is clearly a string is not copied.
@@ -562,15 +581,15 @@ impl<'t> Composer<'t> {
         text: Cow<'t, str>,
         style: ScalarStyle,
         tag: Option<&Tag>,
-        mark: Mark,
-    ) -> Result<Kind<'t>, YamlError> {
+        mark: YamlMark,
+    ) -> Result<YamlContent<'t>, YamlError> {
         if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_word(&text)) {
-            return Ok(Kind::Text(text));
+            return Ok(YamlContent::Text(text));
         }
 
         Ok(match self.scalar_to_json(&text, style, tag, mark)? {
-            Value::String(text) => Kind::Text(text.into()),
-            value => Kind::Scalar(value),
+            Value::String(text) => YamlContent::Text(text.into()),
+            value => YamlContent::Scalar(value),
         })
     }
 
@@ -580,7 +599,7 @@ impl<'t> Composer<'t> {
         text: &str,
         style: ScalarStyle,
         tag: Option<&Tag>,
-        mark: Mark,
+        mark: YamlMark,
     ) -> Result<Value, YamlError> {
         if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) {
             return Ok(Value::String(text.to_owned()));
@@ -589,7 +608,7 @@ impl<'t> Composer<'t> {
         let resolved = match tag {
             None if style == ScalarStyle::Plain => scalar::resolve(text),
             Some(tag) if is_non_string_tag(tag) => scalar::resolve(text),
-            Some(tag) if is_binary_tag(tag) => binary(text).map(Value::String),
+            Some(tag) if is_binary_tag(tag) => decode_base64_text(text).map(Value::String),
             _ => return Ok(Value::String(text.to_owned())),
         };
 
@@ -608,12 +627,12 @@ impl<'t> Composer<'t> {
 /// The entries of a map. A key that is inserted again keeps its position and gets the new value.
 #[derive(Default)]
 struct MergedEntries<'t> {
-    entries: Vec<Entry<'t>>,
+    entries: Vec<YamlEntry<'t>>,
     positions: HashMap<Cow<'t, str>, usize>,
 }
 
 impl<'t> MergedEntries<'t> {
-    fn insert(&mut self, key: Key<'t>, value: Rc<Node<'t>>) {
+    fn insert(&mut self, key: YamlKey<'t>, value: Rc<YamlNode<'t>>) {
         match self.positions.get(&key.text) {
             Some(&position) => self.entries[position] = (key, value),
             None => {
@@ -624,11 +643,11 @@ impl<'t> MergedEntries<'t> {
     }
 }
 
-fn leaf(kind: Kind<'_>, mark: Mark) -> Node<'_> {
-    Node { mark, depth: 0, weight: 1, kind }
+fn leaf(kind: YamlContent<'_>, mark: YamlMark) -> YamlNode<'_> {
+    YamlNode { mark, depth: 0, value_count: 1, kind }
 }
 
-fn has_distinct_keys(entries: &[Entry<'_>]) -> bool {
+fn has_distinct_keys(entries: &[YamlEntry<'_>]) -> bool {
     for (index, (key, _)) in entries.iter().enumerate() {
         if entries[..index].iter().any(|(earlier, _)| earlier.text == key.text) {
             return false;
@@ -638,13 +657,13 @@ fn has_distinct_keys(entries: &[Entry<'_>]) -> bool {
 }
 
 /// Returns the entries of a map, or of each map in a list of maps. Returns `None` for other values.
-fn maps_to_merge<'n, 't>(value: &'n Node<'t>) -> Option<Vec<&'n [Entry<'t>]>> {
+fn maps_to_merge<'n, 't>(value: &'n YamlNode<'t>) -> Option<Vec<&'n [YamlEntry<'t>]>> {
     match &value.kind {
-        Kind::Map(entries) => Some(vec![entries.as_slice()]),
-        Kind::List(items) => {
+        YamlContent::Map(entries) => Some(vec![entries.as_slice()]),
+        YamlContent::List(items) => {
             let mut maps = Vec::new();
             for item in items {
-                let Kind::Map(entries) = &item.kind else { return None };
+                let YamlContent::Map(entries) = &item.kind else { return None };
                 maps.push(entries.as_slice());
             }
             Some(maps)
@@ -668,11 +687,11 @@ fn lines_from(text: &str, first_line: u64) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the position of the first tab in the indentation of `first_line` or a later line.
-fn find_indenting_tab(text: &str, first_line: u64) -> Option<Mark> {
+fn find_indenting_tab(text: &str, first_line: u64) -> Option<YamlMark> {
     for (number, line) in (first_line..).zip(lines_from(text, first_line)) {
         let indentation = &line[..line.len() - line.trim_start().len()];
         if let Some(offset) = indentation.find('\t') {
-            return Some(Mark { line: number, column: offset as u64 + 1 });
+            return Some(YamlMark { line: number, column: offset as u64 + 1 });
         }
     }
     None
@@ -688,7 +707,7 @@ fn looks_like_template(text: &str, error_line: u64) -> bool {
 
 /// Decodes base64 that may contain white space, as in `!!binary` values and Secrets. Returns `None`
 /// if it is not base64 or the result is not UTF-8.
-pub(in crate::manifest) fn binary(text: &str) -> Option<String> {
+pub(in crate::manifest) fn decode_base64_text(text: &str) -> Option<String> {
     let compact: String = text.split_whitespace().collect();
     String::from_utf8(bytes(&Value::String(compact))?).ok()
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// A text in which the under-indented quoted values are replaced with spaces. Every other byte
 /// keeps its offset and its line.
-pub(in crate::manifest::object) struct Blanked {
+pub(in crate::manifest::object) struct BlankedText {
     pub(in crate::manifest::object) text: String,
     /// The values that were taken out, by the offset of their opening quote.
     pub(super) values: BTreeMap<usize, String>,
@@ -21,9 +21,9 @@ struct UnderIndentedValue {
     value: String,
 }
 
-impl Blanked {
+impl BlankedText {
     /// Returns `None` if the text has no under-indented value before its first other error.
-    pub(in crate::manifest::object) fn of(text: &str) -> Option<Self> {
+    pub(in crate::manifest::object) fn new(text: &str) -> Option<Self> {
         let mut blanked = String::with_capacity(text.len());
         let mut values = BTreeMap::new();
         let mut rest = text;
@@ -52,7 +52,7 @@ impl Blanked {
 
 /// If the error is about the indentation of a quoted value, returns the position of its opening
 /// quote.
-pub(super) fn opening(text: &str, error: &ScanError) -> Option<Marker> {
+pub(super) fn opening_quote_for_error(text: &str, error: &ScanError) -> Option<Marker> {
     if !matches!(error.kind(), ErrorKind::InvalidQuotedScalarIndent) {
         return None;
     }
@@ -75,7 +75,7 @@ fn first_error(text: &str) -> Option<ScanError> {
 /// comment follows it on its last line.
 fn first_under_indented_value(text: &str) -> Option<UnderIndentedValue> {
     let error = first_error(text)?;
-    let opening_quote = opening(text, &error)?.byte_offset()?;
+    let opening_quote = opening_quote_for_error(text, &error)?.byte_offset()?;
     let closing_quote = find_closing_quote(text.as_bytes(), opening_quote)?;
     if !is_at_line_end(&text[closing_quote + 1..]) {
         return None;

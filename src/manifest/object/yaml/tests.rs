@@ -8,7 +8,7 @@ use proptest::{
 };
 use serde_json::json;
 
-fn read_all(text: &str) -> Result<Read, YamlError> {
+fn read_all(text: &str) -> Result<ParsedYaml, YamlError> {
     read(text, &Arc::new(PathBuf::from("a.yaml")))
 }
 
@@ -107,7 +107,7 @@ fn json_with_tabs_is_read_with_places() {
 fn a_template_is_distinguished_from_a_mistake() {
     let error = read_all("metadata:\n  name: {{ .Release.Name }}\n").unwrap_err();
     assert_eq!(error.place.line, 2);
-    assert!(error.words.contains("helm template"), "{}", error.words);
+    assert!(error.message.contains("helm template"), "{}", error.message);
 }
 
 #[test]
@@ -119,13 +119,13 @@ fn an_alias_bomb_ends_with_a_message() {
             vec![format!("*a{}", level - 1); 10].join(", ")
         ));
     }
-    assert!(read_all(&bomb).unwrap_err().words.contains("aliases followed"));
+    assert!(read_all(&bomb).unwrap_err().message.contains("aliases followed"));
 }
 
 #[test]
 fn long_text_repeated_by_aliases_ends_with_a_message() {
     let text = format!("a: &a \"{}\"\nb: [{}]\n", "x".repeat(1 << 20), vec!["*a"; 500].join(", "));
-    assert!(read_all(&text).unwrap_err().words.contains("MiB of text"));
+    assert!(read_all(&text).unwrap_err().message.contains("MiB of text"));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_chain_of_aliases_is_no_deeper_than_the_limit() {
     for level in 1..5000 {
         chain.push_str(&format!("a{level}: &a{level} [*a{}]\n", level - 1));
     }
-    assert!(read_all(&chain).unwrap_err().words.contains("128 levels"));
+    assert!(read_all(&chain).unwrap_err().message.contains("128 levels"));
 }
 
 #[test]
@@ -155,8 +155,8 @@ fn a_tab_in_the_indentation_is_named_with_its_line() {
     for text in ["a:\n- b: 1\n\tc: 2\n", "a:\n\tb: 1\n", "a:\n  b:\n  \t- c\n"] {
         let error = read_all(text).unwrap_err();
         let line = text.lines().zip(1..).find(|(line, _)| line.contains('\t')).unwrap().1;
-        assert_eq!(error.place.line, line, "{text:?}: {}", error.words);
-        assert!(error.words.contains("indented by a tab"), "{text:?}: {}", error.words);
+        assert_eq!(error.place.line, line, "{text:?}: {}", error.message);
+        assert!(error.message.contains("indented by a tab"), "{text:?}: {}", error.message);
     }
 }
 
@@ -181,8 +181,8 @@ fn a_comma_or_a_bracket_may_follow_an_unindented_quote() {
 fn an_unclosed_quote_is_named_where_it_opens() {
     for rest in ["", "d: 1\n", "d: \"e\"\n", "d: 1\n---\ne\"\n"] {
         let error = read_all(&format!("a: 'x\ny'\nb: \"c\n{rest}")).unwrap_err();
-        assert_eq!(error.place.to_string(), "a.yaml:3:4", "{rest:?}: {}", error.words);
-        assert!(error.words.contains("not closed"), "{rest:?}: {}", error.words);
+        assert_eq!(error.place.to_string(), "a.yaml:3:4", "{rest:?}: {}", error.message);
+        assert!(error.message.contains("not closed"), "{rest:?}: {}", error.message);
     }
 }
 
@@ -279,7 +279,7 @@ proptest! {
         if let Err(error) = read_all(&text) {
             // The end of a text is on the line after its last line break.
             let lines = text.split(['\n', '\r']).count() as u64;
-            prop_assert!((1..=lines).contains(&error.place.line) && !error.words.is_empty(), "{text:?}: {error:?}");
+            prop_assert!((1..=lines).contains(&error.place.line) && !error.message.is_empty(), "{text:?}: {error:?}");
         }
     }
 }

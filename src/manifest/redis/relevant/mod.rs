@@ -6,12 +6,12 @@
 mod namespace;
 mod system;
 
-use super::{roles::Command, stand_in::nearly::is_nearly};
+use super::{roles::ScriptCommand, stand_in::nearly::is_typo_of};
 use crate::{
     base::products,
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Roles, Workload, is_built_in,
-        object::{index::leads_to, json::text, selector},
+        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, is_built_in,
+        object::{index::service_selects, json::text, selector},
     },
 };
 use serde_json::{Map, Value};
@@ -38,13 +38,13 @@ impl ManifestSet {
     /// Returns the objects that Redis needs, or all objects if nothing runs Redis.
     #[must_use]
     pub fn relevant(&self, roles: &Roles) -> Relevant {
-        let index = Index::of(self);
-        let needed = Needed::for_redis(&index, roles);
+        let index = ObjectIndex::new(self);
+        let needed = RedisDependencies::for_redis(&index, roles);
 
         let mut objects = Vec::new();
         let mut unrelated_kinds = Vec::new();
         for (position, object) in self.objects.iter().enumerate() {
-            if needed.indices.contains(&position) {
+            if needed.positions.contains(&position) {
                 objects.push(object.clone());
             } else {
                 unrelated_kinds.push(object.kind());
@@ -81,11 +81,11 @@ impl ManifestSet {
     }
 }
 
-impl Index<'_> {
+impl ObjectIndex<'_> {
     /// Returns the objects of [`ManifestSet::relevant`], without copying them.
     pub(crate) fn relevant(&self, roles: &Roles) -> impl Iterator<Item = &Object> {
-        let needed = Needed::for_redis(self, roles);
-        needed.indices.into_iter().map(|position| &self.all.objects[position])
+        let needed = RedisDependencies::for_redis(self, roles);
+        needed.positions.into_iter().map(|position| &self.manifests.objects[position])
     }
 
     /// Returns the objects that Redis or these workloads need.
@@ -94,18 +94,18 @@ impl Index<'_> {
         roles: &Roles,
         workloads: impl Iterator<Item = &'k ObjectKey>,
     ) -> impl Iterator<Item = &Object> {
-        let mut needed = Needed::from_redis_workloads(self, roles);
+        let mut needed = RedisDependencies::from_redis_workloads(self, roles);
         for key in workloads {
-            needed.workload(key);
+            needed.add_workload(key);
         }
-        needed.around();
+        needed.add_related_objects();
 
-        needed.indices.into_iter().map(|position| &self.all.objects[position])
+        needed.positions.into_iter().map(|position| &self.manifests.objects[position])
     }
 
     /// Computes only [`Relevant::missing`].
     pub(in crate::manifest) fn missing(&self, roles: &Roles) -> BTreeSet<ObjectKey> {
-        Needed::from_redis_workloads(self, roles).missing
+        RedisDependencies::from_redis_workloads(self, roles).missing
     }
 }
 
@@ -139,33 +139,33 @@ pub(crate) fn left_alone<'k>(kinds: impl Iterator<Item = &'k str>) -> Option<Str
 }
 
 /// The objects that the search has found to be needed so far.
-struct Needed<'s> {
-    set: &'s Index<'s>,
+struct RedisDependencies<'s> {
+    set: &'s ObjectIndex<'s>,
     /// The positions of the objects in the set.
-    indices: BTreeSet<usize>,
+    positions: BTreeSet<usize>,
     /// Secrets, ConfigMaps and claims that are in no file. Another object may create them, or their
     /// names may have a typo.
     missing: BTreeSet<ObjectKey>,
 }
 
-impl<'s> Needed<'s> {
-    fn new(set: &'s Index<'s>) -> Self {
-        Self { set, indices: BTreeSet::new(), missing: BTreeSet::new() }
+impl<'s> RedisDependencies<'s> {
+    fn new(set: &'s ObjectIndex<'s>) -> Self {
+        Self { set, positions: BTreeSet::new(), missing: BTreeSet::new() }
     }
 
     /// Finds the objects that Redis needs, or all objects if nothing runs Redis.
-    fn for_redis(set: &'s Index<'s>, roles: &Roles) -> Self {
+    fn for_redis(set: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
         let mut needed = Self::from_redis_workloads(set, roles);
         if roles.servers().next().is_some() {
-            needed.around();
+            needed.add_related_objects();
         } else {
-            needed.indices.extend(0..set.all.objects.len());
+            needed.positions.extend(0..set.manifests.objects.len());
         }
         needed
     }
 
     /// Finds the workloads that run, use or set up Redis, and the objects that they refer to.
-    fn from_redis_workloads(set: &'s Index<'s>, roles: &Roles) -> Self {
+    fn from_redis_workloads(set: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
         let mut needed = Self::new(set);
         let redis_namespaces: BTreeSet<&str> =
             roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
@@ -174,10 +174,10 @@ impl<'s> Needed<'s> {
         }
 
         for server in roles.servers() {
-            needed.workload(&server.id.workload);
+            needed.add_workload(&server.id.workload);
         }
         for proxy in roles.proxies(set) {
-            needed.workload(&proxy.id.workload);
+            needed.add_workload(&proxy.id.workload);
         }
 
         // Docker Compose starts a service by its name. Of the other services, only one that has
@@ -187,18 +187,18 @@ impl<'s> Needed<'s> {
         for id in exporters.chain(clients) {
             let has_redis_tools = id.image.family().is_some();
             if has_redis_tools || !set.get(&id.workload).is_some_and(Object::is_of_compose) {
-                needed.workload(&id.workload);
+                needed.add_workload(&id.workload);
             }
         }
 
-        for job in set.all.workloads() {
+        for job in set.manifests.workloads() {
             if may_set_up_redis(&job) && redis_namespaces.contains(job.object.namespace()) {
-                needed.workload(&job.object.key());
+                needed.add_workload(&job.object.key());
             }
         }
-        for service in set.all.workloads() {
+        for service in set.manifests.workloads() {
             if creates_cluster_through_host(set, &service) {
-                needed.workload(&service.object.key());
+                needed.add_workload(&service.object.key());
             }
         }
         needed
@@ -222,12 +222,12 @@ impl<'s> Needed<'s> {
             return None;
         };
 
-        let is_new = self.indices.insert(position);
-        if is_new { Some(&self.set.all.objects[position]) } else { None }
+        let is_new = self.positions.insert(position);
+        if is_new { Some(&self.set.manifests.objects[position]) } else { None }
     }
 
     /// Adds a workload and every object that its pods refer to by name.
-    fn workload(&mut self, key: &ObjectKey) {
+    fn add_workload(&mut self, key: &ObjectKey) {
         let Some(object) = self.add(&key.kind, &key.namespace, &key.name) else { return };
         let Some(workload) = Workload::of(object) else { return };
         let namespace = key.namespace.as_str();
@@ -236,7 +236,8 @@ impl<'s> Needed<'s> {
         if let Some(resource_key) = object.made_for()
             && let Some(resource) = self.add(&resource_key.kind, namespace, &resource_key.name)
         {
-            for named in super::operator::named_by(resource, &self.set.all.objects) {
+            for named in super::operator::referenced_objects(resource, &self.set.manifests.objects)
+            {
                 self.add(named.kind(), namespace, named.name());
             }
         }
@@ -307,15 +308,17 @@ impl<'s> Needed<'s> {
 
     /// Adds the objects that the needed workloads do not name: those that select their pods, apply
     /// to them, or create something for them.
-    fn around(&mut self) {
+    fn add_related_objects(&mut self) {
         let set = self.set;
-        let pods = NeededPods::new(set, &self.indices);
-        let idle_claims = set.all.idle_claims();
+        let pods = NeededPods::new(set, &self.positions);
+        let idle_claims = set.manifests.idle_claims();
 
-        for (position, object) in set.all.objects.iter().enumerate() {
+        for (position, object) in set.manifests.objects.iter().enumerate() {
             let is_in_pod_namespace = pods.namespaces.contains(object.namespace());
             let is_needed = match object.kind() {
-                "Service" => pods.candidates(object).any(|workload| leads_to(object, workload)),
+                "Service" => {
+                    pods.candidates(object).any(|workload| service_selects(object, workload))
+                }
                 "PodDisruptionBudget" => pods.are_selected_by(object, "/spec/selector"),
                 "NetworkPolicy" => pods.are_selected_by(object, "/spec/podSelector"),
                 // These limit everything that runs in their namespace.
@@ -330,7 +333,7 @@ impl<'s> Needed<'s> {
                 _ => self.creates_missing_secret(object),
             };
             if is_needed {
-                self.indices.insert(position);
+                self.positions.insert(position);
             }
         }
 
@@ -340,8 +343,8 @@ impl<'s> Needed<'s> {
     /// Adds the Role or ClusterRole of each needed binding.
     fn add_bound_roles(&mut self) {
         let set = self.set;
-        for position in self.indices.clone() {
-            let object = &set.all.objects[position];
+        for position in self.positions.clone() {
+            let object = &set.manifests.objects[position];
             if object.kind().ends_with("RoleBinding") {
                 let kind = text(&object.json, "/roleRef/kind");
                 let namespace = if kind == "ClusterRole" { "" } else { object.namespace() };
@@ -353,7 +356,7 @@ impl<'s> Needed<'s> {
     /// Whether the object has nearly the name of a missing object of its kind.
     fn resembles_missing(&self, object: &Object) -> bool {
         self.missing_names(object.kind(), object.namespace())
-            .any(|missing| is_nearly(missing, object.name()))
+            .any(|missing| is_typo_of(missing, object.name()))
     }
 
     /// Whether the object is a custom resource whose controller may create a missing Secret.
@@ -391,7 +394,7 @@ impl<'s> Needed<'s> {
 
 /// The pods of the needed workloads, by the properties that other objects select them by.
 struct NeededPods<'s> {
-    set: &'s Index<'s>,
+    set: &'s ObjectIndex<'s>,
     workloads: HashSet<ObjectKey>,
     namespaces: HashSet<&'s str>,
     /// The namespace and name of each ServiceAccount. Each is also listed with an empty namespace.
@@ -399,13 +402,13 @@ struct NeededPods<'s> {
 }
 
 impl<'s> NeededPods<'s> {
-    fn new(set: &'s Index<'s>, needed_positions: &BTreeSet<usize>) -> Self {
+    fn new(set: &'s ObjectIndex<'s>, needed_positions: &BTreeSet<usize>) -> Self {
         let mut workloads = HashSet::new();
         let mut namespaces = HashSet::new();
         let mut accounts = HashSet::new();
 
         for &position in needed_positions {
-            let object = &set.all.objects[position];
+            let object = &set.manifests.objects[position];
             let Some(workload) = Workload::of(object) else { continue };
             let account = object
                 .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
@@ -422,7 +425,7 @@ impl<'s> NeededPods<'s> {
 
     /// Returns the needed workloads that a Service, budget or policy may select.
     fn candidates(&self, object: &'s Object) -> impl Iterator<Item = &Workload<'s>> {
-        let candidates = self.set.candidates(object);
+        let candidates = self.set.selectable_workloads(object);
         candidates.iter().filter(|workload| self.workloads.contains(&workload.object.key()))
     }
 
@@ -457,13 +460,13 @@ fn may_set_up_redis(job: &Workload<'_>) -> bool {
 
 /// Whether the workload is a Compose service that creates a Cluster through the ports of the host,
 /// and so names no other service.
-fn creates_cluster_through_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
+fn creates_cluster_through_host(set: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
     let uses_host = service
         .object
-        .life()
+        .compose_lifecycle()
         .is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
     let has_tools = service.containers().any(|container| container.image().family().is_some());
-    uses_host && has_tools && set.commands(service).iter().any(Command::creates_cluster)
+    uses_host && has_tools && set.commands(service).iter().any(ScriptCommand::creates_cluster)
 }
 
 #[cfg(test)]

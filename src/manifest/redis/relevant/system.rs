@@ -2,10 +2,12 @@
 //!
 //! These scenarios also use applications and runbooks, so they keep more objects than Redis needs.
 
-use super::{Needed, leads_to};
+use super::{RedisDependencies, service_selects};
 use crate::{
     base::products,
-    manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::json::every_text},
+    manifest::{
+        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload, object::json::every_text,
+    },
 };
 use std::collections::BTreeSet;
 
@@ -29,8 +31,8 @@ impl ManifestSet {
         applications: &[ObjectKey],
     ) -> BTreeSet<ObjectKey> {
         let relevant = self.relevant(roles).set;
-        let index = Index::of(self);
-        let mut needed = Needed::new(&index);
+        let index = ObjectIndex::new(self);
+        let mut needed = RedisDependencies::new(&index);
 
         let mut to_visit: Vec<Workload<'_>> = relevant.workloads().collect();
         to_visit.extend(self.workloads().filter(|workload| {
@@ -40,16 +42,16 @@ impl ManifestSet {
         let mut needed_workloads = BTreeSet::new();
         while let Some(workload) = to_visit.pop() {
             if needed_workloads.insert(workload.object.key()) {
-                needed.workload(&workload.object.key());
+                needed.add_workload(&workload.object.key());
                 to_visit.extend(self.backends(&workload));
             }
         }
-        needed.around();
+        needed.add_related_objects();
 
         let relevant_keys: BTreeSet<ObjectKey> = relevant.objects.iter().map(Object::key).collect();
         let mut unrelated = BTreeSet::new();
         for (position, object) in self.objects.iter().enumerate() {
-            let is_kept = needed.indices.contains(&position)
+            let is_kept = needed.positions.contains(&position)
                 || may_be_used(object, &needed_workloads)
                 || relevant_keys.contains(&object.key());
             if !is_kept {
@@ -65,10 +67,10 @@ impl ManifestSet {
         &self,
         workloads: impl IntoIterator<Item = ObjectKey>,
     ) -> BTreeSet<ObjectKey> {
-        let index = Index::of(self);
-        let mut needed = Needed::new(&index);
+        let index = ObjectIndex::new(self);
+        let mut needed = RedisDependencies::new(&index);
         for workload in workloads {
-            needed.workload(&workload);
+            needed.add_workload(&workload);
         }
         needed.missing
     }
@@ -97,7 +99,7 @@ impl ManifestSet {
 
 fn is_behind_any(workload: &Workload<'_>, services: &[&Object]) -> bool {
     services.iter().any(|service| {
-        service.namespace() == workload.object.namespace() && leads_to(service, workload)
+        service.namespace() == workload.object.namespace() && service_selects(service, workload)
     })
 }
 

@@ -2,9 +2,9 @@
 
 use super::{Server, Tls};
 use crate::manifest::{
-    Index, Object, ObjectKey, Workload,
+    Object, ObjectIndex, ObjectKey, Workload,
     object::{
-        index::single_pod,
+        index::selected_pod_labels,
         selector,
         workload::{POD_NAME, number},
     },
@@ -38,8 +38,8 @@ impl ServicePort {
 
 /// Returns the Service ports that lead to a server's plain port or to its TLS port. `port` is 0 if
 /// the server has no plain port.
-pub(super) fn services_of_both(
-    set: &Index<'_>,
+pub(super) fn plain_and_tls_services(
+    set: &ObjectIndex<'_>,
     workload: &Workload<'_>,
     port: u16,
     tls: Option<&Tls>,
@@ -57,7 +57,7 @@ pub(super) fn services_of_both(
 /// Returns the Service ports that lead to a port of the workload's pods. `tls` says whether that
 /// port uses TLS.
 pub(super) fn services(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     workload: &Workload<'_>,
     port: u16,
     tls: bool,
@@ -68,7 +68,7 @@ pub(super) fn services(
 impl Server {
     /// Finds the Services that select a single pod of the server's StatefulSet by its name or
     /// index. Returns the name of that pod with each Service port.
-    pub(crate) fn pod_services(&self, set: &Index<'_>) -> Vec<(String, ServicePort)> {
+    pub(crate) fn pod_services(&self, set: &ObjectIndex<'_>) -> Vec<(String, ServicePort)> {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else {
             return Vec::new();
         };
@@ -76,7 +76,7 @@ impl Server {
 
         let mut pod_services = Vec::new();
         for service in set.selectors("Service", &workload) {
-            let Some(labels) = single_pod(service, &workload) else { continue };
+            let Some(labels) = selected_pod_labels(service, &workload) else { continue };
             let pod_name = labels[POD_NAME].as_str().unwrap_or_default();
             for service_port in services_by_labels(set, &workload, &labels, port, tls.is_some()) {
                 if !self.services.contains(&service_port) {
@@ -90,7 +90,7 @@ impl Server {
 
 /// Returns the Service ports that lead to `pod_port` of a pod with these labels.
 fn services_by_labels(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     workload: &Workload<'_>,
     labels: &Map<String, Value>,
     pod_port: u16,
@@ -140,8 +140,8 @@ fn target_port(workload: &Workload<'_>, entry: &Value, port: u16) -> Option<u16>
 }
 
 /// Returns the objects of a kind whose label selector at `pointer` matches the workload's pods.
-pub(super) fn selecting(
-    set: &Index<'_>,
+pub(super) fn objects_selecting(
+    set: &ObjectIndex<'_>,
     workload: &Workload<'_>,
     kind: &str,
     pointer: &str,

@@ -1,7 +1,7 @@
 //! Reads how much memory and disk space the manifests give a Redis.
 
 use super::{Redis, Volume};
-use crate::manifest::{Index, Object, Place, Quantity, Workload};
+use crate::manifest::{Object, ObjectIndex, Place, Quantity, Workload};
 
 impl Redis {
     /// Returns `maxmemory` in bytes. `Some(None)` means that it is not set, and `None` that only
@@ -21,15 +21,15 @@ impl Redis {
     }
 
     /// Returns the container's memory limit in bytes.
-    pub(crate) fn memory_limit(&self, set: &Index<'_>) -> Option<u64> {
+    pub(crate) fn memory_limit(&self, set: &ObjectIndex<'_>) -> Option<u64> {
         let workload = set.get(&self.server.id.workload)?;
         let limit = workload.at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
-        Quantity::of_limit(limit).map(Quantity::units)
+        Quantity::parse_limit(limit).map(Quantity::units)
     }
 
     /// Returns the size in bytes of the claim that holds the data directory, and where it is
     /// written. `None` if no file states a size.
-    pub(crate) fn claim_size(&self, set: &Index<'_>) -> Option<(u64, Place)> {
+    pub(crate) fn claim_size(&self, set: &ObjectIndex<'_>) -> Option<(u64, Place)> {
         let workload = set.get(&self.server.id.workload)?;
         if workload.is_of_compose() {
             return None;

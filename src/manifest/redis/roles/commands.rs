@@ -3,14 +3,17 @@
 //! Rules search these commands. Comments and log messages are left out.
 
 use super::{
-    disk::Written,
+    disk::WrittenFiles,
     environment,
-    mounted::{self, File},
+    mounted::{self, MountedFile},
     program,
-    script::{Command, Launch, Parent, Reader, Runs, Word, has_words},
+    script::{
+        ParentProcess, ScriptCommand, ScriptReader, ScriptWord, ServerLaunch, StartedProgram,
+        has_words,
+    },
     service_links::ServiceLinks,
 };
-use crate::manifest::{Container, Index, Workload, object::guard::Guard};
+use crate::manifest::{Container, ObjectIndex, Workload, object::guard::Guard};
 
 /// The fields of a container that hold a hook or a probe.
 const HANDLER_FIELDS: [&str; 5] =
@@ -22,23 +25,23 @@ pub(crate) struct Script {
     pointer: String,
     pub(crate) is_init: bool,
     /// The commands of `command` and `args`, and of the scripts that these call.
-    pub(crate) start: Vec<Command>,
-    pub(crate) post_start: Vec<Command>,
-    pub(crate) pre_stop: Vec<Command>,
+    pub(crate) start: Vec<ScriptCommand>,
+    pub(crate) post_start: Vec<ScriptCommand>,
+    pub(crate) pre_stop: Vec<ScriptCommand>,
     /// The commands of mounted scripts that the start may run in a way that the script reader
     /// cannot follow.
-    pub(crate) possible: Vec<Command>,
+    pub(crate) possible: Vec<ScriptCommand>,
     /// The commands of the start that launch Redis or Sentinel.
-    launches: Vec<Launch>,
+    launches: Vec<ServerLaunch>,
     /// The mounted files that are not scripts.
-    files: Vec<File>,
+    files: Vec<MountedFile>,
 }
 
 impl Script {
     /// Reads the init containers of a pod, and then the container `last`.
-    pub(crate) fn up_to(set: &Index<'_>, last: &Container<'_>) -> Vec<Self> {
-        let links = ServiceLinks::of(set);
-        let mut written = Written::new();
+    pub(crate) fn read_up_to(set: &ObjectIndex<'_>, last: &Container<'_>) -> Vec<Self> {
+        let links = ServiceLinks::new(set);
+        let mut written = WrittenFiles::new();
         containers_up_to(last)
             .iter()
             .map(|container| Self::read(set, &links, container, &mut written))
@@ -46,14 +49,17 @@ impl Script {
     }
 
     /// Returns the commands of one container: those of its start, its hooks and its probes.
-    pub(crate) fn all_commands(set: &Index<'_>, container: &Container<'_>) -> Vec<Command> {
+    pub(crate) fn all_commands(
+        set: &ObjectIndex<'_>,
+        container: &Container<'_>,
+    ) -> Vec<ScriptCommand> {
         let guard = Guard::default();
-        let links = ServiceLinks::of(set);
+        let links = ServiceLinks::new(set);
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
-        let mut written = Written::new();
+        let mut written = WrittenFiles::new();
         let (mut reader, start_command) =
-            program::reader(&links, container, &environment, &files, &mut written, &guard);
+            program::prepare_reader(&links, container, &environment, &files, &mut written, &guard);
 
         let mut commands = reader.list_commands(start_command.words);
         for field in HANDLER_FIELDS {
@@ -64,7 +70,10 @@ impl Script {
 
     /// Returns [`Self::all_commands`] of the init containers and of the container `last`, and the
     /// commands of each file that they mount, read as a shell script.
-    pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'_>) -> Vec<Command> {
+    pub(crate) fn possible_commands(
+        set: &ObjectIndex<'_>,
+        last: &Container<'_>,
+    ) -> Vec<ScriptCommand> {
         let mut commands = Vec::new();
         for container in containers_up_to(last) {
             commands.extend(Self::all_commands(set, &container));
@@ -78,28 +87,29 @@ impl Script {
     /// Returns the path and content of each file that a container mounts from the manifests. A file
     /// may be a program in any language.
     pub(crate) fn mounted_texts(
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         container: &Container<'_>,
     ) -> Vec<(String, String)> {
         mounted::files(set, container).into_iter().map(|file| (file.path, file.content)).collect()
     }
 
     fn read(
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         links: &ServiceLinks<'_>,
         container: &Container<'_>,
-        written: &mut Written,
+        written: &mut WrittenFiles,
     ) -> Self {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
         let (mut reader, start_command) =
-            program::reader(links, container, &environment, &files, written, &guard);
+            program::prepare_reader(links, container, &environment, &files, written, &guard);
 
         let start = reader.list_commands(start_command.words);
         let launches = std::mem::take(&mut reader.servers);
         let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
-        let may_run_any_script = start_command.configures || !reader.hidden.is_empty();
+        let may_run_any_script =
+            start_command.is_configured_by_image || !reader.missing_scripts.is_empty();
         let pre_stop = reader.list_commands(handler_words(container, "lifecycle/preStop"));
 
         let mut possible = Vec::new();
@@ -130,14 +140,14 @@ impl Script {
     }
 
     /// Returns all commands that run, or may run, when the container starts.
-    pub(crate) fn at_start(&self) -> impl Iterator<Item = &Command> {
+    pub(crate) fn at_start(&self) -> impl Iterator<Item = &ScriptCommand> {
         self.start.iter().chain(&self.post_start).chain(&self.possible)
     }
 
     /// Returns the lines that contain these whole words. It searches the arguments and input of the
     /// commands at the start, and the mounted files that are not scripts.
     pub(crate) fn lines_with(&self, words: &str) -> Vec<String> {
-        let command_lines = self.at_start().flat_map(Command::lines);
+        let command_lines = self.at_start().flat_map(ScriptCommand::lines);
         let file_lines = self.lines_of_files().map(str::to_owned);
         command_lines.chain(file_lines).filter(|line| has_words(line, words)).collect()
     }
@@ -156,19 +166,19 @@ impl Script {
 
     /// Returns the process that receives SIGTERM instead of Redis. `None` if the container does not
     /// launch Redis.
-    pub(crate) fn parent_of_redis(&self) -> Option<Parent> {
-        let mut launches: Vec<&Launch> =
-            self.launches.iter().filter(|launch| launch.runs == Runs::Redis).collect();
-        let is_in_background = launches.iter().all(|launch| launch.helps);
+    pub(crate) fn parent_of_redis(&self) -> Option<ParentProcess> {
+        let mut launches: Vec<&ServerLaunch> =
+            self.launches.iter().filter(|launch| launch.runs == StartedProgram::Redis).collect();
+        let is_in_background = launches.iter().all(|launch| launch.is_temporary);
         if !is_in_background {
-            launches.retain(|launch| !launch.helps);
+            launches.retain(|launch| !launch.is_temporary);
         }
         let parent = launches.first()?.parent;
 
         // A shell runs no trap while it waits for a command in the foreground.
         let may_forward_signal = is_in_background && self.start.iter().any(traps_sigterm);
         let launches_differ = launches.iter().any(|launch| launch.parent != parent);
-        Some(if may_forward_signal || launches_differ { Parent::Unknown } else { parent })
+        Some(if may_forward_signal || launches_differ { ParentProcess::Unknown } else { parent })
     }
 }
 
@@ -181,7 +191,7 @@ fn containers_up_to<'s>(last: &Container<'s>) -> Vec<Container<'s>> {
 }
 
 /// Returns the words of the `exec` command of a hook or a probe.
-fn handler_words(container: &Container<'_>, field: &str) -> Vec<Word> {
+fn handler_words(container: &Container<'_>, field: &str) -> Vec<ScriptWord> {
     let mut words = Vec::new();
     for (pointer, item) in container.items(&format!("{field}/exec/command")) {
         if let Some(word) = item.as_str() {
@@ -191,20 +201,20 @@ fn handler_words(container: &Container<'_>, field: &str) -> Vec<Word> {
     words
 }
 
-fn commands_of_file(reader: &mut Reader<'_>, file: &File) -> Vec<Command> {
+fn commands_of_file(reader: &mut ScriptReader<'_>, file: &MountedFile) -> Vec<ScriptCommand> {
     reader.list_commands(vec![
         ("sh".to_owned(), file.place.clone()),
         (file.path.clone(), file.place.clone()),
     ])
 }
 
-fn is_script(file: &File) -> bool {
+fn is_script(file: &MountedFile) -> bool {
     file.content.starts_with("#!")
         || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
 }
 
 /// Whether a command that the script reader did not follow has the file's name, in any folder.
-fn is_named_by(file: &File, commands: &[Command]) -> bool {
+fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
     let file_name = file.path.rsplit('/').next();
     commands
         .iter()
@@ -213,7 +223,7 @@ fn is_named_by(file: &File, commands: &[Command]) -> bool {
         .any(|word| word.rsplit('/').next() == file_name)
 }
 
-fn traps_sigterm(command: &Command) -> bool {
+fn traps_sigterm(command: &ScriptCommand) -> bool {
     command.program() == "trap"
         && ["TERM", "SIGTERM", "15", "EXIT"].iter().any(|signal| command.has_argument(signal))
 }

@@ -1,18 +1,18 @@
 //! Reads Redis's configuration as Redis does: config files with their includes, then command-line
 //! arguments. A later line overrides an earlier one.
 //!
-//! The manifests do not always show the whole configuration. [`Config::unknown`] says which
+//! The manifests do not always show the whole configuration. [`Config::mark_unresolved`] says which
 //! settings only the running container knows.
 
 use super::{
-    disk::Parts,
-    unresolved::{CLOSE, OPEN, is_open, shown, unknown},
+    disk::TextParts,
+    unresolved::{CLOSE, OPEN, has_unresolved_part, mark_unresolved, without_marks},
 };
 use crate::{
     base::redact::names::{CREDENTIALS, holds},
     manifest::{
         Place,
-        object::guard::{Guard, Refused},
+        object::guard::{Guard, GuardError},
     },
 };
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
@@ -77,7 +77,7 @@ struct LongestFile {
 }
 
 /// Returns the content of the file at a path, or `None` if there is no such file.
-pub(super) type Open<'o> = &'o dyn Fn(&str) -> Option<Parts>;
+pub(super) type OpenFile<'o> = &'o dyn Fn(&str) -> Option<TextParts>;
 
 impl Config {
     /// Returns the line of a setting that is in force, which is the last one.
@@ -178,14 +178,14 @@ impl Config {
     }
 
     /// Parses one config or ACL file, without the files that it includes.
-    pub(crate) fn of_text(text: &str) -> Self {
+    pub(crate) fn from_text(text: &str) -> Self {
         let mut config = Self::default();
         config.read(text, &Place::of_file(""), false, &Guard::default(), &|_| None);
         config
     }
 
     /// Appends a part whose content is unknown, and which may therefore set anything.
-    pub(super) fn doubt(&mut self, why: String, place: Place) {
+    pub(super) fn add_unknown_line(&mut self, why: String, place: Place) {
         self.line_count += 1;
         let reason = Unknown { why, place };
         self.unknown_lines.push(UnknownLine { order: self.line_count, reason });
@@ -198,8 +198,8 @@ impl Config {
 
     fn add(&mut self, name: &str, values: &[String], place: Place) {
         self.line_count += 1;
-        let open = values.iter().any(|value| is_open(value));
-        let values = values.iter().map(|value| shown(value)).collect();
+        let open = values.iter().any(|value| has_unresolved_part(value));
+        let values = values.iter().map(|value| without_marks(value)).collect();
         let setting = Setting { values, place, open, order: self.line_count };
 
         let name = match name.to_lowercase().as_str() {
@@ -219,7 +219,7 @@ impl Config {
         origin: &Place,
         is_argument: bool,
         guard: &Guard,
-        open_file: Open<'_>,
+        open_file: OpenFile<'_>,
     ) {
         for (line_text, number) in text.lines().zip(1..) {
             let mut words = split_words(line_text).into_iter();
@@ -235,12 +235,12 @@ impl Config {
             }
 
             let name_is_placeholder = !is_argument && name.starts_with("${");
-            if is_open(&name) || name_is_placeholder {
+            if has_unresolved_part(&name) || name_is_placeholder {
                 let why = format!(
                     "its configuration has a line {:?}, which only the running container knows",
-                    shown(line_text)
+                    without_marks(line_text)
                 );
-                self.doubt(why, place);
+                self.add_unknown_line(why, place);
                 continue;
             }
 
@@ -258,19 +258,19 @@ impl Config {
         path: &str,
         named_at: &Place,
         guard: &Guard,
-        open_file: Open<'_>,
+        open_file: OpenFile<'_>,
     ) {
         if guard.check().is_err() {
             return;
         }
         let Err(refused) = self.read_file(path, named_at, guard, open_file) else { return };
 
-        if refused == Refused::Cycle {
-            self.include_cycle = Some((shown(path), named_at.clone()));
+        if refused == GuardError::Cycle {
+            self.include_cycle = Some((without_marks(path), named_at.clone()));
         }
 
         // One refusal makes every setting unknown, including those of later lines.
-        let why = format!("its config file {} {refused}", shown(path));
+        let why = format!("its config file {} {refused}", without_marks(path));
         let reason = Unknown { why, place: named_at.clone() };
         self.unknown_lines.push(UnknownLine { order: usize::MAX, reason });
     }
@@ -285,16 +285,16 @@ impl Config {
         path: &str,
         named_at: &Place,
         guard: &Guard,
-        open_file: Open<'_>,
-    ) -> Result<(), Refused> {
+        open_file: OpenFile<'_>,
+    ) -> Result<(), GuardError> {
         let guard = guard.follow(path)?;
         let Some(parts) = open_file(path) else {
             let why = format!(
                 "its configuration is in {}, which no file of these manifests holds",
-                shown(path)
+                without_marks(path)
             );
-            self.doubt(why, named_at.clone());
-            self.missing.push((shown(path), named_at.clone()));
+            self.add_unknown_line(why, named_at.clone());
+            self.missing.push((without_marks(path), named_at.clone()));
             return Ok(());
         };
 
@@ -352,7 +352,7 @@ fn mark_placeholders(name: &str, values: &mut [String]) {
         // In a password, the same characters may be meant literally.
         let may_be_password = holds(name, CREDENTIALS) || name == "sentinel";
         if !may_be_password {
-            *value = value.replacen('$', &unknown(""), 1);
+            *value = value.replacen('$', &mark_unresolved(""), 1);
         }
     }
 }
@@ -424,7 +424,7 @@ fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
 
 /// Turns command-line arguments into config lines as Redis does. Each `--name` begins a line, and
 /// the arguments that follow are its values.
-pub(super) fn lines_of(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
+pub(super) fn arguments_to_lines(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
     let mut lines: Vec<(String, Place)> = Vec::new();
     let mut expects_value = false;
 
@@ -519,7 +519,7 @@ mod tests {
             .map(|(word, line)| ((*word).to_owned(), Place { line, ..Place::default() }))
             .collect();
         let mut config = Config::default();
-        for (line, place) in lines_of(&arguments) {
+        for (line, place) in arguments_to_lines(&arguments) {
             config.read(&line, &place, true, &Guard::default(), &|_| None);
         }
         assert_eq!(config.setting("save").unwrap().place.line, 3);

@@ -1,6 +1,6 @@
 //! Finds the volume behind a directory of a container, such as the data directory of Redis.
 
-use crate::manifest::{Container, Index, Object, ObjectKey, Place, Workload, json};
+use crate::manifest::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
 use serde_json::Value;
 
 /// The default storage classes of kind, minikube, k3s, Docker Desktop and AKS.
@@ -93,7 +93,7 @@ pub struct Data {
 }
 
 /// Finds the volume that holds a directory of a container, and the mounts below that directory.
-pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) -> Data {
+pub(super) fn find_storage(set: &ObjectIndex<'_>, container: &Container<'_>, dir: String) -> Data {
     let owner = container.workload.object;
     let mut data = Data {
         dir,
@@ -106,7 +106,7 @@ pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) ->
 
     for (pointer, mount) in container.items("volumeMounts") {
         let field = |key: &str| mount.get(key).and_then(Value::as_str).unwrap_or_default();
-        let mount_path = clean(field("mountPath"));
+        let mount_path = normalize_path(field("mountPath"));
         if is_within(&data.dir, &mount_path) {
             // The deepest mount above the directory holds it.
             if data.mount_path.len() < mount_path.len() {
@@ -123,7 +123,7 @@ pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) ->
 }
 
 /// Classifies the volume or claim template of this name in the container's pod.
-fn volume_named(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
+fn volume_named(set: &ObjectIndex<'_>, container: &Container<'_>, name: &str) -> Volume {
     if container.workload.claim_template(name).is_some() {
         return Volume::Template { name: name.to_owned() };
     }
@@ -161,8 +161,8 @@ fn volume_named(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volum
 impl Container<'_> {
     /// Describes the volume behind a path if it may already have files before the manifests are
     /// applied. Returns `None` for any other volume.
-    pub(super) fn outside_volume(&self, set: &Index<'_>, path: &str) -> Option<String> {
-        let data = behind(set, self, clean(path));
+    pub(super) fn outside_volume(&self, set: &ObjectIndex<'_>, path: &str) -> Option<String> {
+        let data = find_storage(set, self, normalize_path(path));
         let source = match &data.volume {
             Volume::HostPath { path } => format!("hostPath {path}"),
             Volume::Other { kind } if data.volume.outlives_the_pod() => kind.clone(),
@@ -195,7 +195,11 @@ impl Object {
 impl Data {
     /// Whether the directory is on a hostPath of the pod, or on a claim that may bind a hostPath
     /// without node affinity.
-    pub(crate) fn may_be_on_host_path(&self, set: &Index<'_>, workload: &Workload<'_>) -> bool {
+    pub(crate) fn may_be_on_host_path(
+        &self,
+        set: &ObjectIndex<'_>,
+        workload: &Workload<'_>,
+    ) -> bool {
         match &self.volume {
             Volume::HostPath { .. } => true,
             Volume::Claim { name, object: Some(key) } => {
@@ -215,8 +219,8 @@ fn first_claim_name(workload: &Workload<'_>, template_name: &str) -> String {
     format!("{template_name}-{}-0", workload.object.name())
 }
 
-fn may_bind_host_path(set: &Index<'_>, claim: &Value, claim_name: &str) -> bool {
-    set.all
+fn may_bind_host_path(set: &ObjectIndex<'_>, claim: &Value, claim_name: &str) -> bool {
+    set.manifests
         .of_kind("PersistentVolume")
         .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, claim_name, volume))
 }
@@ -239,14 +243,18 @@ fn may_bind(claim: &Value, claim_name: &str, volume: &Object) -> bool {
 }
 
 /// Describes the existing volume that a claim binds. `None` if a provisioner creates an empty one.
-fn describe_existing_volume(set: &Index<'_>, claim: &Value, claim_name: &str) -> Option<String> {
+fn describe_existing_volume(
+    set: &ObjectIndex<'_>,
+    claim: &Value,
+    claim_name: &str,
+) -> Option<String> {
     let requested_volume = json::text(claim, "/spec/volumeName");
     if !requested_volume.is_empty() {
         return Some(format!("PersistentVolume {requested_volume}"));
     }
 
     let class = claim["spec"]["storageClassName"].as_str();
-    for volume in set.all.of_kind("PersistentVolume") {
+    for volume in set.manifests.of_kind("PersistentVolume") {
         let is_match = match volume.str_at("/spec/claimRef/name") {
             Some(reserved_for) => reserved_for == claim_name,
             None => json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default(),
@@ -261,7 +269,7 @@ fn describe_existing_volume(set: &Index<'_>, claim: &Value, claim_name: &str) ->
 }
 
 /// Returns the path with a leading slash, and without `.`, double slashes and a trailing slash.
-pub(super) fn clean(path: &str) -> String {
+pub(super) fn normalize_path(path: &str) -> String {
     let parts: Vec<&str> =
         path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     format!("/{}", parts.join("/"))
@@ -324,7 +332,7 @@ mod tests {
         let set =
             ManifestSet::parse(&yaml.replace("SOURCE", source).replace("CLAIM", claim), "a.yaml")
                 .expect("manifests");
-        let index = Index::of(&set);
+        let index = ObjectIndex::new(&set);
         let container =
             set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
         assert_eq!(container.outside_volume(&index, "/conf/a.conf").as_deref(), expected);
@@ -357,11 +365,11 @@ mod tests {
         let set =
             ManifestSet::parse(&yaml.replace("VOLUME", volume).replace("CLAIM", claim), "a.yaml")
                 .expect("manifests");
-        let index = Index::of(&set);
+        let index = ObjectIndex::new(&set);
         let container =
             set.workloads().flat_map(|workload| workload.containers()).next().expect("a container");
         assert_eq!(
-            behind(&index, &container, "/data".into())
+            find_storage(&index, &container, "/data".into())
                 .may_be_on_host_path(&index, &container.workload),
             expected
         );
@@ -394,7 +402,7 @@ mod tests {
 
     #[test]
     fn a_path_is_made_clean() {
-        assert_eq!(clean("/data//x/./"), "/data/x");
-        assert_eq!(clean("./"), "/");
+        assert_eq!(normalize_path("/data//x/./"), "/data/x");
+        assert_eq!(normalize_path("./"), "/");
     }
 }

@@ -1,7 +1,7 @@
 //! Models the files that a container finds at its start: mounted ones, and those that the scripts
 //! of its pod have written.
 
-use super::mounted::{self, File};
+use super::mounted::{self, MountedFile};
 use crate::{
     base::glob::Glob,
     manifest::{Container, Place, object::guard::Guard},
@@ -10,23 +10,23 @@ use std::collections::BTreeMap;
 
 /// The content of a file or the output of a command, in parts that come from different locations.
 /// Each part has the location of the line above its first line.
-pub(super) type Parts = Vec<(String, Place)>;
+pub(super) type TextParts = Vec<(String, Place)>;
 
-/// The files that the scripts of a pod have written, by [`Disk::key`].
-pub(super) type Written = BTreeMap<String, Parts>;
+/// The files that the scripts of a pod have written, by [`ContainerDisk::key`].
+pub(super) type WrittenFiles = BTreeMap<String, TextParts>;
 
 /// The files as one container sees them.
-pub(super) struct Disk<'d> {
+pub(super) struct ContainerDisk<'d> {
     /// `None` for a script that is read without a container.
     pub(super) container: Option<&'d Container<'d>>,
-    pub(super) mounted: &'d [File],
-    pub(super) written: &'d mut Written,
+    pub(super) mounted: &'d [MountedFile],
+    pub(super) written: &'d mut WrittenFiles,
 }
 
-impl Disk<'_> {
+impl ContainerDisk<'_> {
     /// Returns the content of the file at a path, or `None` if there is no such file. For a pattern
     /// such as `/etc/redis/*.conf`, it joins the mounted files that match, in alphabetical order.
-    pub(super) fn open(&self, path: &str) -> Option<Parts> {
+    pub(super) fn open(&self, path: &str) -> Option<TextParts> {
         if !path.contains(['*', '?']) {
             return self.content(path);
         }
@@ -42,7 +42,7 @@ impl Disk<'_> {
         Some(paths.into_iter().filter_map(|path| self.content(path)).flatten().collect())
     }
 
-    fn content(&self, path: &str) -> Option<Parts> {
+    fn content(&self, path: &str) -> Option<TextParts> {
         if let Some(written) = self.written.get(&self.key(path)) {
             return Some(written.clone());
         }
@@ -51,8 +51,9 @@ impl Disk<'_> {
         Some(vec![(file.content.clone(), file.place.clone())])
     }
 
-    pub(super) fn write(&mut self, path: &str, parts: Parts, appends: bool) {
-        let mut content = if appends { self.open(path).unwrap_or_default() } else { Parts::new() };
+    pub(super) fn write(&mut self, path: &str, parts: TextParts, appends: bool) {
+        let mut content =
+            if appends { self.open(path).unwrap_or_default() } else { TextParts::new() };
         content.extend(parts);
         self.written.insert(self.key(path), content);
     }

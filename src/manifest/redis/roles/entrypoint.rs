@@ -1,17 +1,20 @@
 //! Models how the entry points of known images turn a container's arguments and variables into a
 //! server command and settings.
 
-use super::{Config, Variable, disk::Disk, mounted::File, script::Word, unresolved::unknown};
-use crate::manifest::{Container, Family, Place, object::guard::Guard};
+use super::{
+    Config, Variable, disk::ContainerDisk, mounted::MountedFile, script::ScriptWord,
+    unresolved::mark_unresolved,
+};
+use crate::manifest::{Container, ImageFamily, Place, object::guard::Guard};
 
 /// The file that Redis Stack reads if it is mounted.
 const STACK_CONFIG: &str = "/redis-stack.conf";
 
 /// The command that a container runs, after the image's entry point has changed it.
-pub(super) struct Entered {
-    pub(super) words: Vec<Word>,
+pub(super) struct StartCommand {
+    pub(super) words: Vec<ScriptWord>,
     /// Whether the image chooses the server's settings, by Bitnami's scripts or in an unknown way.
-    pub(super) configures: bool,
+    pub(super) is_configured_by_image: bool,
 }
 
 /// The variables that configure an image, looked up by their names without `REDIS_` or `VALKEY_`.
@@ -34,18 +37,18 @@ impl<'v> ImageVariables<'v> {
 
     /// Returns the value of a variable with its location, or `None` if it is unset or empty. A
     /// value that comes from a file (`NAME_FILE`) or from outside the manifests is marked unknown.
-    fn get(&self, name: &str) -> Option<Word> {
+    fn get(&self, name: &str) -> Option<ScriptWord> {
         if let Some(file_variable) = self.find(&format!("{name}_FILE")) {
-            return Some((unknown(&file_variable.name), file_variable.place.clone()));
+            return Some((mark_unresolved(&file_variable.name), file_variable.place.clone()));
         }
 
         let variable = self.find(name)?;
-        let value = variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
+        let value = variable.value.clone().unwrap_or_else(|| mark_unresolved(&variable.name));
         if value.is_empty() { None } else { Some((value, variable.place.clone())) }
     }
 
     /// Splits the value of a variable into command-line arguments.
-    fn flags(&self, name: &str) -> Vec<Word> {
+    fn flags(&self, name: &str) -> Vec<ScriptWord> {
         let Some((flags, place)) = self.get(name) else { return Vec::new() };
         flags
             .split_whitespace()
@@ -55,21 +58,21 @@ impl<'v> ImageVariables<'v> {
     }
 
     /// Returns `MASTER_NAME`, or else `PRIMARY_NAME`.
-    fn get_for_master(&self, name: &str) -> Option<Word> {
+    fn get_for_master(&self, name: &str) -> Option<ScriptWord> {
         self.get(&format!("MASTER_{name}")).or_else(|| self.get(&format!("PRIMARY_{name}")))
     }
 }
 
 /// Applies the image's entry point to `words`, which are the container's `command` and `args`.
 /// `server` is the program that the image starts, or `None` if it is not a Redis image.
-pub(super) fn enter(
+pub(super) fn start_command(
     container: &Container<'_>,
-    words: Vec<Word>,
+    words: Vec<ScriptWord>,
     server: Option<&str>,
     environment: &[Variable],
-    files: &[File],
-) -> Entered {
-    let Some(server) = server else { return Entered { words, configures: false } };
+    files: &[MountedFile],
+) -> StartCommand {
+    let Some(server) = server else { return StartCommand { words, is_configured_by_image: false } };
 
     let is_overridden = container.items("command").next().is_some();
     let first_word = words.first().map(|(word, _)| word.as_str());
@@ -85,10 +88,10 @@ pub(super) fn enter(
     };
 
     match container.image().family() {
-        Some(Family::Stack) if entry_point.supplies_program || calls_stack_script => {
+        Some(ImageFamily::Stack) if entry_point.supplies_program || calls_stack_script => {
             entry_point.stack_command(words, files)
         }
-        Some(Family::Bitnami) => entry_point.bitnami_command(words),
+        Some(ImageFamily::Bitnami) => entry_point.bitnami_command(words),
         family => entry_point.ordinary_command(words, family),
     }
 }
@@ -107,11 +110,11 @@ struct ImageEntryPoint<'e> {
 }
 
 impl ImageEntryPoint<'_> {
-    fn word(&self, text: &str) -> Word {
+    fn word(&self, text: &str) -> ScriptWord {
         (text.to_owned(), self.place.clone())
     }
 
-    fn stack_command(&self, given: Vec<Word>, files: &[File]) -> Entered {
+    fn stack_command(&self, given: Vec<ScriptWord>, files: &[MountedFile]) -> StartCommand {
         let mut words = vec![self.word(self.server)];
         if files.iter().any(|file| file.path == STACK_CONFIG) {
             words.push(self.word(STACK_CONFIG));
@@ -125,11 +128,11 @@ impl ImageEntryPoint<'_> {
         // If the container names a program, that is the entry point script itself.
         let script_words = if self.supplies_program { 0 } else { 1 };
         words.extend(given.into_iter().skip(script_words));
-        Entered { words, configures: false }
+        StartCommand { words, is_configured_by_image: false }
     }
 
     /// Replaces Bitnami's `entrypoint.sh` and `run.sh` with the server that they start.
-    fn bitnami_command(&self, given: Vec<Word>) -> Entered {
+    fn bitnami_command(&self, given: Vec<ScriptWord>) -> StartCommand {
         let calls_entry_point =
             given.first().is_some_and(|(word, _)| word.ends_with("/entrypoint.sh"));
         let program_position = usize::from(calls_entry_point);
@@ -142,24 +145,28 @@ impl ImageEntryPoint<'_> {
         } else if self.supplies_program {
             0
         } else {
-            return Entered { words: given, configures: false };
+            return StartCommand { words: given, is_configured_by_image: false };
         };
 
         let mut words = vec![self.word(self.server)];
         words.extend(self.variables.flags("EXTRA_FLAGS"));
         words.extend(given.into_iter().skip(script_words));
-        Entered { words, configures: true }
+        StartCommand { words, is_configured_by_image: true }
     }
 
     /// Models the official images. An unknown image is assumed to start the server in the same way.
-    fn ordinary_command(&self, mut words: Vec<Word>, family: Option<Family>) -> Entered {
+    fn ordinary_command(
+        &self,
+        mut words: Vec<ScriptWord>,
+        family: Option<ImageFamily>,
+    ) -> StartCommand {
         if self.supplies_program {
             words.insert(0, self.word(self.server));
         }
-        if family == Some(Family::Valkey) && !self.is_overridden {
+        if family == Some(ImageFamily::Valkey) && !self.is_overridden {
             words.extend(self.variables.flags("EXTRA_FLAGS"));
         }
-        Entered { words, configures: self.supplies_program && family.is_none() }
+        StartCommand { words, is_configured_by_image: self.supplies_program && family.is_none() }
     }
 }
 
@@ -167,13 +174,14 @@ impl ImageEntryPoint<'_> {
 pub(super) fn configure(
     container: &Container<'_>,
     environment: &[Variable],
-    disk: &Disk<'_>,
+    disk: &ContainerDisk<'_>,
     config: &mut Config,
 ) {
     let image = container.image();
     let place = container.workload.object.place_of(&format!("{}/image", container.pointer));
-    if image.family() != Some(Family::Bitnami) {
-        config.doubt(format!("the image {image} may bring its own configuration"), place);
+    if image.family() != Some(ImageFamily::Bitnami) {
+        config
+            .add_unknown_line(format!("the image {image} may bring its own configuration"), place);
         return;
     }
 
@@ -201,7 +209,12 @@ pub(super) fn configure(
 }
 
 /// Reads a config file if the container has it. Returns whether it has.
-fn include_if_present(path: &str, disk: &Disk<'_>, named_at: &Place, config: &mut Config) -> bool {
+fn include_if_present(
+    path: &str,
+    disk: &ContainerDisk<'_>,
+    named_at: &Place,
+    config: &mut Config,
+) -> bool {
     let is_present = disk.open(path).is_some();
     if is_present {
         config.include(path, named_at, &Guard::default(), &|path| disk.open(path));

@@ -1,10 +1,10 @@
 //! Builds the environment of a container as Kubernetes would, and records where each value is
 //! written.
 
-use super::unresolved::unknown;
+use super::unresolved::mark_unresolved;
 use crate::manifest::{
-    Container, Index, Object, ObjectKey, Place, expand_within,
-    object::{guard::Guard, pointer, yaml::binary},
+    Container, Object, ObjectIndex, ObjectKey, Place, expand_within_budget,
+    object::{guard::Guard, pointer, yaml::decode_base64_text},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Variable {
 
 /// Returns all variables that the pod template gives a container, in the order in which they are
 /// defined. A later definition replaces an earlier one.
-pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
+pub(super) fn variables(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Variable> {
     variables_within(&Guard::default(), set, container)
 }
 
@@ -51,7 +51,7 @@ pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Varia
 /// budget is exceeded, all values with references are unknown.
 pub(super) fn variables_within(
     guard: &Guard,
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> Vec<Variable> {
     let owner = container.workload.object;
@@ -79,13 +79,13 @@ fn define(environment: &mut Vec<Variable>, variable: Variable) {
 }
 
 /// Returns a variable for each key of the ConfigMap or Secret that an entry of `envFrom` names.
-fn read_env_from_entry(set: &Index<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
+fn read_env_from_entry(set: &ObjectIndex<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
     let prefix = entry.get("prefix").and_then(Value::as_str).unwrap_or_default();
 
     let mut imported = Vec::new();
     for source in set.referred_to(owner, entry, &ENV_FROM_SOURCES) {
         for key in keys(source) {
-            let Some((value, value_pointer)) = data(source, &key) else { continue };
+            let Some((value, value_pointer)) = decoded_entry(source, &key) else { continue };
             imported.push(Variable {
                 name: format!("{prefix}{key}"),
                 value: Some(value),
@@ -99,7 +99,7 @@ fn read_env_from_entry(set: &Index<'_>, owner: &Object, entry: &Value) -> Vec<Va
 
 /// Reads an entry of `env`, without expanding references. `None` if it has no name.
 fn read_env_entry(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     owner: &Object,
     entry_pointer: &str,
     entry: &Value,
@@ -125,7 +125,7 @@ fn read_env_entry(
             name: source_name.to_owned(),
         };
         if let Some(source) = set.get(&source_key)
-            && let Some((value, value_pointer)) = data(source, key)
+            && let Some((value, value_pointer)) = decoded_entry(source, key)
         {
             variable.value = Some(value);
             variable.place = source.place_of(&value_pointer);
@@ -156,7 +156,7 @@ fn expand_references(guard: &Guard, environment: &mut [Variable]) {
         let needs_expansion = has_references(variable);
         if needs_expansion && let Some(value) = &variable.value {
             let look_up = |name: &str| earlier_values.get(name).cloned();
-            variable.value = expand_within(guard, value, &look_up).ok();
+            variable.value = expand_within_budget(guard, value, &look_up).ok();
         }
         if let Some(value) = &variable.value {
             earlier_values.insert(variable.name.clone(), value.clone());
@@ -179,10 +179,10 @@ fn has_references(variable: &Variable) -> bool {
 }
 
 /// Returns the values by name. A value that only the cluster knows is marked as unknown.
-pub(super) fn known(variables: &[Variable]) -> BTreeMap<String, String> {
+pub(super) fn values_by_name(variables: &[Variable]) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     for variable in variables {
-        let value = variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
+        let value = variable.value.clone().unwrap_or_else(|| mark_unresolved(&variable.name));
         values.insert(variable.name.clone(), value);
     }
     values
@@ -203,21 +203,21 @@ impl Object {
     pub(crate) fn entries(&self) -> BTreeMap<String, (String, String)> {
         keys(self)
             .into_iter()
-            .filter_map(|key| data(self, &key).map(|entry| (key, entry)))
+            .filter_map(|key| decoded_entry(self, &key).map(|entry| (key, entry)))
             .collect()
     }
 }
 
 /// Returns the decoded value of a key of a ConfigMap or Secret, and the JSON pointer to it. `None`
 /// if there is no such key, or if its value is not text.
-pub(super) fn data(object: &Object, key: &str) -> Option<(String, String)> {
+pub(super) fn decoded_entry(object: &Object, key: &str) -> Option<(String, String)> {
     let is_secret = object.kind() == "Secret";
     let fields = [("/stringData", false), ("/data", is_secret), ("/binaryData", true)];
 
     for (field, is_base64) in fields {
         let value_pointer = pointer::join(field, key);
         if let Some(text) = object.str_at(&value_pointer) {
-            let value = if is_base64 { binary(text)? } else { text.to_owned() };
+            let value = if is_base64 { decode_base64_text(text)? } else { text.to_owned() };
             return Some((value, value_pointer));
         }
     }
@@ -262,7 +262,7 @@ spec:
     fn variables_come_from_everywhere_and_know_their_place() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let workload = Workload::of(&set.objects[2]).unwrap();
-        let found = variables(&Index::of(&set), &workload.containers().next().unwrap());
+        let found = variables(&ObjectIndex::new(&set), &workload.containers().next().unwrap());
         let seen: Vec<(&str, Option<&str>, u64)> = found
             .iter()
             .map(|one| (one.name.as_str(), one.value.as_deref(), one.place.line))

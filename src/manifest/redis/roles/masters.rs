@@ -22,7 +22,7 @@ impl Server {
 
     /// Whether the host leads to this server: it is the server's fixed address, or names one of its
     /// Services or a pod of its StatefulSet.
-    pub(crate) fn is_behind(&self, host: &str) -> bool {
+    pub(crate) fn is_reached_by(&self, host: &str) -> bool {
         if self.address.is_some_and(|address| address.to_string() == host) {
             return true;
         }
@@ -79,7 +79,7 @@ impl Server {
 
     /// Whether this server replicates or monitors `other`, according to its configuration.
     pub(crate) fn names_as_master(&self, other: &Self) -> bool {
-        self.configured_masters().any(|host| other.is_behind(host))
+        self.configured_masters().any(|host| other.is_reached_by(host))
     }
 }
 
@@ -87,7 +87,7 @@ impl Server {
 mod tests {
     use crate::manifest::{
         ManifestSet, Roles,
-        render::compose::{LIFE_ANNOTATION, Life},
+        render::compose::{ContainerLifecycle, LIFECYCLE_ANNOTATION},
     };
 
     const SET: &str = "
@@ -117,7 +117,7 @@ mod tests {
         #[case] is_behind: bool,
     ) {
         let roles = Roles::of(&ManifestSet::parse(SET, "a.yaml").expect("manifests"));
-        assert_eq!(roles.redis[0].server.is_behind(host), is_behind);
+        assert_eq!(roles.redis[0].server.is_reached_by(host), is_behind);
     }
 
     #[rstest::rstest]
@@ -130,15 +130,15 @@ mod tests {
         #[case] host: &str,
         #[case] is_behind: bool,
     ) {
-        let mut life = Life::default();
+        let mut life = ContainerLifecycle::default();
         life.wiring.networks =
             [("default".to_owned(), None), ("back".to_owned(), Some("backend".to_owned()))].into();
         let mut set = ManifestSet::parse(&SET.replace("StatefulSet", "Deployment"), "a.yaml")
             .expect("manifests");
         for object in &mut set.objects {
-            object.json["metadata"]["annotations"][LIFE_ANNOTATION] =
+            object.json["metadata"]["annotations"][LIFECYCLE_ANNOTATION] =
                 serde_json::json!(life).to_string().into();
         }
-        assert_eq!(Roles::of(&set).redis[0].server.is_behind(host), is_behind);
+        assert_eq!(Roles::of(&set).redis[0].server.is_reached_by(host), is_behind);
     }
 }

@@ -27,23 +27,24 @@ mod unresolved;
 use crate::{
     base::products,
     manifest::{
-        Container, ImageRef, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard,
-        on_all_cores,
+        Container, ImageRef, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
+        object::guard::Guard, parallel_map,
     },
 };
 pub use around::ServicePort;
 pub use clients::Address;
-pub(crate) use clients::calls::Call;
+pub(crate) use clients::calls::HostCall;
 pub(crate) use commands::Script;
 pub use conf::{Config, Setting, Unknown, bytes};
 pub use data::{Data, Volume};
-use disk::{Disk, Written};
+use disk::{ContainerDisk, WrittenFiles};
 pub use environment::Variable;
-use mounted::File;
-use program::Start;
-pub(crate) use proxy::{Listener, ListenerKind, Proxy, is_tunnel};
+use mounted::MountedFile;
+use program::ContainerStart;
+pub(crate) use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};
 pub(crate) use script::{
-    Command, Parent, Runs, commands_of, has_words, server_commands, with_arguments,
+    ParentProcess, ScriptCommand, StartedProgram, commands_of, has_words, server_commands,
+    with_arguments,
 };
 use service_links::ServiceLinks;
 pub use tls::Tls;
@@ -212,28 +213,28 @@ pub struct Undecided {
 }
 
 /// A container with everything that decides its role: its variables, its files and its start.
-struct Seen<'s> {
+struct InspectedContainer<'s> {
     container: Container<'s>,
     environment: Vec<Variable>,
-    files: Vec<File>,
-    start: Start,
+    files: Vec<MountedFile>,
+    start: ContainerStart,
 }
 
 impl Roles {
     /// Finds the role of each container in a manifest set.
     #[must_use]
     pub fn of(set: &ManifestSet) -> Self {
-        Self::of_index(&Index::of(set))
+        Self::from_index(&ObjectIndex::new(set))
     }
 
-    pub(crate) fn of_index(set: &Index<'_>) -> Self {
-        let links = ServiceLinks::of(set);
-        let workloads: Vec<Workload<'_>> = set.all.workloads().collect();
+    pub(crate) fn from_index(set: &ObjectIndex<'_>) -> Self {
+        let links = ServiceLinks::new(set);
+        let workloads: Vec<Workload<'_>> = set.manifests.workloads().collect();
         let per_workload =
-            on_all_cores(&workloads, |workload| Self::classify_workload(set, &links, workload));
+            parallel_map(&workloads, |workload| Self::classify_workload(set, &links, workload));
 
         let mut roles = Self::default();
-        let mut unclassified: Vec<Seen<'_>> = Vec::new();
+        let mut unclassified: Vec<InspectedContainer<'_>> = Vec::new();
         for (workload_roles, other_containers) in per_workload {
             roles.redis.extend(workload_roles.redis);
             roles.sentinels.extend(workload_roles.sentinels);
@@ -243,10 +244,10 @@ impl Roles {
 
         // Clients can be recognized only after the Services of all servers are known.
         let services = roles.services_of_servers(set);
-        for Seen { container, environment, files, .. } in unclassified {
+        for InspectedContainer { container, environment, files, .. } in unclassified {
             let addresses = clients::addresses(&container, &environment, &files, &services);
             let ends = container.init || !container.workload.lasts();
-            let id = ContainerId::of(&container);
+            let id = ContainerId::from_container(&container);
             if !addresses.is_empty() {
                 roles.clients.push(Client { id, ends, addresses });
             } else if !ends {
@@ -258,13 +259,13 @@ impl Roles {
 
     /// Returns the servers and exporters of one workload, and its remaining containers.
     fn classify_workload<'s>(
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         links: &ServiceLinks<'_>,
         workload: &Workload<'s>,
-    ) -> (Self, Vec<Seen<'s>>) {
+    ) -> (Self, Vec<InspectedContainer<'s>>) {
         let mut roles = Self::default();
         let mut unclassified = Vec::new();
-        let mut written = Written::new();
+        let mut written = WrittenFiles::new();
 
         for container in workload.containers() {
             // An init container is read too, because it may write the files of a later container.
@@ -275,15 +276,19 @@ impl Roles {
                 continue;
             }
 
-            let disk = Disk {
+            let disk = ContainerDisk {
                 container: Some(&inspected.container),
                 mounted: &inspected.files,
                 written: &mut written,
             };
             match inspected.start.runs {
-                Runs::Redis => roles.redis.push(redis::redis(set, &inspected, &disk)),
-                Runs::Sentinel => roles.sentinels.push(redis::sentinel(set, &inspected, &disk)),
-                Runs::Other => match as_exporter(set, &inspected.container) {
+                StartedProgram::Redis => {
+                    roles.redis.push(redis::describe_redis(set, &inspected, &disk))
+                }
+                StartedProgram::Sentinel => {
+                    roles.sentinels.push(redis::describe_sentinel(set, &inspected, &disk))
+                }
+                StartedProgram::Other => match as_exporter(set, &inspected.container) {
                     Some(exporter) => roles.exporters.push(exporter),
                     None => unclassified.push(inspected),
                 },
@@ -293,11 +298,11 @@ impl Roles {
     }
 
     /// Returns the Services that lead to a server, followed by those that lead to a single pod.
-    fn services_of_servers(&self, set: &Index<'_>) -> clients::Services {
+    fn services_of_servers(&self, set: &ObjectIndex<'_>) -> clients::RedisServices {
         let shared_services = self.servers().flat_map(|server| &server.services).cloned();
         let pod_services =
             self.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
-        clients::Services::of(shared_services.chain(pod_services))
+        clients::RedisServices::new(shared_services.chain(pod_services))
     }
 
     /// Whether the other containers of its pod wait for this container, because it is an init
@@ -324,7 +329,7 @@ impl Roles {
 }
 
 impl ContainerId {
-    fn of(container: &Container<'_>) -> Self {
+    fn from_container(container: &Container<'_>) -> Self {
         let owner = container.workload.object;
         Self {
             workload: owner.key(),
@@ -339,20 +344,20 @@ impl ContainerId {
 /// Reads a container's variables, files and start. The files that its scripts write are added to
 /// `written`.
 fn inspect<'s>(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     links: &ServiceLinks<'_>,
     container: Container<'s>,
-    written: &mut Written,
-) -> Seen<'s> {
+    written: &mut WrittenFiles,
+) -> InspectedContainer<'s> {
     let guard = Guard::default();
     let environment = environment::variables_within(&guard, set, &container);
     let files = mounted::files(set, &container);
-    let start = program::start(links, &container, &environment, &files, written, &guard);
-    Seen { container, environment, files, start }
+    let start = program::read_start(links, &container, &environment, &files, written, &guard);
+    InspectedContainer { container, environment, files, start }
 }
 
 /// Describes the container as an exporter of Redis metrics. `None` if it is not one.
-fn as_exporter(set: &Index<'_>, container: &Container<'_>) -> Option<Exporter> {
+fn as_exporter(set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Exporter> {
     let image_name = container.image().base().replace('_', "-");
     let has_exporter_image =
         image_name.contains("exporter") && products::mentions_redis(&image_name);
@@ -367,7 +372,7 @@ fn as_exporter(set: &Index<'_>, container: &Container<'_>) -> Option<Exporter> {
     };
 
     let services = around::services(set, &container.workload, port, false);
-    Some(Exporter { id: ContainerId::of(container), port, services })
+    Some(Exporter { id: ContainerId::from_container(container), port, services })
 }
 
 #[doc(hidden)]
@@ -375,17 +380,17 @@ impl ManifestSet {
     /// Returns the environment variables that the manifests give a container.
     #[must_use]
     pub fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
-        Index::of(self).environment(container)
+        ObjectIndex::new(self).environment(container)
     }
 }
 
-impl Index<'_> {
+impl ObjectIndex<'_> {
     pub(crate) fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
         environment::variables(self, container)
     }
 
     /// Returns the files of ConfigMaps and Secrets that a container mounts.
-    pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<File> {
+    pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<MountedFile> {
         mounted::files(self, container)
     }
 
@@ -394,7 +399,7 @@ impl Index<'_> {
         &self,
         workload: &Workload<'_>,
         volume: &serde_json::Value,
-    ) -> Vec<File> {
-        mounted::of_volume(self, workload.object, volume, |path| Some(path.to_owned()))
+    ) -> Vec<MountedFile> {
+        mounted::files_in_volume(self, workload.object, volume, |path| Some(path.to_owned()))
     }
 }

@@ -3,7 +3,7 @@
 
 use super::environment;
 use crate::manifest::{
-    Container, Index, Object, ObjectKey, Place,
+    Container, Object, ObjectIndex, ObjectKey, Place,
     object::{json, pointer},
 };
 use serde_json::Value;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 /// A file that a volume brings into a container.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct File {
+pub(crate) struct MountedFile {
     pub(crate) path: String,
     pub(crate) content: String,
     /// The line above the file's first line in the manifest, so that line n of the content is at
@@ -21,7 +21,7 @@ pub(crate) struct File {
     pub(crate) from: Option<ObjectKey>,
 }
 
-impl File {
+impl MountedFile {
     /// Whether the location is on one of the file's lines.
     pub(crate) fn has_line(&self, place: &Place) -> bool {
         if place.file != self.place.file {
@@ -36,14 +36,14 @@ impl File {
 
 /// The kinds that a volume, or one source of a projected volume, can show. Each has the JSON
 /// pointer to the object's name.
-pub(super) const NAMES: [(&str, &str); 3] = [
+pub(super) const SOURCE_NAMES: [(&str, &str); 3] = [
     ("ConfigMap", "/configMap/name"),
     ("Secret", "/secret/secretName"),
     ("Secret", "/secret/name"),
 ];
 
 /// Returns all files of ConfigMaps and Secrets in a container, in the order of its mounts.
-pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
+pub(super) fn files(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<MountedFile> {
     let owner = container.workload.object;
 
     let mut mounted = Vec::new();
@@ -53,7 +53,7 @@ pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
         let Some((_, volume)) = container.workload.volume(volume_name) else { continue };
         let sub_path = text_field(mount, "subPath").unwrap_or_default();
 
-        mounted.extend(of_volume(set, owner, volume, |path_in_volume| {
+        mounted.extend(files_in_volume(set, owner, volume, |path_in_volume| {
             path_in_container(mount_path, sub_path, path_in_volume)
         }));
     }
@@ -66,23 +66,25 @@ fn text_field<'v>(value: &'v Value, key: &str) -> Option<&'v str> {
 
 /// Returns the files of a volume of the workload `owner`. `map_path` turns a path within the volume
 /// into the path of the returned file, or into `None` to leave the file out.
-pub(super) fn of_volume(
-    set: &Index<'_>,
+pub(super) fn files_in_volume(
+    set: &ObjectIndex<'_>,
     owner: &Object,
     volume: &Value,
     map_path: impl Fn(&str) -> Option<String>,
-) -> Vec<File> {
+) -> Vec<MountedFile> {
     let mut volume_files = Vec::new();
     for source in volume_sources(volume) {
-        for object in set.referred_to(owner, source, &NAMES) {
+        for object in set.referred_to(owner, source, &SOURCE_NAMES) {
             let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
             let reference = source.get(field).unwrap_or(&Value::Null);
 
             for (path_in_volume, key) in paths_and_keys(object, reference) {
                 let Some(path) = map_path(&path_in_volume) else { continue };
-                let Some((content, at)) = environment::data(object, &key) else { continue };
+                let Some((content, at)) = environment::decoded_entry(object, &key) else {
+                    continue;
+                };
                 let place = Place { column: 0, ..object.place_of(&at) };
-                volume_files.push(File { path, content, place, from: Some(object.key()) });
+                volume_files.push(MountedFile { path, content, place, from: Some(object.key()) });
             }
         }
     }
@@ -190,7 +192,7 @@ impl Container<'_> {
 /// Returns the Secret or ConfigMap of one source of a volume, and the key that the source shows at
 /// a path within the volume.
 fn key_at_path(source: &Value, namespace: &str, path: &str) -> Option<(ObjectKey, String)> {
-    for (kind, name_pointer) in NAMES {
+    for (kind, name_pointer) in SOURCE_NAMES {
         let Some(name) = source.pointer(name_pointer).and_then(Value::as_str) else { continue };
         let (reference_pointer, _) = name_pointer.rsplit_once('/')?;
         let items = json::list(source, &format!("{reference_pointer}/items"));
@@ -248,7 +250,7 @@ spec:
     fn files_are_seen_where_they_are_mounted() {
         let set = ManifestSet::parse(SET, "a.yaml").unwrap();
         let container = Workload::of(&set.objects[1]).unwrap().containers().next().unwrap();
-        let found: Vec<(String, u64)> = files(&Index::of(&set), &container)
+        let found: Vec<(String, u64)> = files(&ObjectIndex::new(&set), &container)
             .into_iter()
             .map(|file| (file.path, file.place.line))
             .collect();

@@ -3,7 +3,7 @@
 
 use super::{
     ContainerId,
-    script::{Runs, with_arguments},
+    script::{StartedProgram, with_arguments},
 };
 use crate::manifest::{ManifestSet, Object, object::json};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ impl ManifestSet {
     pub(crate) fn add_options(
         &mut self,
         id: &ContainerId,
-        runs: Runs,
+        runs: StartedProgram,
         options: &[&str],
     ) -> Option<()> {
         let container = self.field_mut(id, &id.pointer)?;
@@ -45,7 +45,7 @@ impl ManifestSet {
 
 /// Adds the options to each word of the command line that follows a flag such as `-c` or `-ec`.
 /// Returns whether any of these scripts starts the server.
-fn edit_inline_scripts(container: &mut Value, runs: Runs, options: &[&str]) -> bool {
+fn edit_inline_scripts(container: &mut Value, runs: StartedProgram, options: &[&str]) -> bool {
     let mut has_edited = false;
     let mut follows_script_flag = false;
 
@@ -86,7 +86,7 @@ fn possible_file_names(container: &Value) -> Vec<String> {
 fn edit_script_files(
     config_map: &mut Object,
     file_names: &[String],
-    runs: Runs,
+    runs: StartedProgram,
     options: &[&str],
 ) -> bool {
     let Some(files) = config_map.json.get_mut("data").and_then(Value::as_object_mut) else {
@@ -103,7 +103,7 @@ fn edit_script_files(
 }
 
 /// Adds the options to a script if it starts the server. Returns whether it does.
-fn edit_script(script: &mut Value, runs: Runs, options: &[&str]) -> bool {
+fn edit_script(script: &mut Value, runs: StartedProgram, options: &[&str]) -> bool {
     let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options)) else {
         return false;
     };
@@ -124,7 +124,7 @@ fn append_arguments(container: &mut Value, options: &[&str]) {
 
 /// Returns the script with the options at the end of each command that starts this server. `None`
 /// if no command does.
-fn with_options(script: &str, runs: Runs, options: &[&str]) -> Option<String> {
+fn with_options(script: &str, runs: StartedProgram, options: &[&str]) -> Option<String> {
     let quoted: Vec<String> = options.iter().copied().map(quote_for_shell).collect();
     with_arguments(script, runs, &quoted.join(" "))
 }
@@ -158,7 +158,7 @@ mod tests {
         let mut set = ManifestSet::default();
         set.add(json!({ "kind": "Pod", "spec": { "containers": [container] } }));
         let id = Roles::of(&set).redis.remove(0).server.id;
-        set.add_options(&id, Runs::Redis, &["--appendonly", "yes"]).expect("edited");
+        set.add_options(&id, StartedProgram::Redis, &["--appendonly", "yes"]).expect("edited");
         assert_eq!(set.objects[0].json["spec"]["containers"][0], expected);
     }
 
@@ -183,7 +183,7 @@ mod tests {
         fn options_go_to_every_start_of_redis_in_any_script_and_nowhere_else(lines in vec(select(LINES), 1..5)) {
             let marked = lines.join("\n");
             let expected = marked.contains('@').then(|| marked.replace('@', " --save ''"));
-            prop_assert_eq!(with_options(&marked.replace('@', ""), Runs::Redis, &["--save", ""]), expected);
+            prop_assert_eq!(with_options(&marked.replace('@', ""), StartedProgram::Redis, &["--save", ""]), expected);
         }
     }
 }

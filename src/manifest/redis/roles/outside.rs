@@ -4,17 +4,17 @@
 //! In a run such a volume is empty, so the server may be configured differently from production.
 
 use super::{
-    Command, Config, Redis, Roles, Script, Server, Unknown, Volume,
-    data::{self, clean},
+    Config, Redis, Roles, Script, ScriptCommand, Server, Unknown, Volume,
+    data::{self, normalize_path},
     mounted,
-    unresolved::shown,
+    unresolved::without_marks,
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         products,
     },
-    manifest::{Container, Index, Workload, json},
+    manifest::{Container, ObjectIndex, Workload, json},
 };
 use serde_json::Value;
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Roles {
     /// pod mounts. Such a volume may hold settings in any form.
     pub(crate) fn assumed_empty_volumes(
         &self,
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         server: &Server,
     ) -> Vec<Assumption> {
         let object = set.get(&server.id.workload).filter(|object| !object.is_of_compose());
@@ -67,7 +67,12 @@ impl Roles {
                      from a ConfigMap",
                     server.id.workload
                 );
-                assumptions.push(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
+                assumptions.push(Assumption::new(
+                    AssumptionKind::Invented,
+                    VerdictEffect::Helps,
+                    subject,
+                    text,
+                ));
             }
         }
         assumptions
@@ -95,17 +100,17 @@ fn shows_data_directory(workload: &Workload<'_>, mount: &Value, redis: &Redis) -
 }
 
 fn mount_path(mount: &Value) -> String {
-    clean(json::text(mount, "/mountPath"))
+    normalize_path(json::text(mount, "/mountPath"))
 }
 
 /// Whether the mount at this path is a log folder, or a system path in the container or on the
 /// node. Such a mount decides no setting.
-fn is_log_or_system(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
+fn is_log_or_system(set: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
     if path.split('/').any(is_log_folder) || is_system_path(path) {
         return true;
     }
 
-    let volume = data::behind(set, container, path.to_owned()).volume;
+    let volume = data::find_storage(set, container, path.to_owned()).volume;
     matches!(volume, Volume::HostPath { path: node_path } if is_system_path(&node_path))
 }
 
@@ -121,7 +126,7 @@ fn is_system_path(path: &str) -> bool {
 impl Container<'_> {
     /// Explains why a run cannot have this file, and what the user can do. `None` unless the file
     /// is on an outside volume.
-    pub(crate) fn outside_file(&self, set: &Index<'_>, path: &str) -> Option<String> {
+    pub(crate) fn outside_file(&self, set: &ObjectIndex<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         if object.is_of_compose() {
             return None;
@@ -138,8 +143,8 @@ impl Container<'_> {
 
 /// Records in `config` the first config file that is on an outside volume and that no container may
 /// write. `directory` is the working directory of the server.
-pub(super) fn note(
-    set: &Index<'_>,
+pub(super) fn record_unavailable_file(
+    set: &ObjectIndex<'_>,
     container: &Container<'_>,
     directory: &str,
     config: &mut Config,
@@ -158,13 +163,13 @@ pub(super) fn note(
     let doubtful_paths: Vec<String> = config
         .files
         .iter()
-        .filter_map(|file| absolute_path(directory, &shown(file)))
+        .filter_map(|file| absolute_path(directory, &without_marks(file)))
         .filter(|path| path.contains(['*', '?']) || is_mounted_alone(container, path))
         .collect();
     for path in doubtful_paths {
         if let Some(why) = why_unavailable(set, container, &path) {
-            let place = data::behind(set, container, path.clone()).place;
-            config.doubt(
+            let place = data::find_storage(set, container, path.clone()).place;
+            config.add_unknown_line(
                 format!("its configuration is in {path}, which no file of these manifests holds"),
                 place.clone(),
             );
@@ -177,10 +182,10 @@ pub(super) fn note(
 /// Resolves a file against the working directory. `None` if a variable may decide the folder.
 fn absolute_path(directory: &str, file: &str) -> Option<String> {
     if file.starts_with('/') {
-        return Some(clean(file));
+        return Some(normalize_path(file));
     }
 
-    let path = clean(&format!("{directory}/{file}"));
+    let path = normalize_path(&format!("{directory}/{file}"));
     if path.contains('$') { None } else { Some(path) }
 }
 
@@ -190,10 +195,10 @@ fn is_mounted_alone(container: &Container<'_>, path: &str) -> bool {
 
 /// Explains why a run cannot have the server's file. `None` if the file is not on an outside
 /// volume, or if any container of the manifests may create it.
-fn why_unavailable(set: &Index<'_>, server: &Container<'_>, path: &str) -> Option<String> {
+fn why_unavailable(set: &ObjectIndex<'_>, server: &Container<'_>, path: &str) -> Option<String> {
     let why = server.outside_file(set, path)?;
 
-    for container in set.all.workloads().flat_map(|workload| workload.containers()) {
+    for container in set.manifests.workloads().flat_map(|workload| workload.containers()) {
         let has_access = container
             .items("volumeMounts")
             .any(|(_, mount)| gives_access(set, server, path, &container, mount));
@@ -206,13 +211,13 @@ fn why_unavailable(set: &Index<'_>, server: &Container<'_>, path: &str) -> Optio
 
 /// Whether the container `other` can create the server's file through its mount `other_mount`.
 fn gives_access(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     server: &Container<'_>,
     path: &str,
     other: &Container<'_>,
     other_mount: &Value,
 ) -> bool {
-    let storage = data::behind(set, server, path.to_owned());
+    let storage = data::find_storage(set, server, path.to_owned());
     let server_sub_path =
         server.workload.object.str_at(&format!("{}/subPath", storage.mount)).unwrap_or_default();
     let other_sub_path = json::text(other_mount, "/subPath");
@@ -233,16 +238,16 @@ fn gives_access(
     if is_other_workload && matches!(storage.volume, Volume::Template { .. }) {
         return false;
     }
-    data::behind(set, other, mount_path(other_mount)).volume == storage.volume
+    data::find_storage(set, other, mount_path(other_mount)).volume == storage.volume
 }
 
-fn may_make_files(set: &Index<'_>, container: &Container<'_>) -> bool {
+fn may_make_files(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let has_unknown_entry_point =
         container.items("command").next().is_none() && !container.image().is_official();
     has_unknown_entry_point || Script::all_commands(set, container).iter().any(may_make_file)
 }
 
-fn may_make_file(command: &Command) -> bool {
+fn may_make_file(command: &ScriptCommand) -> bool {
     if command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/")) {
         return true;
     }
@@ -261,8 +266,8 @@ fn may_make_file(command: &Command) -> bool {
 #[cfg(test)]
 mod tests {
     use crate::{
-        base::assumption::{Claim, hold},
-        manifest::{Index, ManifestSet, Roles},
+        base::assumption::{ProposedVerdict, check_against_assumptions},
+        manifest::{ManifestSet, ObjectIndex, Roles},
     };
     use rstest::rstest;
 
@@ -423,11 +428,17 @@ mod tests {
             ManifestSet::parse(&yaml.replace("MOUNTS", mounts).replace("INIT", of_init), "a.yaml")
                 .expect("manifests");
         let roles = Roles::of(&set);
-        let records = roles
-            .assumed_empty_volumes(&Index::of(&set), roles.servers().next().expect("a server"));
+        let records = roles.assumed_empty_volumes(
+            &ObjectIndex::new(&set),
+            roles.servers().next().expect("a server"),
+        );
 
-        let named = hold(Claim::Pass, &[], &records).expect("the pass stays");
+        let named = check_against_assumptions(ProposedVerdict::Pass, &[], &records)
+            .expect("the pass stays");
         assert_eq!(named.len(), usize::from(is_named), "{records:?}");
-        assert_eq!(hold(Claim::Failure, &[], &records), Ok(Vec::new()));
+        assert_eq!(
+            check_against_assumptions(ProposedVerdict::Failure, &[], &records),
+            Ok(Vec::new())
+        );
     }
 }

@@ -5,19 +5,19 @@
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,
-    disk::{Disk, Written},
-    entrypoint::{self, Entered},
+    disk::{ContainerDisk, WrittenFiles},
+    entrypoint::{self, StartCommand},
     environment::{self, Variable},
-    mounted::File,
-    script::{Launch, Reader, Runs, Word},
+    mounted::MountedFile,
+    script::{ScriptReader, ScriptWord, ServerLaunch, StartedProgram},
     service_links::ServiceLinks,
-    unresolved::unknown,
+    unresolved::mark_unresolved,
 };
 use crate::{
     base::products,
     manifest::{
-        Container, Place, expand_within,
-        object::{guard::Guard, image::is_name_of_a_server},
+        Container, Place, expand_within_budget,
+        object::{guard::Guard, image::is_server_name},
     },
 };
 use std::collections::BTreeMap;
@@ -42,16 +42,16 @@ const REDIS_OPTIONS: &[&str] =
 
 /// The result of reading a container's start command and scripts.
 #[derive(Debug)]
-pub(super) struct Start {
-    pub(super) runs: Runs,
+pub(super) struct ContainerStart {
+    pub(super) runs: StartedProgram,
     /// The command that most likely starts the server. `None` if no such command was found.
-    pub(super) server: Option<Launch>,
+    pub(super) server: Option<ServerLaunch>,
     /// The location of each command that may start a server.
     pub(super) commands: Vec<Place>,
     /// Why the server may be started differently from what `server` says.
     pub(super) hidden: Option<Unknown>,
     /// Whether some path through the script starts the server as a replica.
-    pub(super) may_follow: bool,
+    pub(super) may_be_replica: bool,
     /// Whether the image makes settings of its own.
     pub(super) is_configured_by_image: bool,
 }
@@ -114,14 +114,14 @@ pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
 
 /// Returns a script reader that knows the container's variables and files, and the command that the
 /// container starts.
-pub(super) fn reader<'r>(
+pub(super) fn prepare_reader<'r>(
     links: &ServiceLinks<'_>,
     container: &'r Container<'r>,
     environment: &[Variable],
-    files: &'r [File],
-    written: &'r mut Written,
+    files: &'r [MountedFile],
+    written: &'r mut WrittenFiles,
     guard: &Guard,
-) -> (Reader<'r>, Entered) {
+) -> (ScriptReader<'r>, StartCommand) {
     let mut values = variable_values(links, container, environment, files);
     let mut words = expanded_words(container, "command", &values, guard);
     words.extend(expanded_words(container, "args", &values, guard));
@@ -134,17 +134,18 @@ pub(super) fn reader<'r>(
     } else {
         Some("redis-server")
     };
-    let start_command = entrypoint::enter(container, words, default_program, environment, files);
+    let start_command =
+        entrypoint::start_command(container, words, default_program, environment, files);
 
     // Every container has this variable. It is added only now, because Kubernetes does not expand
     // it in `command` and `args`.
-    values.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
+    values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
 
-    let disk = Disk { container: Some(container), mounted: files, written };
-    let mut reader = Reader::new(disk, values, image_sets_variables(container));
+    let disk = ContainerDisk { container: Some(container), mounted: files, written };
+    let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
     reader.guard = guard.clone();
     reader.entrypoint_starts_redis =
-        is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
+        is_redis || has_redis_port(container) || is_server_name(container.name());
     (reader, start_command)
 }
 
@@ -154,7 +155,7 @@ fn variable_values(
     links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
-    files: &[File],
+    files: &[MountedFile],
 ) -> BTreeMap<String, String> {
     let words = ["command", "args"]
         .into_iter()
@@ -162,9 +163,9 @@ fn variable_values(
         .filter_map(|(_, word)| word.as_str());
     let file_contents = files.iter().map(|file| file.content.as_str());
 
-    let mut values = environment::known(environment);
+    let mut values = environment::values_by_name(environment);
     for name in links.service_variables(container, words.chain(file_contents)) {
-        values.entry(name.to_owned()).or_insert_with(|| unknown(name));
+        values.entry(name.to_owned()).or_insert_with(|| mark_unresolved(name));
     }
     values
 }
@@ -176,13 +177,13 @@ fn expanded_words(
     field: &str,
     values: &BTreeMap<String, String>,
     guard: &Guard,
-) -> Vec<Word> {
+) -> Vec<ScriptWord> {
     let look_up = |name: &str| values.get(name).cloned();
 
     let mut words = Vec::new();
     for (pointer, item) in container.items(field) {
         let Some(word) = item.as_str() else { continue };
-        let Ok(expanded) = expand_within(guard, word, &look_up) else { break };
+        let Ok(expanded) = expand_within_budget(guard, word, &look_up) else { break };
         words.push((expanded, container.workload.object.place_of(&pointer)));
     }
     words
@@ -190,30 +191,30 @@ fn expanded_words(
 
 /// Reads the container's start command and the scripts that it calls. `environment` and `files`
 /// belong to the container, and `written` has the files that earlier containers wrote.
-pub(super) fn start(
+pub(super) fn read_start(
     links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
-    files: &[File],
-    written: &mut Written,
+    files: &[MountedFile],
+    written: &mut WrittenFiles,
     guard: &Guard,
-) -> Start {
+) -> ContainerStart {
     let (mut script_reader, start_command) =
-        reader(links, container, environment, files, written, guard);
+        prepare_reader(links, container, environment, files, written, guard);
     script_reader.start(start_command.words);
-    let mut hidden = why_incomplete(container, &script_reader.hidden, guard);
+    let mut hidden = why_incomplete(container, &script_reader.missing_scripts, guard);
 
     let launches = script_reader.servers;
     let may_follow = launches.iter().any(starts_replica);
     let master_launches =
-        launches.iter().filter(|launch| !launch.helps && !starts_replica(launch)).count();
+        launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch)).count();
     let commands = launches.iter().map(|launch| launch.place.clone()).collect();
     let server = most_likely_launch(container, launches);
 
     let runs = match &server {
         Some(launch) => launch.runs,
         None if hidden.is_some() => guess_from_image_and_ports(container),
-        None => Runs::Other,
+        None => StartedProgram::Other,
     };
     if let Some(launch) = &server
         && hidden.is_none()
@@ -223,15 +224,22 @@ pub(super) fn start(
         hidden = Some(Unknown { why, place: launch.place.clone() });
     }
 
-    let is_configured_by_image = start_command.configures;
-    Start { runs, server, commands, hidden, may_follow, is_configured_by_image }
+    let is_configured_by_image = start_command.is_configured_by_image;
+    ContainerStart {
+        runs,
+        server,
+        commands,
+        hidden,
+        may_be_replica: may_follow,
+        is_configured_by_image,
+    }
 }
 
 /// Returns why the start could not be read to its end, or `None` if it was. `unread_parts` are the
 /// scripts and programs that the script reader could not follow.
 fn why_incomplete(
     container: &Container<'_>,
-    unread_parts: &[Word],
+    unread_parts: &[ScriptWord],
     guard: &Guard,
 ) -> Option<Unknown> {
     if let Err(refused) = guard.check() {
@@ -249,17 +257,17 @@ fn why_incomplete(
 }
 
 /// Guesses what a container runs when its start cannot be read.
-fn guess_from_image_and_ports(container: &Container<'_>) -> Runs {
+fn guess_from_image_and_ports(container: &Container<'_>) -> StartedProgram {
     if !is_redis_image(container) && !has_redis_port(container) {
-        Runs::Other
+        StartedProgram::Other
     } else if is_sentinel_by_image(container) {
-        Runs::Sentinel
+        StartedProgram::Sentinel
     } else {
-        Runs::Redis
+        StartedProgram::Redis
     }
 }
 
-fn starts_replica(launch: &Launch) -> bool {
+fn starts_replica(launch: &ServerLaunch) -> bool {
     launch
         .arguments
         .iter()
@@ -273,10 +281,13 @@ fn starts_replica(launch: &Launch) -> bool {
 /// 3. a master over a replica,
 /// 4. the command with the most arguments,
 /// 5. the last command, which a script reaches when no special case applies.
-fn most_likely_launch(container: &Container<'_>, launches: Vec<Launch>) -> Option<Launch> {
+fn most_likely_launch(
+    container: &Container<'_>,
+    launches: Vec<ServerLaunch>,
+) -> Option<ServerLaunch> {
     let expects_sentinel = has_only_sentinel_port(container);
     launches.into_iter().max_by_key(|launch| {
-        let fits_ports = (launch.runs == Runs::Sentinel) == expects_sentinel;
-        (!launch.helps, fits_ports, !starts_replica(launch), launch.arguments.len())
+        let fits_ports = (launch.runs == StartedProgram::Sentinel) == expects_sentinel;
+        (!launch.is_temporary, fits_ports, !starts_replica(launch), launch.arguments.len())
     })
 }

@@ -2,19 +2,20 @@
 //! data directory and password.
 
 use super::{
-    Config, ContainerId, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT, Seen, Sentinel,
-    Server, Setting, Tls, Unknown, Variable, around, conf, data,
-    disk::Disk,
+    Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,
+    Sentinel, Server, Setting, Tls, Unknown, Variable, around, conf, data,
+    disk::ContainerDisk,
     entrypoint, environment,
-    mounted::{self, File},
+    mounted::{self, MountedFile},
     outside,
-    script::Launch,
-    unresolved::{is_open, shown, unknown},
+    script::ServerLaunch,
+    unresolved::{has_unresolved_part, mark_unresolved, without_marks},
 };
 use crate::{
-    base::redact::names::{Kind, mentions},
+    base::redact::names::{SecretKind, mentions},
     manifest::{
-        Container, Family, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard,
+        Container, ImageFamily, ManifestSet, ObjectIndex, ObjectKey, Place, Workload,
+        object::guard::Guard,
     },
 };
 use serde_json::Value;
@@ -28,7 +29,11 @@ const DEFAULT_DOWN_AFTER_MS: u64 = 30_000;
 const DEFAULT_FAILOVER_TIMEOUT_MS: u64 = 180_000;
 
 /// Describes a container that runs Redis.
-pub(super) fn redis(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Redis {
+pub(super) fn describe_redis(
+    set: &ObjectIndex<'_>,
+    inspected: &InspectedContainer<'_>,
+    disk: &ContainerDisk<'_>,
+) -> Redis {
     let container = &inspected.container;
     let workload = &container.workload;
     let config = read_config(set, inspected, disk);
@@ -40,26 +45,31 @@ pub(super) fn redis(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> R
     if unknown_dir.is_none() && !dir.starts_with('/') {
         unknown_dir = working_directory.why_unknown(container);
     }
-    let data_directory = data::clean(&resolve_path(&shown(&working_directory.path), dir));
+    let data_directory =
+        data::normalize_path(&resolve_path(&without_marks(&working_directory.path), dir));
 
     let replicates = config.setting("replicaof").is_some()
-        || inspected.start.may_follow
+        || inspected.start.may_be_replica
         || inspected.environment.iter().any(selects_replica_mode);
 
     Redis {
         password: required_password(inspected, &config),
         hidden_start: inspected.start.hidden.clone(),
-        data: data::behind(set, container, data_directory),
+        data: data::find_storage(set, container, data_directory),
         unknown_dir,
         replicates,
-        budgets: around::selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
-        policies: around::selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
+        budgets: around::objects_selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
+        policies: around::objects_selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
         server: Server::from_container(set, inspected, port, config),
     }
 }
 
 /// Describes a container that runs Sentinel.
-pub(super) fn sentinel(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
+pub(super) fn describe_sentinel(
+    set: &ObjectIndex<'_>,
+    inspected: &InspectedContainer<'_>,
+    disk: &ContainerDisk<'_>,
+) -> Sentinel {
     let config = read_config(set, inspected, disk);
     let port = configured_port(&config).unwrap_or(SENTINEL_PORT);
     let monitors = read_monitors(&config);
@@ -67,7 +77,11 @@ pub(super) fn sentinel(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -
 }
 
 /// Returns the configuration that the container's server would have.
-fn read_config(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Config {
+fn read_config(
+    set: &ObjectIndex<'_>,
+    inspected: &InspectedContainer<'_>,
+    disk: &ContainerDisk<'_>,
+) -> Config {
     let container = &inspected.container;
     let mut config = Config::default();
     if inspected.start.is_configured_by_image {
@@ -81,17 +95,22 @@ fn read_config(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Config
     for (name, variable) in container.workload.object.unset_settings() {
         if let Some(setting) = config.setting(name) {
             let place = setting.place.clone();
-            config.put(name, &unknown(variable), &place);
+            config.put(name, &mark_unresolved(variable), &place);
         }
     }
 
     let working_directory = WorkingDirectory::find(inspected);
-    outside::note(set, container, &shown(&working_directory.path), &mut config);
+    outside::record_unavailable_file(
+        set,
+        container,
+        &without_marks(&working_directory.path),
+        &mut config,
+    );
     config
 }
 
 /// Adds the config file and the options of the server's command line to `config`.
-fn read_command_line(launch: &Launch, disk: &Disk<'_>, config: &mut Config) {
+fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &mut Config) {
     let guard = Guard::default();
     let open_file = |path: &str| disk.open(path);
 
@@ -99,7 +118,10 @@ fn read_command_line(launch: &Launch, disk: &Disk<'_>, config: &mut Config) {
     let options = match launch.arguments.split_first() {
         Some(((first, place), options)) if first == "-" => {
             if launch.input.is_empty() {
-                config.doubt("it reads its configuration from a program".to_owned(), place.clone());
+                config.add_unknown_line(
+                    "it reads its configuration from a program".to_owned(),
+                    place.clone(),
+                );
             }
             for (text, origin) in &launch.input {
                 config.read(text, origin, false, &guard, &open_file);
@@ -113,7 +135,7 @@ fn read_command_line(launch: &Launch, disk: &Disk<'_>, config: &mut Config) {
         _ => launch.arguments.as_slice(),
     };
 
-    for (line, place) in conf::lines_of(options) {
+    for (line, place) in conf::arguments_to_lines(options) {
         config.read(&line, &place, true, &guard, &open_file);
     }
 }
@@ -149,10 +171,10 @@ struct WorkingDirectory {
 }
 
 impl WorkingDirectory {
-    fn find(inspected: &Seen<'_>) -> Self {
+    fn find(inspected: &InspectedContainer<'_>) -> Self {
         let container = &inspected.container;
         let image_default =
-            if container.image().family() == Some(Family::Bitnami) { "/" } else { "/data" };
+            if container.image().family() == Some(ImageFamily::Bitnami) { "/" } else { "/data" };
         let initial =
             container.json.get("workingDir").and_then(Value::as_str).unwrap_or(image_default);
 
@@ -174,13 +196,13 @@ impl WorkingDirectory {
     /// Returns why the path is only a guess, or `None` if it is known.
     fn why_unknown(&self, container: &Container<'_>) -> Option<Unknown> {
         let image = container.image();
-        let is_known_image = image.is_official() || image.family() == Some(Family::Bitnami);
+        let is_known_image = image.is_official() || image.family() == Some(ImageFamily::Bitnami);
         let is_set_by_image = !self.is_set_by_script && container.json["workingDir"].is_null();
 
-        let why = if is_open(&self.path) {
+        let why = if has_unresolved_part(&self.path) {
             format!(
                 "it starts in the directory {:?}, which only the running container knows",
-                shown(&self.path)
+                without_marks(&self.path)
             )
         } else if is_set_by_image && !is_known_image {
             format!("it starts in the directory that {image} names")
@@ -197,7 +219,7 @@ fn resolve_path(directory: &str, path: &str) -> String {
 }
 
 /// Returns the password that clients must give, traced back to its Secret where that is possible.
-fn required_password(inspected: &Seen<'_>, config: &Config) -> Option<Password> {
+fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Option<Password> {
     let setting = config.setting("requirepass")?;
     let text = setting.values.first().filter(|text| !text.is_empty())?;
     let place = setting.place.clone();
@@ -220,7 +242,7 @@ fn required_password(inspected: &Seen<'_>, config: &Config) -> Option<Password> 
 }
 
 /// Returns the ConfigMap or Secret of a mounted file, and the file's name as the key.
-fn source_and_file_name(file: &File) -> Option<(ObjectKey, String)> {
+fn source_and_file_name(file: &MountedFile) -> Option<(ObjectKey, String)> {
     let source = file.from.clone()?;
     let file_name = file.path.rsplit('/').next()?;
     Some((source, file_name.to_owned()))
@@ -273,7 +295,7 @@ impl ManifestSet {
     /// variables that are named like a password. Only the running server knows which one it uses.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
-        let set = Index::of(self);
+        let set = ObjectIndex::new(self);
         let Some(workload) = self.get(&id.workload).and_then(Workload::of) else {
             return Vec::new();
         };
@@ -284,7 +306,7 @@ impl ManifestSet {
 
         let mut passwords = Vec::new();
         for Variable { name, value, source, place } in environment::variables(&set, &container) {
-            if is_secret(source.as_ref()) || mentions(&name, &[Kind::Password]) {
+            if is_secret(source.as_ref()) || mentions(&name, &[SecretKind::Password]) {
                 passwords.push(Password { value, source, place });
             }
         }
@@ -311,14 +333,19 @@ impl Server {
         self.config.place_of(name).unwrap_or_else(|| self.id.place.clone())
     }
 
-    fn from_container(set: &Index<'_>, inspected: &Seen<'_>, port: u16, config: Config) -> Self {
+    fn from_container(
+        set: &ObjectIndex<'_>,
+        inspected: &InspectedContainer<'_>,
+        port: u16,
+        config: Config,
+    ) -> Self {
         let container = &inspected.container;
-        let tls = Tls::of(container, &config);
-        let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
-        let wiring = container.workload.object.life().unwrap_or_default().wiring;
+        let tls = Tls::from_config(container, &config);
+        let services = around::plain_and_tls_services(set, &container.workload, port, tls.as_ref());
+        let wiring = container.workload.object.compose_lifecycle().unwrap_or_default().wiring;
 
         Self {
-            id: ContainerId::of(container),
+            id: ContainerId::from_container(container),
             replicas: container.workload.replicas(),
             port,
             tls,
@@ -335,8 +362,12 @@ impl Server {
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
         self.port = port;
-        self.services =
-            around::services_of_both(&Index::of(set), &workload, port, self.tls.as_ref());
+        self.services = around::plain_and_tls_services(
+            &ObjectIndex::new(set),
+            &workload,
+            port,
+            self.tls.as_ref(),
+        );
     }
 }
 

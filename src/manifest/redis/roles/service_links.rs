@@ -2,7 +2,7 @@
 //! its namespace, such as `REDIS_SERVICE_HOST`. Kubernetes calls them service links.
 
 use crate::manifest::{
-    Container, Index, Object,
+    Container, Object, ObjectIndex,
     object::json::{list, text},
 };
 use serde_json::Value;
@@ -10,11 +10,11 @@ use std::collections::{HashMap, HashSet};
 
 /// The service links of a manifest set. They are computed on first use, and cached in the index.
 pub(super) struct ServiceLinks<'s> {
-    set: &'s Index<'s>,
+    set: &'s ObjectIndex<'s>,
 }
 
 impl<'s> ServiceLinks<'s> {
-    pub(super) fn of(set: &'s Index<'s>) -> Self {
+    pub(super) fn new(set: &'s ObjectIndex<'s>) -> Self {
         Self { set }
     }
 
@@ -46,7 +46,7 @@ impl<'s> ServiceLinks<'s> {
 
     fn names_by_namespace(&self) -> HashMap<String, HashSet<String>> {
         let mut names: HashMap<String, HashSet<String>> = HashMap::new();
-        for service in self.set.all.of_kind("Service") {
+        for service in self.set.manifests.of_kind("Service") {
             let has_cluster_ip = service.str_at("/spec/clusterIP") != Some("None")
                 && service.str_at("/spec/type") != Some("ExternalName");
             if has_cluster_ip {
@@ -120,7 +120,7 @@ mod tests {
         let workload = Workload::of(&set.objects[2]).expect("a pod");
         let container = workload.containers().next().expect("a container");
         assert_eq!(
-            ServiceLinks::of(&Index::of(&set))
+            ServiceLinks::new(&ObjectIndex::new(&set))
                 .service_variables(&container, std::iter::once(script)),
             expected
         );

@@ -17,7 +17,7 @@ pub struct Tls {
 
 impl Tls {
     /// Reads the TLS settings from a server's configuration. `None` if TLS is off.
-    pub(super) fn of(container: &Container<'_>, config: &Config) -> Option<Self> {
+    pub(super) fn from_config(container: &Container<'_>, config: &Config) -> Option<Self> {
         let port = config.value("tls-port")?.parse().ok().filter(|port| *port != 0)?;
         let authority =
             config.value("tls-ca-cert-file").and_then(|path| container.source_of_file(path));

@@ -10,16 +10,16 @@ pub(super) const OPEN: char = '\u{1}';
 pub(super) const CLOSE: char = '\u{2}';
 
 /// Marks an expression, such as the name of a variable, as unresolved.
-pub(super) fn unknown(expression: &str) -> String {
+pub(super) fn mark_unresolved(expression: &str) -> String {
     format!("{OPEN}{}{CLOSE}", expression.replace([OPEN, CLOSE], ""))
 }
 
 /// Whether the text has an unresolved part.
-pub(super) fn is_open(text: &str) -> bool {
+pub(super) fn has_unresolved_part(text: &str) -> bool {
     text.contains(OPEN)
 }
 
 /// Returns the text without marks, with each unresolved part written as `$NAME`.
-pub(super) fn shown(text: &str) -> String {
+pub(super) fn without_marks(text: &str) -> String {
     text.replace(OPEN, "$").replace(CLOSE, "")
 }

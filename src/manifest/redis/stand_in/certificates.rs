@@ -1,10 +1,10 @@
 //! Finds the TLS certificates and keys that servers read from Secrets or ConfigMaps, and generates
 //! the missing ones where a generated certificate would work.
 
-use super::{references::Reference, values::words, x509};
+use super::{references::WorkloadReference, values::words, x509};
 use crate::manifest::{
-    Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
-    redis::roles::{Command, Script, Server},
+    Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
+    redis::roles::{Script, ScriptCommand, Server},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub(crate) struct TlsFile {
 
 impl TlsFile {
     /// Returns the files that a server's settings name, and those that its probes and sidecars use.
-    pub(crate) fn all_of(set: &Index<'_>, server: &Server) -> BTreeSet<Self> {
+    pub(crate) fn for_server(set: &ObjectIndex<'_>, server: &Server) -> BTreeSet<Self> {
         let Some(container) = container_with_tls(set, server) else { return BTreeSet::new() };
 
         let mut files = BTreeSet::new();
@@ -49,7 +49,9 @@ impl TlsFile {
             files.insert(Self { holder, entry, part, setting: setting.replace("-client", "") });
         }
 
-        for Reference { to: holder, entry, .. } in Reference::all_of(set, &container.workload) {
+        for WorkloadReference { to: holder, entry, .. } in
+            WorkloadReference::for_workload(set, &container.workload)
+        {
             let Some(entry) = entry else { continue };
             let is_listed = files.iter().any(|file| file.holder == holder && file.entry == entry);
             if !is_listed && let Some(part) = part_by_name(&entry) {
@@ -73,18 +75,18 @@ impl ManifestSet {
 /// Generates certificates and keys for the objects that are in no file. Returns the PEM texts by
 /// object and entry.
 pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String, String>> {
-    let index = Index::of(set);
-    let roles = Roles::of_index(&index);
+    let index = ObjectIndex::new(set);
+    let roles = Roles::from_index(&index);
 
     let refused_holders: BTreeSet<ObjectKey> = roles
         .servers()
         .filter(|server| !accepts_stand_in(&index, server))
-        .flat_map(|server| TlsFile::all_of(&index, server))
+        .flat_map(|server| TlsFile::for_server(&index, server))
         .map(|file| file.holder)
         .collect();
     let missing_parts: BTreeSet<_> = roles
         .servers()
-        .flat_map(|server| TlsFile::all_of(&index, server))
+        .flat_map(|server| TlsFile::for_server(&index, server))
         .filter(|file| index.get(&file.holder).is_none() && !refused_holders.contains(&file.holder))
         .map(|file| (file.holder, file.entry, file.part))
         .collect();
@@ -102,7 +104,7 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
 }
 
 /// Returns the server's container, or `None` if the server does not use TLS.
-fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<'s>> {
+fn container_with_tls<'s>(set: &ObjectIndex<'s>, server: &Server) -> Option<Container<'s>> {
     server.tls.as_ref()?;
 
     let workload = Workload::of(set.get(&server.id.workload)?)?;
@@ -111,12 +113,12 @@ fn container_with_tls<'s>(set: &Index<'s>, server: &Server) -> Option<Container<
 
 /// Whether the server's pod works with a generated certificate. A pod that trusts a real CA or
 /// allows only RSA would refuse it, and that would look like a fault of the manifests.
-fn accepts_stand_in(set: &Index<'_>, server: &Server) -> bool {
+fn accepts_stand_in(set: &ObjectIndex<'_>, server: &Server) -> bool {
     let Some(container) = container_with_tls(set, server) else { return false };
     let config = &server.config;
 
     let has_real_file =
-        TlsFile::all_of(set, server).iter().any(|file| set.get(&file.holder).is_some());
+        TlsFile::for_server(set, server).iter().any(|file| set.get(&file.holder).is_some());
     let needs_rsa = config
         .value("tls-ciphers")
         .is_some_and(|ciphers| ciphers.contains("RSA") && !ciphers.contains("ECDSA"));
@@ -135,7 +137,11 @@ fn accepts_stand_in(set: &Index<'_>, server: &Server) -> bool {
 }
 
 /// Whether a command is a `redis-cli` that verifies the server against a CA other than ours.
-fn needs_real_ca(set: &Index<'_>, container: &Container<'_>, command: &Command) -> bool {
+fn needs_real_ca(
+    set: &ObjectIndex<'_>,
+    container: &Container<'_>,
+    command: &ScriptCommand,
+) -> bool {
     let verifies = command.is_redis_cli()
         && command.has_argument("--tls")
         && !command.has_argument("--insecure");
@@ -144,7 +150,7 @@ fn needs_real_ca(set: &Index<'_>, container: &Container<'_>, command: &Command) 
 }
 
 /// Whether the file at this path is mounted from a Secret or ConfigMap that is not in the set.
-fn needs_stand_in(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
+fn needs_stand_in(set: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
     container.source_of_file(path).is_some_and(|(holder, _)| set.get(&holder).is_none())
 }
 

@@ -1,15 +1,15 @@
 //! Creates the Secrets and ConfigMaps that containers refer to and that are in no file.
 
 use super::{
-    Draft, certificates,
-    makers::Maker,
-    nearly::is_nearly,
-    references::Reference,
-    spots, typing_error_remark,
-    values::{Address, Meaning, meaning, word},
+    StandInDraft, certificates, format_places,
+    makers::SecretGenerator,
+    nearly::is_typo_of,
+    references::WorkloadReference,
+    typing_error_remark,
+    values::{EntryMeaning, StandInAddress, guess_meaning, random_word},
     x509,
 };
-use crate::manifest::{Index, ManifestSet, Object, ObjectKey, Place, object::json::map};
+use crate::manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Place, object::json::map};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ struct RequestedObject {
     /// The locations of the references to it.
     places: Vec<Place>,
     /// The kind of value that each entry must hold.
-    entries: BTreeMap<String, Meaning>,
+    entries: BTreeMap<String, EntryMeaning>,
     /// The generated certificates and keys, by entry.
     generated: BTreeMap<String, String>,
 }
@@ -29,29 +29,29 @@ impl RequestedObject {
     /// Adds an entry that is read into this variable. If several variables read it, the first one
     /// that shows its meaning decides.
     fn add_entry(&mut self, entry: String, variable: &str) {
-        let new_meaning = meaning(&entry, variable);
+        let new_meaning = guess_meaning(&entry, variable);
         let current = self.entries.entry(entry).or_insert(new_meaning);
-        if *current == Meaning::Word {
+        if *current == EntryMeaning::Word {
             *current = new_meaning;
         }
     }
 
     /// Adjusts the entries to those that the operator would write.
-    fn adjust_to_operator(&mut self, maker: &Maker) {
-        self.entries.retain(|entry, _| maker.may_make(entry));
+    fn adjust_to_operator(&mut self, maker: &SecretGenerator) {
+        self.entries.retain(|entry, _| maker.may_provide(entry));
         for entry in &maker.entries {
-            self.entries.entry(entry.clone()).or_insert_with(|| meaning(entry, ""));
+            self.entries.entry(entry.clone()).or_insert_with(|| guess_meaning(entry, ""));
         }
     }
 
     fn needs_address(&self) -> bool {
-        self.entries.values().any(|kind| !matches!(kind, Meaning::File | Meaning::Word))
+        self.entries.values().any(|kind| !matches!(kind, EntryMeaning::File | EntryMeaning::Word))
     }
 }
 
 /// Creates each Secret and ConfigMap that is referred to and is in no file. An object that is in a
 /// file is left alone, even if it lacks an entry.
-pub(super) fn complete(draft: &mut Draft<'_>) {
+pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     let references = all_references(&draft.set);
     report_misspelled_entries(draft, &references);
     let missing = missing_objects(draft, references);
@@ -59,14 +59,14 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         return;
     }
 
-    let makers = Maker::all_of(&draft.set);
+    let makers = SecretGenerator::find_all(&draft.set);
     let mut generated = certificates::generate(&draft.set);
-    let mut address_by_namespace: BTreeMap<String, Option<Address>> = BTreeMap::new();
+    let mut address_by_namespace: BTreeMap<String, Option<StandInAddress>> = BTreeMap::new();
     for (key, mut requested) in missing {
         let Some(place) = requested.places.first().cloned() else { continue };
         requested.generated = generated.remove(&key).unwrap_or_default();
         for entry in requested.generated.keys() {
-            requested.entries.insert(entry.clone(), Meaning::File);
+            requested.entries.insert(entry.clone(), EntryMeaning::File);
         }
 
         let maker = makers.get(&key);
@@ -75,14 +75,14 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
         } else if let Some(meant) = makers.keys().find(|other| is_similar_key(other, &key)) {
             draft.remark(typing_error_remark(&key.kind, &key.name, &meant.name, &place));
             continue;
-        } else if draft.is_typing_error(&key.kind, &key.namespace, &key.name, &place) {
+        } else if draft.report_typing_error(&key.kind, &key.namespace, &key.name, &place) {
             continue;
         }
 
         let address = if requested.needs_address() {
             address_by_namespace
                 .entry(key.namespace.clone())
-                .or_insert_with(|| Address::of(&draft.set, &key.namespace))
+                .or_insert_with(|| StandInAddress::find(&draft.set, &key.namespace))
                 .as_ref()
         } else {
             None
@@ -91,15 +91,17 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     }
 }
 
-fn all_references(set: &ManifestSet) -> Vec<Reference> {
-    let index = Index::of(set);
-    set.workloads().flat_map(|workload| Reference::all_of(&index, &workload)).collect()
+fn all_references(set: &ManifestSet) -> Vec<WorkloadReference> {
+    let index = ObjectIndex::new(set);
+    set.workloads()
+        .flat_map(|workload| WorkloadReference::for_workload(&index, &workload))
+        .collect()
 }
 
 /// Adds a remark for each entry that an existing object lacks, if it has one with a similar name.
-fn report_misspelled_entries(draft: &mut Draft<'_>, references: &[Reference]) {
+fn report_misspelled_entries(draft: &mut StandInDraft<'_>, references: &[WorkloadReference]) {
     let mut reported = BTreeSet::new();
-    for Reference { to, entry, place, .. } in references {
+    for WorkloadReference { to, entry, place, .. } in references {
         let Some(entry) = entry else { continue };
         let Some(object) = draft.get(to) else { continue };
         if object.has_entry(entry) {
@@ -108,7 +110,7 @@ fn report_misspelled_entries(draft: &mut Draft<'_>, references: &[Reference]) {
 
         let Some(meant) = similar_entry(object, entry) else { continue };
         if reported.insert((to, entry)) {
-            let at = spots([place]);
+            let at = format_places([place]);
             draft.remark(format!(
                 "{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing error?",
                 to.kind, to.name
@@ -122,7 +124,7 @@ fn similar_entry(object: &Object, entry: &str) -> Option<String> {
     ["/data", "/stringData", "/binaryData"]
         .into_iter()
         .flat_map(|field| map(&object.json, field).keys())
-        .find(|name| is_nearly(name, entry))
+        .find(|name| is_typo_of(name, entry))
         .cloned()
 }
 
@@ -130,16 +132,16 @@ fn similar_entry(object: &Object, entry: &str) -> Option<String> {
 fn is_similar_key(left: &ObjectKey, right: &ObjectKey) -> bool {
     left.kind == right.kind
         && left.namespace == right.namespace
-        && is_nearly(&left.name, &right.name)
+        && is_typo_of(&left.name, &right.name)
 }
 
 /// Groups the references to objects that are not in the set by object.
 fn missing_objects(
-    draft: &Draft<'_>,
-    references: Vec<Reference>,
+    draft: &StandInDraft<'_>,
+    references: Vec<WorkloadReference>,
 ) -> BTreeMap<ObjectKey, RequestedObject> {
     let mut missing: BTreeMap<ObjectKey, RequestedObject> = BTreeMap::new();
-    for Reference { to, entry, variable, place } in references {
+    for WorkloadReference { to, entry, variable, place } in references {
         // Kubernetes creates this ConfigMap in every namespace.
         let is_built_in = to.name == "kube-root-ca.crt";
         if is_built_in || to.name.is_empty() || draft.get(&to).is_some() {
@@ -157,21 +159,21 @@ fn missing_objects(
 
 /// Adds the stand-in for one Secret or ConfigMap, and a remark about it.
 fn create_object(
-    draft: &mut Draft<'_>,
+    draft: &mut StandInDraft<'_>,
     key: &ObjectKey,
     requested: &RequestedObject,
-    maker: Option<&Maker>,
-    address: Option<&Address>,
+    maker: Option<&SecretGenerator>,
+    address: Option<&StandInAddress>,
 ) {
     let mut has_random_value = false;
     let mut data = Map::new();
     for (entry, kind) in &requested.entries {
         let value = match (kind, address) {
-            (Meaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
-            (Meaning::Word, _) | (_, None) => word(key, entry),
+            (EntryMeaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
+            (EntryMeaning::Word, _) | (_, None) => random_word(key, entry),
             (_, Some(address)) => address.value(*kind, &key.namespace),
         };
-        has_random_value |= value == word(key, entry);
+        has_random_value |= value == random_word(key, entry);
         data.insert(entry.clone(), encode_entry(key, value));
     }
 
@@ -184,11 +186,16 @@ fn create_object(
     } else {
         ""
     };
-    let at = spots(&requested.places);
+    let at = format_places(&requested.places);
     let place = if let Some(maker) = maker {
         let resource = &draft.set.objects[maker.index];
         let resource_place = resource.place.clone();
-        let by = format!("{} {} ({})", resource.kind(), resource.name(), spots([&resource_place]));
+        let by = format!(
+            "{} {} ({})",
+            resource.kind(),
+            resource.name(),
+            format_places([&resource_place])
+        );
         draft.remark(format!(
             "{key} is in no file ({at}), and nothing here carries out {by}: made for this \
              run{values}"
@@ -205,7 +212,7 @@ fn create_object(
         "metadata": { "name": key.name, "namespace": key.namespace },
         "data": Value::Object(data),
     });
-    draft.make(object, place);
+    draft.add_object(object, place);
 }
 
 /// Returns a value as it is written under `data`: in Base64 for a Secret.
@@ -216,7 +223,7 @@ fn encode_entry(key: &ObjectKey, value: String) -> Value {
 /// Replaces each invented value of a stand-in with the real value from the `other` version, so that
 /// an upgrade does not seem to change it. Returns the objects in which a value was replaced.
 pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
-    let other = Index::of(other);
+    let other = ObjectIndex::new(other);
     let stand_ins = set.objects.iter_mut().filter(|object| {
         object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
     });
@@ -238,5 +245,5 @@ pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> B
 
 /// Whether a value is the random word for this entry, or a generated certificate or key.
 fn is_invented(key: &ObjectKey, entry: &str, value: &str) -> bool {
-    value == word(key, entry) || x509::is_generated(value)
+    value == random_word(key, entry) || x509::is_generated(value)
 }

@@ -3,7 +3,7 @@
 //! The output of `kubectl get -o yaml` has values that the cluster assigned, such as the address of
 //! a Service or the volume of a claim. Another cluster cannot honor them.
 
-use super::{Draft, spots};
+use super::{StandInDraft, format_places};
 use crate::manifest::{
     Object, Place,
     object::{
@@ -39,7 +39,7 @@ struct RemovedField {
 }
 
 /// Removes the fields of another cluster, and lists them in one remark.
-pub(super) fn clean(draft: &mut Draft<'_>) {
+pub(super) fn clean(draft: &mut StandInDraft<'_>) {
     let volumes: BTreeSet<String> =
         draft.names("PersistentVolume", "").map(ToOwned::to_owned).collect();
     // Only the local target has disks. Any other cluster may have other users.
@@ -131,7 +131,7 @@ fn describe_removed(removed: &[RemovedField]) -> String {
     format!(
         "{}: fields of another cluster, left out ({})",
         names.join(", "),
-        spots(removed.iter().map(|field| &field.place))
+        format_places(removed.iter().map(|field| &field.place))
     )
 }
 

@@ -3,7 +3,7 @@
 //! It can write to the volumes of kind, which are world-writable, but not to a cloud disk, which is
 //! owned by root.
 
-use super::{DISK, Draft, key, provisioners, provisioners::Storage, spots};
+use super::{DISK, StandInDraft, format_places, key, provisioners, provisioners::StorageBehavior};
 use crate::manifest::{
     Container, Roles, Workload,
     object::json::{has, list, text},
@@ -23,7 +23,7 @@ struct ContainerUser {
 
 /// Adds a remark for each Redis that does not start as root, keeps its data on a claim and has no
 /// `fsGroup`.
-pub(super) fn check(draft: &mut Draft<'_>) {
+pub(super) fn check(draft: &mut StandInDraft<'_>) {
     // Finding the roles is expensive, and few sets have such a container.
     let has_candidate = draft
         .set
@@ -42,7 +42,7 @@ pub(super) fn check(draft: &mut Draft<'_>) {
 }
 
 /// Returns `None` if this Redis does not need an `fsGroup`, or has one.
-fn missing_fs_group_remark(draft: &Draft<'_>, redis: &Redis) -> Option<String> {
+fn missing_fs_group_remark(draft: &StandInDraft<'_>, redis: &Redis) -> Option<String> {
     let id = &redis.server.id;
     let object = draft.get(&id.workload)?;
     // Compose has neither cloud disks nor `fsGroup`.
@@ -71,7 +71,7 @@ fn missing_fs_group_remark(draft: &Draft<'_>, redis: &Redis) -> Option<String> {
         return None;
     }
 
-    let place = spots([&object.place_of(&pointer)]);
+    let place = format_places([&object.place_of(&pointer)]);
     Some(format!(
         "{} runs Redis as user {user} without fsGroup ({place}): it can write to kind's volumes \
          and not to a cloud's disk, which belongs to root; set fsGroup: {user} in the pod's \
@@ -106,11 +106,11 @@ fn container_user(container: &Container<'_>, pod: &str) -> Option<ContainerUser>
 }
 
 /// Whether any user may write to the volumes of this storage class, on any cluster.
-fn is_world_writable(draft: &Draft<'_>, class_name: &str) -> bool {
+fn is_world_writable(draft: &StandInDraft<'_>, class_name: &str) -> bool {
     let Some(class) = draft.get(&key("StorageClass", "", class_name)) else { return false };
     match text(&class.json, "/provisioner") {
         DISK => class.str_at("/parameters/mode") == Some("0777"),
-        other => provisioners::of_provisioner(other) == Some(Storage::Network),
+        other => provisioners::storage_by_provisioner(other) == Some(StorageBehavior::Network),
     }
 }
 

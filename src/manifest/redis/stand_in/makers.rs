@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// A custom resource from which an operator would create a Secret. Several resources that write to
 /// the same Secret are merged into one.
-pub(crate) struct Maker {
+pub(crate) struct SecretGenerator {
     /// The resource's position in the set.
     pub(crate) index: usize,
     /// The entries of the Secret that the resource lists.
@@ -20,7 +20,7 @@ pub(crate) struct Maker {
     /// Whether the operator writes into a Secret that something else creates.
     only_adds: bool,
     /// Whether the Secret stays when the resource is deleted.
-    pub(crate) leaves_it: bool,
+    pub(crate) keeps_secret: bool,
 }
 
 /// The kinds of resources, each with the JSON pointer to the name of its Secret. If that field is
@@ -38,9 +38,9 @@ const SECRET_NAME_FIELDS: &[(&str, &str)] = &[
     ("AzureKeyVaultSecret", "/spec/output/secret/name"),
 ];
 
-impl Maker {
+impl SecretGenerator {
     /// Returns all such resources of a set, by the key of the Secret that they create.
-    pub(crate) fn all_of(set: &ManifestSet) -> BTreeMap<ObjectKey, Self> {
+    pub(crate) fn find_all(set: &ManifestSet) -> BTreeMap<ObjectKey, Self> {
         let mut by_secret: BTreeMap<ObjectKey, Self> = BTreeMap::new();
         for (index, resource) in set.objects.iter().enumerate() {
             let Some(secret) = secret_key(resource) else { continue };
@@ -62,7 +62,7 @@ impl Maker {
             entries: listed_entries(resource),
             lists_all: lists_all_entries(resource),
             only_adds,
-            leaves_it: secret_stays,
+            keeps_secret: secret_stays,
         }
     }
 
@@ -72,19 +72,19 @@ impl Maker {
         self.entries.extend(earlier.entries);
         self.lists_all &= earlier.lists_all;
         self.only_adds &= earlier.only_adds;
-        if !earlier.leaves_it {
+        if !earlier.keeps_secret {
             self.index = earlier.index;
-            self.leaves_it = false;
+            self.keeps_secret = false;
         }
     }
 
-    /// Whether [`Self::all_of`] reads objects of this kind.
+    /// Whether [`Self::find_all`] reads objects of this kind.
     pub(crate) fn knows(kind: &str) -> bool {
         SECRET_NAME_FIELDS.iter().any(|(known, _)| *known == kind)
     }
 
     /// Whether the Secret may have this entry, given that the Secret itself is in no file.
-    pub(crate) fn may_make(&self, entry: &str) -> bool {
+    pub(crate) fn may_provide(&self, entry: &str) -> bool {
         self.only_adds || self.may_write(entry)
     }
 

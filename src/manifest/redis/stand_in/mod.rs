@@ -62,7 +62,7 @@ pub struct Completed {
 /// like typing errors are left alone.
 #[must_use]
 pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed {
-    let mut draft = Draft::new(set.clone(), surroundings);
+    let mut draft = StandInDraft::new(set.clone(), surroundings);
     volumes::replace(&mut draft);
     exported::clean(&mut draft);
     named::run_replication_controllers(&mut draft);
@@ -84,7 +84,7 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
 }
 
 /// A manifest set that is being completed.
-struct Draft<'a> {
+struct StandInDraft<'a> {
     set: ManifestSet,
     /// The position of each object in the set.
     index: BTreeMap<ObjectKey, usize>,
@@ -92,7 +92,7 @@ struct Draft<'a> {
     remarks: Vec<String>,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> StandInDraft<'a> {
     fn new(set: ManifestSet, surroundings: &'a Surroundings<'a>) -> Self {
         let mut draft = Self { set, index: BTreeMap::new(), surroundings, remarks: Vec::new() };
         draft.reindex();
@@ -125,7 +125,7 @@ impl<'a> Draft<'a> {
 
     /// Adds an object that is in no file. Messages about it will point to `place`, which should be
     /// the reference to it.
-    fn make(&mut self, json: Value, place: Place) {
+    fn add_object(&mut self, json: Value, place: Place) {
         let object = Object::made(json, place);
         self.index.insert(object.key(), self.set.objects.len());
         self.set.objects.push(object);
@@ -134,8 +134,14 @@ impl<'a> Draft<'a> {
     /// Adds a remark and returns true if the name of a missing object looks like a typing error for
     /// that of an existing one. It then gets no stand-in, so that the pod fails as it would
     /// elsewhere.
-    fn is_typing_error(&mut self, kind: &str, namespace: &str, name: &str, place: &Place) -> bool {
-        let similar = self.names(kind, namespace).find(|other| nearly::is_nearly(name, other));
+    fn report_typing_error(
+        &mut self,
+        kind: &str,
+        namespace: &str,
+        name: &str,
+        place: &Place,
+    ) -> bool {
+        let similar = self.names(kind, namespace).find(|other| nearly::is_typo_of(name, other));
         let Some(meant) = similar.map(ToOwned::to_owned) else { return false };
 
         self.remark(typing_error_remark(kind, name, &meant, place));
@@ -150,7 +156,7 @@ impl<'a> Draft<'a> {
 fn typing_error_remark(kind: &str, name: &str, meant: &str, place: &Place) -> String {
     format!(
         "{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?",
-        spots([place])
+        format_places([place])
     )
 }
 
@@ -159,7 +165,7 @@ fn key(kind: &str, namespace: &str, name: &str) -> ObjectKey {
 }
 
 /// Formats the first location and the number of other lines, as in `redis.yaml:24 and 2 more`.
-fn spots<'p>(places: impl IntoIterator<Item = &'p Place>) -> String {
+fn format_places<'p>(places: impl IntoIterator<Item = &'p Place>) -> String {
     let mut lines: Vec<String> = Vec::new();
     for place in places {
         let line = Place { column: 0, ..place.clone() }.to_string();

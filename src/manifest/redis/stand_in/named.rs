@@ -1,7 +1,7 @@
 //! Creates the Namespaces, ServiceAccounts and PriorityClasses that only have to exist for pods to
 //! start. It also removes RuntimeClasses from pods, and runs ReplicationControllers as ReplicaSets.
 
-use super::{Draft, spots};
+use super::{StandInDraft, format_places};
 use crate::manifest::{
     ManifestSet, Place, Workload,
     object::{json::text, pointer},
@@ -52,14 +52,14 @@ impl NamedObject {
 }
 
 /// Creates the objects that are named but are in no file, and removes each `runtimeClassName`.
-pub(super) fn complete(draft: &mut Draft<'_>) {
+pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     for named in named_objects(&draft.set) {
         if named.is_predefined() || draft.has(named.kind, &named.namespace, &named.name) {
             continue;
         }
 
-        let at = spots([&named.place]);
-        draft.make(named.minimal_manifest(), named.place);
+        let at = format_places([&named.place]);
+        draft.add_object(named.minimal_manifest(), named.place);
         let made =
             draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
         draft.remark(format!("{made} is in no file ({at}): made for this run"));
@@ -102,7 +102,7 @@ fn named_objects(set: &ManifestSet) -> Vec<NamedObject> {
 
 /// Lets all pods use the default runtime. A runtime is installed on the nodes, so no object can
 /// stand in for it.
-fn remove_runtime_classes(draft: &mut Draft<'_>) {
+fn remove_runtime_classes(draft: &mut StandInDraft<'_>) {
     let mut places_by_class: BTreeMap<String, Vec<Place>> = BTreeMap::new();
     for object in &mut draft.set.objects {
         let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
@@ -117,20 +117,24 @@ fn remove_runtime_classes(draft: &mut Draft<'_>) {
         draft.remark(format!(
             "RuntimeClass {name} ({}) needs nodes with that runtime: the usual one runs in its \
              place",
-            spots(&places)
+            format_places(&places)
         ));
     }
 }
 
 /// Turns each ReplicationController into its successor, a ReplicaSet. They differ only in the form
 /// of the selector.
-pub(super) fn run_replication_controllers(draft: &mut Draft<'_>) {
+pub(super) fn run_replication_controllers(draft: &mut StandInDraft<'_>) {
     let mut remarks = Vec::new();
     for object in &mut draft.set.objects {
         if object.kind() != "ReplicationController" {
             continue;
         }
-        remarks.push(format!("{} ({}) runs as a ReplicaSet", object.key(), spots([&object.place])));
+        remarks.push(format!(
+            "{} ({}) runs as a ReplicaSet",
+            object.key(),
+            format_places([&object.place])
+        ));
 
         let selector = match object.at("/spec/selector") {
             Some(selector) if !selector.is_null() => selector.clone(),

@@ -7,7 +7,7 @@ const MIN_WORD_LENGTH: usize = 4;
 /// is added, missing or wrong, or two letters are swapped.
 ///
 /// A difference in a digit or in a short word is taken as intended, as in `app-1` and `app-2`.
-pub(in crate::manifest) fn is_nearly(left: &str, right: &str) -> bool {
+pub(in crate::manifest) fn is_typo_of(left: &str, right: &str) -> bool {
     if left == right {
         return false;
     }
@@ -85,6 +85,6 @@ mod tests {
         #[case] other: &str,
         #[case] nearly: bool,
     ) {
-        assert_eq!((is_nearly(one, other), is_nearly(other, one)), (nearly, nearly));
+        assert_eq!((is_typo_of(one, other), is_typo_of(other, one)), (nearly, nearly));
     }
 }

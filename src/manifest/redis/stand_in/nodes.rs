@@ -3,7 +3,7 @@
 //! An unknown node name is replaced with that of a real node. A label that no node has is removed
 //! from selectors, and replaced with the host name where it is a topology key.
 
-use super::{Draft, spots};
+use super::{StandInDraft, format_places};
 use crate::manifest::{
     Object, Place, Workload,
     object::{
@@ -19,7 +19,7 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const VOLUME_AFFINITY: &str = "/spec/nodeAffinity/required";
 
 /// Changes the conditions that would keep the set's pods and volumes off every node.
-pub(super) fn complete(draft: &mut Draft<'_>) {
+pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     let all_nodes = draft.surroundings.nodes;
     if all_nodes.is_empty() {
         return;
@@ -48,19 +48,19 @@ pub(super) fn complete(draft: &mut Draft<'_>) {
     for (name, SubstituteNode { node, places }) in &substitutes {
         draft.remark(format!(
             "No node of this cluster is called {name} ({}): {node} stands in for it",
-            spots(places)
+            format_places(places)
         ));
     }
     for (label, places) in &relaxer.removed_labels {
         draft.remark(format!(
             "No node of this cluster has the label {label} ({}): left out of the condition",
-            spots(places)
+            format_places(places)
         ));
     }
     for (key, places) in &relaxer.replaced_topology_keys {
         draft.remark(format!(
             "No node of this cluster has the label {key} ({}): each node counts as one {key}",
-            spots(places)
+            format_places(places)
         ));
     }
 }
@@ -84,7 +84,7 @@ struct SubstituteNode {
 /// Different names get different nodes while there are enough, so that pods with anti-affinity can
 /// still be scheduled.
 fn choose_substitutes(
-    draft: &Draft<'_>,
+    draft: &StandInDraft<'_>,
     usable_nodes: &[&Value],
 ) -> BTreeMap<String, SubstituteNode> {
     let mut substitutes: BTreeMap<String, SubstituteNode> = BTreeMap::new();

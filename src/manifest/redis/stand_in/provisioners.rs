@@ -1,11 +1,11 @@
 //! Guesses how the volumes of a storage class behave. The provisioner decides. If no file names
 //! the provisioner, the names that clouds give their classes do.
 
-use Storage::{Disk, Network, Node};
+use StorageBehavior::{Disk, Network, Node};
 
 /// How a volume behaves when its pod moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Storage {
+pub(super) enum StorageBehavior {
     /// A block device, owned by root, which follows its pod to any node.
     Disk,
     /// A network file system, which pods on any node can use at the same time.
@@ -16,7 +16,7 @@ pub(super) enum Storage {
 
 /// A storage product, and the names by which it is recognized.
 struct KnownStorage {
-    storage: Storage,
+    storage: StorageBehavior,
     /// Parts of the names of its provisioners.
     provisioners: &'static [&'static str],
     /// Parts of the usual names of its classes. A class name is padded with hyphens before it is
@@ -123,7 +123,7 @@ const KNOWN: &[KnownStorage] = &[
 ];
 
 /// Returns how the volumes of this provisioner behave, or `None` if it is not known.
-pub(super) fn of_provisioner(provisioner: &str) -> Option<Storage> {
+pub(super) fn storage_by_provisioner(provisioner: &str) -> Option<StorageBehavior> {
     KNOWN
         .iter()
         .find(|known| known.provisioners.iter().any(|part| provisioner.contains(part)))
@@ -132,7 +132,7 @@ pub(super) fn of_provisioner(provisioner: &str) -> Option<Storage> {
 
 /// Guesses from the name of a class how its volumes behave. Returns `None` if the name gives no
 /// hint.
-pub(super) fn of_class(name: &str) -> Option<Storage> {
+pub(super) fn storage_by_class_name(name: &str) -> Option<StorageBehavior> {
     let padded = format!("-{}-", name.to_lowercase().replace(['.', '_'], "-"));
     KNOWN
         .iter()
@@ -144,8 +144,8 @@ pub(super) fn of_class(name: &str) -> Option<Storage> {
 /// counts only if no provisioner is given.
 pub(crate) fn gives_disks(class: &str, provisioner: Option<&str>) -> bool {
     let storage = match provisioner {
-        Some(provisioner) => of_provisioner(provisioner),
-        None => of_class(class),
+        Some(provisioner) => storage_by_provisioner(provisioner),
+        None => storage_by_class_name(class),
     };
     storage == Some(Disk)
 }
@@ -177,8 +177,8 @@ mod tests {
     #[case("hostpath", Some(Node))]
     #[case("fast-ssd", None)]
     #[case("standard", None)]
-    fn a_class_is_known_by_its_name(#[case] name: &str, #[case] storage: Option<Storage>) {
-        assert_eq!(of_class(name), storage);
+    fn a_class_is_known_by_its_name(#[case] name: &str, #[case] storage: Option<StorageBehavior>) {
+        assert_eq!(storage_by_class_name(name), storage);
     }
 
     #[rstest]
@@ -188,7 +188,7 @@ mod tests {
     #[case("cluster.local/nfs-subdir-external-provisioner", Some(Network))]
     #[case("k8s.io/minikube-hostpath", Some(Node))]
     #[case("example.com/fast", None)]
-    fn a_provisioner_is_known(#[case] name: &str, #[case] storage: Option<Storage>) {
-        assert_eq!(of_provisioner(name), storage);
+    fn a_provisioner_is_known(#[case] name: &str, #[case] storage: Option<StorageBehavior>) {
+        assert_eq!(storage_by_provisioner(name), storage);
     }
 }

@@ -1,11 +1,11 @@
 //! Finds the references from a workload to Secrets, ConfigMaps and claims, and checks whether the
 //! manifests satisfy them.
 
-use super::{key, makers::Maker, words};
+use super::{key, makers::SecretGenerator, words};
 use crate::{
     base::redact::names::{ANY, mentions},
     manifest::{
-        Container, Index, Object, ObjectKey, Place, Workload,
+        Container, Object, ObjectIndex, ObjectKey, Place, Workload,
         object::json::{every_text, has, list, map, text},
     },
 };
@@ -22,7 +22,7 @@ const VOLUME_SOURCES: [(&str, &str, &str); 3] = [
 
 /// A reference from a workload to an object, or to one of its entries, that is not optional.
 #[derive(Clone)]
-pub(crate) struct Reference {
+pub(crate) struct WorkloadReference {
     pub(crate) to: ObjectKey,
     /// `None` for a reference to the whole object.
     pub(crate) entry: Option<String>,
@@ -31,10 +31,10 @@ pub(crate) struct Reference {
     pub(crate) place: Place,
 }
 
-impl Reference {
+impl WorkloadReference {
     /// Returns the references to Secrets and ConfigMaps. If a container takes a whole object that
     /// is in no file, the entries that it needs are guessed.
-    pub(crate) fn all_of(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Self> {
+    pub(crate) fn for_workload(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Self> {
         let mut references = Vec::new();
         for container in workload.containers() {
             references.extend(env_references(&container));
@@ -89,8 +89,8 @@ impl Reference {
     /// `None` if they say nothing about the object.
     pub(crate) fn is_met(
         &self,
-        set: &Index<'_>,
-        makers: &BTreeMap<ObjectKey, Maker>,
+        set: &ObjectIndex<'_>,
+        makers: &BTreeMap<ObjectKey, SecretGenerator>,
     ) -> Option<bool> {
         let entry = self.entry.as_deref();
         match (set.get(&self.to), makers.get(&self.to)) {
@@ -98,7 +98,7 @@ impl Reference {
                 Some(entry.is_none_or(|entry| object.has_entry(entry) || maker.may_write(entry)))
             }
             (Some(object), None) => Some(entry.is_none_or(|entry| object.has_entry(entry))),
-            (None, Some(maker)) => Some(entry.is_none_or(|entry| maker.may_make(entry))),
+            (None, Some(maker)) => Some(entry.is_none_or(|entry| maker.may_provide(entry))),
             (None, None) => None,
         }
     }
@@ -127,7 +127,7 @@ impl Object {
 /// A Secret or ConfigMap in a volume.
 struct MountedSource<'s> {
     /// The reference to the whole object.
-    whole: Reference,
+    whole: WorkloadReference,
     volume: &'s Value,
     /// The entries that the volume selects. Empty if it has all of them.
     items: &'s [Value],
@@ -152,7 +152,9 @@ fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
                 }
 
                 let name_pointer = format!("{at}/{field}/{name}");
-                if let Some(whole) = Reference::named_at(workload.object, kind, &name_pointer) {
+                if let Some(whole) =
+                    WorkloadReference::named_at(workload.object, kind, &name_pointer)
+                {
                     sources.push(MountedSource { whole, volume, items: list(source, "/items") });
                 }
             }
@@ -170,7 +172,7 @@ fn is_entry_name(path: &str) -> bool {
 }
 
 /// Returns the references in a container's `env`.
-fn env_references(container: &Container<'_>) -> Vec<Reference> {
+fn env_references(container: &Container<'_>) -> Vec<WorkloadReference> {
     let object = container.workload.object;
 
     let mut references = Vec::new();
@@ -181,7 +183,7 @@ fn env_references(container: &Container<'_>) -> Vec<Reference> {
                 && let Some(name) = source["name"].as_str()
                 && let Some(entry) = source["key"].as_str()
             {
-                references.push(Reference {
+                references.push(WorkloadReference {
                     to: key(kind, object.namespace(), name),
                     entry: Some(entry.to_owned()),
                     variable: text(variable, "/name").to_owned(),
@@ -196,14 +198,14 @@ fn env_references(container: &Container<'_>) -> Vec<Reference> {
 /// An item of `envFrom`, which imports all entries of a Secret or ConfigMap as variables.
 struct EnvImport {
     /// The reference to the whole object.
-    whole: Reference,
+    whole: WorkloadReference,
     /// It is put before each entry to form the name of the variable.
     prefix: String,
 }
 
 impl EnvImport {
     /// Whether the imported object is in the set and defines this variable.
-    fn defines(&self, set: &Index<'_>, variable: &str) -> bool {
+    fn defines(&self, set: &ObjectIndex<'_>, variable: &str) -> bool {
         let Some(entry) = variable.strip_prefix(self.prefix.as_str()) else { return false };
         set.get(&self.whole.to).is_some_and(|source| source.has_entry(entry))
     }
@@ -211,7 +213,7 @@ impl EnvImport {
 
 /// Returns the references in a container's `envFrom`. Before them come the guessed entries of the
 /// objects that are in no file.
-fn env_from_references(set: &Index<'_>, container: &Container<'_>) -> Vec<Reference> {
+fn env_from_references(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<WorkloadReference> {
     let (missing, present): (Vec<EnvImport>, Vec<EnvImport>) =
         env_imports(container).into_iter().partition(|import| set.get(&import.whole.to).is_none());
 
@@ -235,7 +237,7 @@ fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
                 continue;
             }
 
-            let whole = Reference {
+            let whole = WorkloadReference {
                 to: key(kind, object.namespace(), name),
                 entry: None,
                 variable: String::new(),
@@ -249,7 +251,7 @@ fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
 
 /// Returns the variables that a container uses, but that neither `env` nor these imports define.
 fn undefined_variables(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     container: &Container<'_>,
     imports: &[EnvImport],
 ) -> Vec<String> {
@@ -272,7 +274,7 @@ fn undefined_variables(
 
 /// Guesses which of the imports should define a variable. A secret value preferably comes from a
 /// Secret, and any other from a ConfigMap. Returns `None` if no prefix fits.
-fn guess_source(variable: String, imports: &[EnvImport]) -> Option<Reference> {
+fn guess_source(variable: String, imports: &[EnvImport]) -> Option<WorkloadReference> {
     let candidates: Vec<&EnvImport> =
         imports.iter().filter(|import| variable.starts_with(import.prefix.as_str())).collect();
     let preferred_kind = if mentions(&variable, ANY) { "Secret" } else { "ConfigMap" };
@@ -280,12 +282,12 @@ fn guess_source(variable: String, imports: &[EnvImport]) -> Option<Reference> {
     let import = preferred.or(candidates.first())?;
 
     let entry = variable[import.prefix.len()..].to_owned();
-    Some(Reference { entry: Some(entry), variable, ..import.whole.clone() })
+    Some(WorkloadReference { entry: Some(entry), variable, ..import.whole.clone() })
 }
 
 /// Returns the files that the containers expect in a volume: those that they mount with `subPath`,
 /// and those that their command lines and scripts mention.
-fn expected_files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
+fn expected_files(set: &ObjectIndex<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
     let mut files = Vec::new();
     for container in workload.containers() {
         let mounts = container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
@@ -303,7 +305,7 @@ fn expected_files(set: &Index<'_>, workload: &Workload<'_>, volume: &str) -> Vec
 }
 
 /// Returns all strings in a container's fields, and the files of the ConfigMaps that it mounts.
-fn container_texts<'d>(set: &Index<'d>, container: &Container<'d>) -> Vec<&'d str> {
+fn container_texts<'d>(set: &ObjectIndex<'d>, container: &Container<'d>) -> Vec<&'d str> {
     let mut texts = Vec::new();
     every_text(container.json, &mut texts);
 

@@ -4,9 +4,8 @@
 //! cluster lacks gets the one that behaves most like it.
 
 use super::{
-    DISK, Draft, LOCAL_PATH, Surroundings, key,
-    provisioners::{self, Storage},
-    spots,
+    DISK, LOCAL_PATH, StandInDraft, Surroundings, format_places, key,
+    provisioners::{self, StorageBehavior},
 };
 use crate::manifest::{
     Object, ObjectKey, Place, Workload,
@@ -35,14 +34,18 @@ struct ClassDemand {
 
 impl ClassDemand {
     /// Returns the storage for these claims, given what the class is known or guessed to provide.
-    fn storage(&self, original: Option<Storage>) -> Storage {
-        if self.is_multi_node { Storage::Network } else { original.unwrap_or(Storage::Node) }
+    fn storage(&self, original: Option<StorageBehavior>) -> StorageBehavior {
+        if self.is_multi_node {
+            StorageBehavior::Network
+        } else {
+            original.unwrap_or(StorageBehavior::Node)
+        }
     }
 }
 
 /// Creates the claims and classes that are in no file, and gives the classes in the files a
 /// provisioner that the cluster has.
-pub(super) fn complete(draft: &mut Draft<'_>) {
+pub(super) fn complete(draft: &mut StandInDraft<'_>) {
     create_missing_claims(draft);
 
     for (name, demand) in adapt_claims(draft) {
@@ -70,12 +73,12 @@ fn is_local_path(class: &Value) -> bool {
 }
 
 /// Creates a class that neither the files nor the cluster have.
-fn create_class(draft: &mut Draft<'_>, name: &str, demand: &ClassDemand) {
+fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) {
     // No user wrote this name, and its use has been remarked on already.
     let is_own_stand_in = name == NETWORK;
     if !is_own_stand_in
         && let Some(place) = demand.places.first()
-        && draft.is_typing_error("StorageClass", "", name, place)
+        && draft.report_typing_error("StorageClass", "", name, place)
     {
         return;
     }
@@ -85,17 +88,17 @@ fn create_class(draft: &mut Draft<'_>, name: &str, demand: &ClassDemand) {
         "kind": "StorageClass",
         "metadata": { "name": name },
     });
-    let storage = demand.storage(provisioners::of_class(name));
+    let storage = demand.storage(provisioners::storage_by_class_name(name));
     let behaviour = set_provisioner(&mut class, storage, draft.surroundings);
     if !is_own_stand_in {
-        let places = spots(&demand.places);
+        let places = format_places(&demand.places);
         draft.remark(format!("StorageClass {name} is in no file ({places}): {behaviour}"));
     }
-    draft.make(class, demand.places.first().cloned().unwrap_or_default());
+    draft.add_object(class, demand.places.first().cloned().unwrap_or_default());
 }
 
 /// Replaces the provisioner of the class at this position in the set, unless the cluster has it.
-fn adapt_class(draft: &mut Draft<'_>, position: usize, name: &str, demand: &ClassDemand) {
+fn adapt_class(draft: &mut StandInDraft<'_>, position: usize, name: &str, demand: &ClassDemand) {
     let cluster = draft.surroundings;
     let class = &mut draft.set.objects[position];
     let provisioner = text(&class.json, "/provisioner").to_owned();
@@ -105,24 +108,28 @@ fn adapt_class(draft: &mut Draft<'_>, position: usize, name: &str, demand: &Clas
         return;
     }
 
-    let original = provisioners::of_provisioner(&provisioner);
+    let original = provisioners::storage_by_provisioner(&provisioner);
     let behaviour = set_provisioner(&mut class.json, demand.storage(original), cluster);
 
     let doubt = if original.is_some() { "this cluster does not have" } else { "is not known" };
-    let at = spots([&class.place_of("/provisioner")]);
+    let at = format_places([&class.place_of("/provisioner")]);
     draft.remark(format!(
         "StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: {behaviour}"
     ));
 }
 
 /// Gives a class a provisioner of this cluster. Returns a description of how its volumes behave.
-fn set_provisioner(class: &mut Value, storage: Storage, cluster: &Surroundings<'_>) -> String {
+fn set_provisioner(
+    class: &mut Value,
+    storage: StorageBehavior,
+    cluster: &Surroundings<'_>,
+) -> String {
     for field in ["parameters", "mountOptions", "allowedTopologies"] {
         pointer::remove(class, &format!("/{field}"));
     }
     class["volumeBindingMode"] = "WaitForFirstConsumer".into();
 
-    if storage == Storage::Node || !cluster.has_disks {
+    if storage == StorageBehavior::Node || !cluster.has_disks {
         return copy_provisioner(class, default_class(cluster));
     }
 
@@ -131,7 +138,7 @@ fn set_provisioner(class: &mut Value, storage: Storage, cluster: &Surroundings<'
     if class["allowVolumeExpansion"] == true {
         class["parameters"]["resizer"] = "true".into();
     }
-    if storage == Storage::Network {
+    if storage == StorageBehavior::Network {
         class["parameters"]["mode"] = "0777".into();
         return "its volumes behave as network storage does, and serve pods on any node".to_owned();
     }
@@ -177,7 +184,7 @@ fn claim_specs(object: &Object) -> Vec<String> {
 
 /// Changes the claims that no class of this cluster could serve, and returns the classes that the
 /// claims need, by name. A claim whose volume is in a file needs none.
-fn adapt_claims(draft: &mut Draft<'_>) -> BTreeMap<String, ClassDemand> {
+fn adapt_claims(draft: &mut StandInDraft<'_>) -> BTreeMap<String, ClassDemand> {
     let mut scan = ClaimScan::new(draft);
     for object in &mut draft.set.objects {
         for spec in claim_specs(object) {
@@ -189,7 +196,7 @@ fn adapt_claims(draft: &mut Draft<'_>) -> BTreeMap<String, ClassDemand> {
         draft.remark(format!(
             "storageClassName \"\" ({}) asks for a volume that is in no file: the cluster makes \
              one",
-            spots(&scan.empty_class_places)
+            format_places(&scan.empty_class_places)
         ));
     }
     if !scan.multi_node_places.is_empty() {
@@ -201,7 +208,7 @@ fn adapt_claims(draft: &mut Draft<'_>) -> BTreeMap<String, ClassDemand> {
         draft.remark(format!(
             "accessModes ({}) ask for volumes on several nodes, which this cluster's own are not: \
              {instead}",
-            spots(&scan.multi_node_places)
+            format_places(&scan.multi_node_places)
         ));
     }
     scan.demands
@@ -221,7 +228,7 @@ struct ClaimScan {
 }
 
 impl ClaimScan {
-    fn new(draft: &Draft<'_>) -> Self {
+    fn new(draft: &StandInDraft<'_>) -> Self {
         // A volume that is bound to its claim already serves no other.
         let static_classes = draft
             .set
@@ -294,14 +301,14 @@ impl ClaimScan {
 }
 
 /// Creates the claims that pods name and that are in no file.
-fn create_missing_claims(draft: &mut Draft<'_>) {
+fn create_missing_claims(draft: &mut StandInDraft<'_>) {
     for (ObjectKey { namespace, name, .. }, places) in missing_claims(draft) {
         let Some(place) = places.first() else { continue };
-        if draft.is_typing_error("PersistentVolumeClaim", &namespace, &name, place) {
+        if draft.report_typing_error("PersistentVolumeClaim", &namespace, &name, place) {
             continue;
         }
 
-        let at = spots(&places);
+        let at = format_places(&places);
         draft.remark(format!(
             "PersistentVolumeClaim {namespace}/{name} is in no file ({at}): made for this run \
              with the cluster's own class"
@@ -315,12 +322,12 @@ fn create_missing_claims(draft: &mut Draft<'_>) {
                 "resources": { "requests": { "storage": "1Gi" } },
             },
         });
-        draft.make(claim, place.clone());
+        draft.add_object(claim, place.clone());
     }
 }
 
 /// Returns the claims that pods name and that nothing creates, with the locations that name them.
-fn missing_claims(draft: &Draft<'_>) -> BTreeMap<ObjectKey, Vec<Place>> {
+fn missing_claims(draft: &StandInDraft<'_>) -> BTreeMap<ObjectKey, Vec<Place>> {
     let mut missing: BTreeMap<ObjectKey, Vec<Place>> = BTreeMap::new();
     // A StatefulSet creates claims such as `data-redis-0` itself. These are their namespaces and
     // their names without the ordinal.

@@ -4,7 +4,7 @@
 use crate::{
     base::{
         products,
-        redact::names::{Kind, usual_words},
+        redact::names::{SecretKind, usual_words},
     },
     manifest::{ManifestSet, ObjectKey, Roles, redis::roles::ServicePort},
 };
@@ -25,7 +25,7 @@ const REDIS_USES: &[&str] =
     &["CACHE", "QUEUE", "BROKER", "CELERY", "SIDEKIQ", "SESSION", "SENTINEL", "MASTER", "PRIMARY"];
 
 /// Returns the random word for an entry of this Secret or ConfigMap.
-pub(super) fn word(holder: &ObjectKey, entry: &str) -> String {
+pub(super) fn random_word(holder: &ObjectKey, entry: &str) -> String {
     let first_half = HASHER.hash_one((holder, entry, 0));
     let second_half = HASHER.hash_one((holder, entry, 1));
     format!("r{first_half:016x}{second_half:016x}")
@@ -33,7 +33,7 @@ pub(super) fn word(holder: &ObjectKey, entry: &str) -> String {
 
 /// The kind of value that an entry must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum EntryMeaning {
     /// `redis://:password@redis:6379`.
     Url,
     /// `redis:6379`.
@@ -50,9 +50,9 @@ pub(super) enum Meaning {
 
 /// Guesses the kind of an entry's value from its name, and from the name of the variable that gets
 /// the value. `variable` is empty for a mounted file.
-pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
+pub(super) fn guess_meaning(entry: &str, variable: &str) -> EntryMeaning {
     if variable.is_empty() && FILE_ENDINGS.iter().any(|ending| entry.ends_with(ending)) {
-        return Meaning::File;
+        return EntryMeaning::File;
     }
 
     // In `REDIS_URL`, `URL` gives the form of the address, and `REDIS` says whose address it is.
@@ -70,17 +70,17 @@ pub(super) fn meaning(entry: &str, variable: &str) -> Meaning {
     let is_for_redis = other_words.is_empty() || other_words.iter().any(|word| means_redis(word));
     match form {
         Some(form) if is_for_redis && !has_credential_word(&other_words) => form,
-        _ => Meaning::Word,
+        _ => EntryMeaning::Word,
     }
 }
 
 /// Returns the form of address that an upper-case word of a name stands for, if any.
-fn address_form(name_word: &str) -> Option<Meaning> {
+fn address_form(name_word: &str) -> Option<EntryMeaning> {
     match name_word {
-        "URL" | "URI" | "DSN" | "CONNECTION" | "CONNECTIONSTRING" => Some(Meaning::Url),
-        "ENDPOINT" | "ADDR" | "ADDRESS" => Some(Meaning::Endpoint),
-        "HOST" | "HOSTNAME" | "SERVER" => Some(Meaning::Host),
-        "PORT" => Some(Meaning::Port),
+        "URL" | "URI" | "DSN" | "CONNECTION" | "CONNECTIONSTRING" => Some(EntryMeaning::Url),
+        "ENDPOINT" | "ADDR" | "ADDRESS" => Some(EntryMeaning::Endpoint),
+        "HOST" | "HOSTNAME" | "SERVER" => Some(EntryMeaning::Host),
+        "PORT" => Some(EntryMeaning::Port),
         _ => None,
     }
 }
@@ -90,7 +90,12 @@ fn means_redis(name_word: &str) -> bool {
 }
 
 fn has_credential_word(name_words: &[String]) -> bool {
-    let mut credentials = usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]);
+    let mut credentials = usual_words(&[
+        SecretKind::Password,
+        SecretKind::Secret,
+        SecretKind::Token,
+        SecretKind::Key,
+    ]);
     credentials.extend(["user", "username"]);
     name_words.iter().any(|word| credentials.contains(&word.to_lowercase().as_str()))
 }
@@ -108,15 +113,15 @@ pub(crate) fn words(name: &str) -> Vec<String> {
 }
 
 /// The Service and the password with which clients reach the Redis of a set.
-pub(super) struct Address {
+pub(super) struct StandInAddress {
     service: ServicePort,
     password: Option<String>,
 }
 
-impl Address {
+impl StandInAddress {
     /// Finds a Redis with a Service. It prefers one in this namespace, and then one that is not a
     /// replica.
-    pub(super) fn of(set: &ManifestSet, namespace: &str) -> Option<Self> {
+    pub(super) fn find(set: &ManifestSet, namespace: &str) -> Option<Self> {
         let redis = Roles::of(set)
             .redis
             .into_iter()
@@ -128,12 +133,12 @@ impl Address {
 
         let Some(password) = redis.password else { return Some(Self { service, password: None }) };
         // A password that is in no file will be the random word of its stand-in.
-        let stand_in = password.source.map(|(holder, entry)| word(&holder, &entry));
+        let stand_in = password.source.map(|(holder, entry)| random_word(&holder, &entry));
         Some(Self { service, password: password.value.or(stand_in) })
     }
 
     /// Formats the address for an entry that is read in this namespace.
-    pub(super) fn value(&self, form: Meaning, namespace: &str) -> String {
+    pub(super) fn value(&self, form: EntryMeaning, namespace: &str) -> String {
         let service = &self.service.key;
         let host = if service.namespace == namespace {
             service.name.clone()
@@ -143,9 +148,9 @@ impl Address {
         let port = self.service.port;
 
         match form {
-            Meaning::Host => host,
-            Meaning::Port => port.to_string(),
-            Meaning::Url => {
+            EntryMeaning::Host => host,
+            EntryMeaning::Port => port.to_string(),
+            EntryMeaning::Url => {
                 let scheme = if self.service.tls { "rediss" } else { "redis" };
                 let password = match &self.password {
                     Some(password) => format!(":{password}@"),
@@ -153,7 +158,9 @@ impl Address {
                 };
                 format!("{scheme}://{password}{host}:{port}")
             }
-            Meaning::Endpoint | Meaning::File | Meaning::Word => format!("{host}:{port}"),
+            EntryMeaning::Endpoint | EntryMeaning::File | EntryMeaning::Word => {
+                format!("{host}:{port}")
+            }
         }
     }
 }
@@ -164,23 +171,23 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case("redis-url", "", Meaning::Url)]
-    #[case("url", "REDIS_URL", Meaning::Url)]
-    #[case("connection-string", "", Meaning::Url)]
-    #[case("redisHost", "", Meaning::Host)]
-    #[case("REDIS_PORT", "REDIS_PORT", Meaning::Port)]
-    #[case("endpoint", "CACHE_ENDPOINT", Meaning::Endpoint)]
-    #[case("url", "DATABASE_URL", Meaning::Word)]
-    #[case("POSTGRES_HOST", "POSTGRES_HOST", Meaning::Word)]
-    #[case("REDIS_HOST_PASSWORD", "", Meaning::Word)]
-    #[case("password", "REDIS_PASSWORD", Meaning::Word)]
-    #[case("redis.conf", "", Meaning::File)]
+    #[case("redis-url", "", EntryMeaning::Url)]
+    #[case("url", "REDIS_URL", EntryMeaning::Url)]
+    #[case("connection-string", "", EntryMeaning::Url)]
+    #[case("redisHost", "", EntryMeaning::Host)]
+    #[case("REDIS_PORT", "REDIS_PORT", EntryMeaning::Port)]
+    #[case("endpoint", "CACHE_ENDPOINT", EntryMeaning::Endpoint)]
+    #[case("url", "DATABASE_URL", EntryMeaning::Word)]
+    #[case("POSTGRES_HOST", "POSTGRES_HOST", EntryMeaning::Word)]
+    #[case("REDIS_HOST_PASSWORD", "", EntryMeaning::Word)]
+    #[case("password", "REDIS_PASSWORD", EntryMeaning::Word)]
+    #[case("redis.conf", "", EntryMeaning::File)]
     fn a_name_shows_what_is_meant(
         #[case] entry: &str,
         #[case] variable: &str,
-        #[case] expected: Meaning,
+        #[case] expected: EntryMeaning,
     ) {
-        assert_eq!(meaning(entry, variable), expected);
+        assert_eq!(guess_meaning(entry, variable), expected);
     }
 
     #[test]
@@ -190,8 +197,8 @@ mod tests {
             namespace: "a".to_owned(),
             name: "b".to_owned(),
         };
-        assert_eq!(word(&of, "password"), word(&of, "password"));
-        assert_ne!(word(&of, "password"), word(&of, "other"));
-        assert!(word(&of, "password").chars().all(char::is_alphanumeric));
+        assert_eq!(random_word(&of, "password"), random_word(&of, "password"));
+        assert_ne!(random_word(&of, "password"), random_word(&of, "other"));
+        assert!(random_word(&of, "password").chars().all(char::is_alphanumeric));
     }
 }

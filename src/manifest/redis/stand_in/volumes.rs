@@ -1,7 +1,10 @@
 //! Replaces the volumes whose data is outside this cluster with empty ones: cloud disks, NFS
 //! exports, and directories that must exist on a node.
 
-use super::{DISK, Draft, provisioners, provisioners::Storage, spots, storage::NETWORK};
+use super::{
+    DISK, StandInDraft, format_places, provisioners, provisioners::StorageBehavior,
+    storage::NETWORK,
+};
 use crate::manifest::{
     Object, Place, Workload,
     object::{
@@ -15,7 +18,7 @@ use serde_json::{Value, json};
 const SHARES: &[&str] = &["nfs", "azureFile", "cephfs", "glusterfs"];
 
 /// Replaces each external PersistentVolume, and each share that a pod mounts directly.
-pub(super) fn replace(draft: &mut Draft<'_>) {
+pub(super) fn replace(draft: &mut StandInDraft<'_>) {
     for object in std::mem::take(&mut draft.set.objects) {
         if object.kind() != "PersistentVolume" {
             draft.set.objects.push(object);
@@ -30,10 +33,10 @@ pub(super) fn replace(draft: &mut Draft<'_>) {
 
 /// Returns the volume in a form that works on this cluster. Returns `None` if it must be left out,
 /// so that its claim gets a new volume from the cluster's own class.
-fn adapt_persistent_volume(draft: &mut Draft<'_>, mut volume: Object) -> Option<Object> {
+fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> Option<Object> {
     let has_disks = draft.surroundings.has_disks;
     let key = volume.key();
-    let at = spots([&volume.place]);
+    let at = format_places([&volume.place]);
 
     if let Some(path) = volume.str_at("/spec/local/path").map(ToOwned::to_owned) {
         draft.remark(format!(
@@ -86,7 +89,8 @@ fn is_external_field(name: &str) -> bool {
 
 fn is_network_storage(volume: &Object, source: &str) -> bool {
     let driver = text(&volume.json, "/spec/csi/driver");
-    SHARES.contains(&source) || provisioners::of_provisioner(driver) == Some(Storage::Network)
+    SHARES.contains(&source)
+        || provisioners::storage_by_provisioner(driver) == Some(StorageBehavior::Network)
 }
 
 /// A volume of a pod that mounts a share directly.
@@ -108,7 +112,7 @@ struct ShareClaim {
 
 /// Replaces each share that a pod mounts directly with a claim. That works on every cluster, and
 /// the pods of a namespace that name the same share still see the same files.
-fn replace_shares(draft: &mut Draft<'_>) {
+fn replace_shares(draft: &mut StandInDraft<'_>) {
     let mut claims: Vec<ShareClaim> = Vec::new();
     for object in &mut draft.set.objects {
         for ShareVolume { at, kind, address } in share_volumes(object) {
@@ -159,11 +163,11 @@ fn share_address(source: &Value) -> String {
     parts.join(":")
 }
 
-fn create_claim(draft: &mut Draft<'_>, claim: ShareClaim) {
+fn create_claim(draft: &mut StandInDraft<'_>, claim: ShareClaim) {
     let ShareClaim { name, namespace, address, place } = claim;
     draft.remark(format!(
         "The share {address} ({}) lies outside this cluster: an empty volume stands in for it",
-        spots([&place])
+        format_places([&place])
     ));
 
     let manifest = json!({
@@ -176,5 +180,5 @@ fn create_claim(draft: &mut Draft<'_>, claim: ShareClaim) {
             "resources": { "requests": { "storage": "1Gi" } },
         },
     });
-    draft.make(manifest, place);
+    draft.add_object(manifest, place);
 }

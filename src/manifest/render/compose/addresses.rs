@@ -4,9 +4,9 @@
 //! publish on the Docker host. A run emulates these addresses, and the names and ports of the host.
 //! They exist only inside the run.
 
-use super::{Project, port::Port, service::replicas};
+use super::{Project, port::ComposePort, service::replicas};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
         ManifestSet, Object, Place, Roles,
         object::json::{every_text, list, map, text},
@@ -51,7 +51,12 @@ impl AssumedHost {
             "{name} {problem}, and the project publishes each port that Redis uses with it; here \
              it leads to those ports"
         );
-        Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {name} is the host"), text)
+        Assumption::new(
+            AssumptionKind::Interpreted,
+            VerdictEffect::Helps,
+            format!("that {name} is the host"),
+            text,
+        )
     }
 }
 
@@ -107,9 +112,9 @@ impl Wiring {
 }
 
 /// The [`Wiring`] of each service of a project.
-pub(super) struct Addresses(BTreeMap<String, Wiring>);
+pub(super) struct ProjectWiring(BTreeMap<String, Wiring>);
 
-impl Addresses {
+impl ProjectWiring {
     pub(super) fn wiring(&self, service: &str) -> Wiring {
         self.0.get(service).cloned().unwrap_or_default()
     }
@@ -141,7 +146,7 @@ enum ReachablePorts {
 
 impl Project {
     /// Works out the [`Wiring`] of every service.
-    pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> Addresses {
+    pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> ProjectWiring {
         let services = map(&self.model, "/services");
         let pod_addresses: Vec<String> =
             services.values().filter_map(address_of).map(|address| address.to_string()).collect();
@@ -168,7 +173,7 @@ impl Project {
                 wiring.published = published_ports(&self.model["services"][name], reachable);
             }
         }
-        Addresses(wirings)
+        ProjectWiring(wirings)
     }
 
     /// Returns the wiring of one service, as yet without published ports and an assumed host.
@@ -314,12 +319,12 @@ impl Project {
 
     /// Explains why the server of the service `name` would reach a peer in Docker, but not in a
     /// run. `None` if it uses no such address.
-    pub(super) fn unknown_address(
+    pub(super) fn explain_unreachable_address(
         &self,
         name: &str,
         server: &Server,
         roles: &Roles,
-        addresses: &Addresses,
+        addresses: &ProjectWiring,
     ) -> Option<(Place, String)> {
         let services = map(&self.model, "/services");
         let wiring = addresses.wiring(name);
@@ -555,7 +560,7 @@ fn published_ports(service: &Value, reachable: ReachablePorts) -> BTreeMap<u16, 
     list(service, "/ports")
         .iter()
         .filter(|entry| has_host_port(entry))
-        .flat_map(Port::all)
+        .flat_map(ComposePort::parse_all)
         .filter(|port| port.protocol == "TCP")
         .filter(|port| port.is_open || reachable == ReachablePorts::All)
         .filter_map(|port| Some((port.published.parse().ok()?, port.target)))

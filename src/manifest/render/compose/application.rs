@@ -46,7 +46,7 @@ pub(crate) enum Restart {
 
 impl Restart {
     /// Whether a container is restarted after it exits with this code.
-    pub(crate) fn follows(self, exit_code: i32) -> bool {
+    pub(crate) fn restarts_after(self, exit_code: i32) -> bool {
         match self {
             Self::Always => true,
             Self::OnFailure => exit_code != 0,
@@ -55,7 +55,7 @@ impl Restart {
     }
 
     /// Reads the policy of a service. `deploy.restart_policy` takes precedence over `restart`.
-    pub(super) fn of(service: &Value) -> Self {
+    pub(super) fn for_service(service: &Value) -> Self {
         let policy = match service["deploy"].get("restart_policy") {
             Some(restart_policy) => restart_policy["condition"].as_str().unwrap_or("any"),
             None => text(service, "/restart"),
@@ -76,7 +76,7 @@ impl Project {
         service: &Value,
         deployment: &mut Object,
     ) {
-        let restart_key = format!("{RESTART_POLICY}/{:?}", Restart::of(service));
+        let restart_key = format!("{RESTART_POLICY}/{:?}", Restart::for_service(service));
         deployment.places.insert(restart_key, deployment.place.clone());
 
         self.describe_env_files(name, service, deployment);
@@ -130,7 +130,7 @@ impl Project {
             None => vec![context],
         };
         let job_library =
-            folders.iter().find_map(|folder| job_libraries::in_folder(folder, &self.trust));
+            folders.iter().find_map(|folder| job_libraries::find_in_folder(folder, &self.trust));
         if let Some((library, place)) = job_library {
             deployment.places.insert(format!("{BUILD}/{}", library.name), place);
         }
@@ -156,7 +156,7 @@ impl Object {
     }
 
     /// Whether the value of a variable is incomplete, because it refers to an unset variable.
-    pub(in crate::manifest) fn lacks_part_of(&self, variable: &str) -> bool {
+    pub(in crate::manifest) fn has_incomplete_variable(&self, variable: &str) -> bool {
         self.places.contains_key(&format!("{INCOMPLETE}/{variable}"))
     }
 

@@ -39,7 +39,7 @@ impl BuiltImage {
     }
 
     /// Parses the result of [`Self::reference`]. `None` for any other image.
-    pub(crate) fn of(reference: &str) -> Option<Self> {
+    pub(crate) fn from_reference(reference: &str) -> Option<Self> {
         // The name of a project has no dot.
         let (project, service) = reference.strip_prefix(REFERENCE_PREFIX)?.split_once('.')?;
         Some(Self::new(project, service))
@@ -58,7 +58,7 @@ impl BuiltImage {
     /// Returns the name in Docker of any image, whether it is built or not.
     #[cfg(feature = "kube")]
     pub(crate) fn name_of(reference: &str) -> String {
-        Self::of(reference).map_or_else(|| reference.to_owned(), |built| built.name())
+        Self::from_reference(reference).map_or_else(|| reference.to_owned(), |built| built.name())
     }
 
     /// Returns the keys by which `images:` in the config file can name this image.
@@ -102,7 +102,8 @@ impl Project {
 
     /// Whether a service without an image has no `build`, or gets its image from an unset variable.
     pub(super) fn cannot_be_built(&self, name: &str, service: &Value) -> bool {
-        service["build"].is_null() || self.unset_in(name).any(|(_, usage)| usage.field == "image")
+        service["build"].is_null()
+            || self.unset_variables_in(name).any(|(_, usage)| usage.field == "image")
     }
 
     /// Records the mounts of an application that hold fewer files in a run than in Docker.
@@ -174,7 +175,7 @@ mod tests {
     fn the_reference_leads_to_the_name_in_docker_and_is_no_known_image() {
         let reference = BuiltImage::new("redis", "Sentinel.a").reference();
         assert_eq!(
-            BuiltImage::of(&reference).map(|image| image.name()).as_deref(),
+            BuiltImage::from_reference(&reference).map(|image| image.name()).as_deref(),
             Some("redis-sentinel.a")
         );
         assert_eq!(ImageRef::parse(&reference).to_string(), reference);

@@ -80,7 +80,7 @@ fn prepend_folder(value: &mut Value, folder: &Path) {
     if path.is_empty() || is_rooted(path) || is_remote(path) {
         return;
     }
-    let joined = files::normal(&folder.join(path));
+    let joined = files::normalize_path(&folder.join(path));
     *value = format!("./{}", joined.display()).into();
 }
 
@@ -141,7 +141,7 @@ fn is_rooted(path: &str) -> bool {
 }
 
 fn normalize_path(path: &Value) -> Value {
-    files::normal(Path::new(&scalar(path))).to_string_lossy().into()
+    files::normalize_path(Path::new(&scalar(path))).to_string_lossy().into()
 }
 
 /// Returns `{key: value}`, unless the value is a map already.

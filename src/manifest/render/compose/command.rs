@@ -6,15 +6,15 @@ use std::str::Chars;
 
 /// The `command` or `entrypoint` of a service, split into words.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Command {
+pub(super) struct SplitCommand {
     pub(super) words: Vec<String>,
     /// The unquoted shell operator at which Compose stops reading.
     pub(super) cut_at: Option<char>,
 }
 
-impl Command {
+impl SplitCommand {
     /// Parses a list of words or a string. `None` if a quote or a parenthesis is unmatched.
-    pub(super) fn of(field: &Value) -> Option<Self> {
+    pub(super) fn parse(field: &Value) -> Option<Self> {
         match field {
             Value::Array(items) => {
                 Some(Self { words: items.iter().map(scalar).collect(), cut_at: None })
@@ -24,8 +24,8 @@ impl Command {
     }
 }
 
-fn split(text: &str) -> Option<Command> {
-    let mut command = Command::default();
+fn split(text: &str) -> Option<SplitCommand> {
+    let mut command = SplitCommand::default();
     // `None` between words. An empty word, as from `''`, still counts.
     let mut current_word: Option<String> = None;
     let mut letters = text.chars();
@@ -98,7 +98,7 @@ mod tests {
         fn quoted_words_come_back_unchanged(words in prop::collection::vec("[$()`\"'\\\\#>;2né \n]{0,6}", 0..4)) {
             split(&words.concat());
             let quoted: Vec<String> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
-            prop_assert_eq!(split(&quoted.join(" ")), Some(Command { words, cut_at: None }));
+            prop_assert_eq!(split(&quoted.join(" ")), Some(SplitCommand { words, cut_at: None }));
         }
     }
 }

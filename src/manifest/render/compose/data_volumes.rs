@@ -10,7 +10,7 @@ use super::{
     storage::{COPIED_FILE, MOUNTS, add_volume, new_claim},
 };
 use crate::manifest::{
-    Family, ManifestSet, Object, Place, Roles, Workload,
+    ImageFamily, ManifestSet, Object, Place, Roles, Workload,
     object::{
         json::{list, map, text},
         pointer,
@@ -39,7 +39,12 @@ const COPY_OWNER_SCRIPT: &str = r#"[ -n "$(ls -A /new)" ] || { [ -d "$0" ] || se
 
 /// Mounts a volume at a data directory that the Compose file does not mount. It stands for the
 /// volume that the image declares there, or else for the container's own files.
-pub(super) fn implicit(deployment: &mut Object, target: &str, is_declared: bool, place: &Place) {
+pub(super) fn mount_implicit_volume(
+    deployment: &mut Object,
+    target: &str,
+    is_declared: bool,
+    place: &Place,
+) {
     let name = if is_declared { IMAGE_VOLUME } else { CONTAINER_LAYER };
     let volume = json!({ "name": name, "emptyDir": {} });
     add_volume(deployment, volume, json!({ "mountPath": target }), place);
@@ -61,7 +66,7 @@ pub(crate) fn with_image_volumes(
     set
 }
 
-/// Renames the volume that [`implicit`] added, according to the paths that the image declares.
+/// Renames the volume that [`mount_implicit_volume`] added, according to the paths that the image declares.
 fn rename_implicit_volume(service: &mut Object, declared_paths: &[PathBuf]) {
     let Some(mount_at) = find_implicit_entry(service, MOUNTS) else { return };
     let Some(volume_at) = find_implicit_entry(service, &format!("{POD}/volumes")) else { return };
@@ -129,7 +134,7 @@ fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
         }
         Volume::Claim { .. } => true,
         Volume::EmptyDir { .. } | Volume::Container => {
-            user != REDIS_USER_ID && redis.server.id.image.family() == Some(Family::Redis)
+            user != REDIS_USER_ID && redis.server.id.image.family() == Some(ImageFamily::Redis)
         }
         _ => false,
     }
@@ -269,7 +274,7 @@ pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
         };
         if let Some(claim) = replace_anonymous_volume(service, &redis) {
             set.objects.push(claim);
-            set.settle();
+            set.finalize();
         }
     }
     set

@@ -4,7 +4,7 @@
 //! result is recorded as extra keys in `Object::places`, because a Deployment has no field for it.
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         ManifestSet, Object,
         object::{
@@ -108,7 +108,7 @@ impl Object {
 
 /// Records on each Deployment of a Compose project whether it is for development, and whether it
 /// runs unattended.
-pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, root: &Root) {
+pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, root: &BaseFolder) {
     let project = ProjectSigns::new(files, services, root);
     for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
         let service = &services[object.service_name()];
@@ -133,7 +133,7 @@ struct ProjectSigns {
 }
 
 impl ProjectSigns {
-    fn new(files: &[PathBuf], services: &Value, root: &Root) -> Self {
+    fn new(files: &[PathBuf], services: &Value, root: &BaseFolder) -> Self {
         let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file, root)).collect();
         let is_named_for_production =
             paths.iter().any(|path| has_word(&path.to_string_lossy(), &PRODUCTION_WORDS));
@@ -189,7 +189,7 @@ fn has_only_development_profiles(service: &Value) -> bool {
 }
 
 /// Whether the folder or values file of an overlay is named for development.
-pub(crate) fn is_for_development(path: &Path, root: &Root) -> bool {
+pub(crate) fn is_for_development(path: &Path, root: &BaseFolder) -> bool {
     let path = within_repository(path, root);
     // The name of a folder is judged more strictly than that of a file, so a folder gets a dummy
     // file name.
@@ -213,9 +213,9 @@ fn has_option_for_developers(service: &Value) -> bool {
 
 /// Returns the path of a file below the root of its repository, or else below the current folder.
 /// The folders above those, as in `~/dev/shop`, say nothing about the project.
-fn within_repository(file: &Path, root: &Root) -> PathBuf {
+fn within_repository(file: &Path, root: &BaseFolder) -> PathBuf {
     let current_folder = root.folder().unwrap_or_default();
-    let path = files::normal(&current_folder.join(file));
+    let path = files::normalize_path(&current_folder.join(file));
     let repository = path.ancestors().skip(1).find(|folder| folder.join(".git").exists());
     match path.strip_prefix(repository.unwrap_or(&current_folder)) {
         Ok(relative_path) => relative_path.to_path_buf(),

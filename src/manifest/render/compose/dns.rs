@@ -3,21 +3,21 @@
 //! Each Compose service becomes a Kubernetes Service with an annotation that describes its
 //! networks. The answers here come from those annotations; no query is sent.
 
-use crate::manifest::{ManifestSet, Object, Source};
+use crate::manifest::{FactSource, ManifestSet, Object};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
 };
 
-/// The annotation that holds the [`Endpoint`] of a Compose service, on its own Service.
+/// The annotation that holds the [`ComposeEndpoint`] of a Compose service, on its own Service.
 pub(super) const ENDPOINT: &str = "redis-conformance.io/compose-endpoint";
 /// The `network_mode` of the host's network.
 pub(super) const HOST_MODE: &str = "host";
 
 /// The network settings of a Compose service. Host names are in lower case.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Endpoint {
+pub(super) struct ComposeEndpoint {
     pub(super) service: String,
     /// Its `network_mode`, or empty.
     pub(super) mode: String,
@@ -41,7 +41,7 @@ pub(super) struct Endpoint {
     pub(super) is_named: bool,
 }
 
-impl Endpoint {
+impl ComposeEndpoint {
     /// Identifies its network stack by the owner: the host, another container, or itself.
     fn stack(&self) -> String {
         if self.mode == HOST_MODE || self.joins_other_container() {
@@ -83,22 +83,22 @@ impl Endpoint {
 
     /// Returns how we know that a name does not resolve for this client: from the files alone, or
     /// by inferring that nothing outside the project has the name.
-    fn source_of_absence(&self) -> Source {
+    fn source_of_absence(&self) -> FactSource {
         match &self.outside {
-            Some(outside) => Source::inferred(format!("{outside} does not have this name")),
-            None => Source::Written,
+            Some(outside) => FactSource::inferred(format!("{outside} does not have this name")),
+            None => FactSource::Written,
         }
     }
 }
 
 /// The result of resolving a host name for a client. Containers are represented by their Services.
-pub(in crate::manifest) enum Lookup<'s> {
+pub(in crate::manifest) enum DnsAnswer<'s> {
     /// The host leads to these containers. If it does so through a published port, the second field
     /// is the port in the container.
     Containers(Vec<&'s Object>, Option<u16>),
     /// These containers have the name, but not on a network of the client. The other fields are the
     /// explanation, and how we know.
-    Apart(Vec<&'s Object>, String, Source),
+    OnOtherNetwork(Vec<&'s Object>, String, FactSource),
     /// The host is the client's loopback interface.
     Loopback {
         /// The containers that share the interface.
@@ -107,7 +107,7 @@ pub(in crate::manifest) enum Lookup<'s> {
         is_of_host: bool,
     },
     /// No container has the name. The field says how we know.
-    Missing(Source),
+    Missing(FactSource),
     /// The host is outside the project.
     External,
     /// The files do not decide the result, for this reason.
@@ -116,13 +116,13 @@ pub(in crate::manifest) enum Lookup<'s> {
 
 /// A Compose service's network settings, with the Kubernetes Service that carries them.
 struct ConnectedService<'s> {
-    endpoint: Endpoint,
+    endpoint: ComposeEndpoint,
     object: &'s Object,
 }
 
 /// The target of a port that is published on the host.
 struct PortTarget {
-    /// The network stack of the container; see [`Endpoint::stack`].
+    /// The network stack of the container; see [`ComposeEndpoint::stack`].
     stack: String,
     port: u16,
 }
@@ -145,11 +145,13 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 }
 
 impl<'s> Dns<'s> {
-    pub(in crate::manifest) fn of(set: &'s ManifestSet) -> Self {
+    pub(in crate::manifest) fn new(set: &'s ManifestSet) -> Self {
         let mut dns = Self::default();
         for object in set.of_kind("Service") {
             let Some(annotation) = object.annotation(ENDPOINT) else { continue };
-            let Ok(endpoint) = serde_json::from_str::<Endpoint>(annotation) else { continue };
+            let Ok(endpoint) = serde_json::from_str::<ComposeEndpoint>(annotation) else {
+                continue;
+            };
             dns.services.insert(endpoint.service.clone(), ConnectedService { endpoint, object });
         }
 
@@ -165,7 +167,7 @@ impl<'s> Dns<'s> {
         dns
     }
 
-    fn endpoint(&self, service: &str) -> Option<&Endpoint> {
+    fn endpoint(&self, service: &str) -> Option<&ComposeEndpoint> {
         self.services.get(service).map(|service| &service.endpoint)
     }
 
@@ -187,13 +189,13 @@ impl<'s> Dns<'s> {
         host: &str,
         port: u16,
         client: &Object,
-    ) -> Option<Lookup<'s>> {
+    ) -> Option<DnsAnswer<'s>> {
         // A client that joins another service has the networks and the hosts file of that service.
         let own = self.endpoint(client.service_name())?;
         let joined = own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
         let client = joined.unwrap_or(own);
         if client.joins_other_container() {
-            return Some(Lookup::Unknown("it has the network of another container"));
+            return Some(DnsAnswer::Unknown("it has the network of another container"));
         }
 
         let extra_host = client.extra_hosts.get(host).map(String::as_str);
@@ -204,16 +206,16 @@ impl<'s> Dns<'s> {
 
         let containers = self.containers_at_address(address, client);
         if !containers.is_empty() {
-            Some(Lookup::Containers(containers, None))
+            Some(DnsAnswer::Containers(containers, None))
         } else if extra_host.is_some() {
-            Some(Lookup::External)
+            Some(DnsAnswer::External)
         } else {
             Some(self.resolve_name(host, client))
         }
     }
 
     /// Returns the containers that have this fixed address on a network of the client.
-    fn containers_at_address(&self, address: &str, client: &Endpoint) -> Vec<&'s Object> {
+    fn containers_at_address(&self, address: &str, client: &ComposeEndpoint) -> Vec<&'s Object> {
         let mut endpoints = self.services.values().map(|service| &service.endpoint);
         let Some(owner) = endpoints.find(|other| other.address.as_deref() == Some(address)) else {
             return Vec::new();
@@ -222,15 +224,15 @@ impl<'s> Dns<'s> {
         if shares_network { self.containers(&owner.stack()) } else { Vec::new() }
     }
 
-    fn resolve_loopback(&self, client: &Endpoint, port: u16) -> Lookup<'s> {
+    fn resolve_loopback(&self, client: &ComposeEndpoint, port: u16) -> DnsAnswer<'s> {
         let is_of_host = client.mode == HOST_MODE;
         if is_of_host && let Some(target) = self.published.get(&port) {
-            return Lookup::Containers(self.containers(&target.stack), Some(target.port));
+            return DnsAnswer::Containers(self.containers(&target.stack), Some(target.port));
         }
-        Lookup::Loopback { containers: self.containers(&client.stack()), is_of_host }
+        DnsAnswer::Loopback { containers: self.containers(&client.stack()), is_of_host }
     }
 
-    fn resolve_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
+    fn resolve_name(&self, host: &str, client: &ComposeEndpoint) -> DnsAnswer<'s> {
         let candidates = self.endpoints_named(host, client);
         let Some(first_candidate) = candidates.first() else {
             return self.explain_unknown_name(host, client);
@@ -244,13 +246,13 @@ impl<'s> Dns<'s> {
         if reachable.is_empty() {
             self.explain_unreachable(first_candidate, client)
         } else {
-            Lookup::Containers(reachable, None)
+            DnsAnswer::Containers(reachable, None)
         }
     }
 
     /// Returns the services that have this host name on any network, after the one that the
     /// client's `links` give the name.
-    fn endpoints_named(&self, host: &str, client: &Endpoint) -> Vec<&Endpoint> {
+    fn endpoints_named(&self, host: &str, client: &ComposeEndpoint) -> Vec<&ComposeEndpoint> {
         let mut services = self.services_by_host.get(host).cloned().unwrap_or_default();
         if let Some(linked) = client.links.get(host) {
             services.insert(0, linked.clone());
@@ -259,12 +261,16 @@ impl<'s> Dns<'s> {
     }
 
     /// Returns the result for a name that `other` has, but not on a network of the client.
-    fn explain_unreachable(&self, other: &Endpoint, client: &Endpoint) -> Lookup<'s> {
+    fn explain_unreachable(
+        &self,
+        other: &ComposeEndpoint,
+        client: &ComposeEndpoint,
+    ) -> DnsAnswer<'s> {
         if client.is_on_network("") || other.is_on_network("") {
-            return Lookup::Unknown("an unset variable names a network");
+            return DnsAnswer::Unknown("an unset variable names a network");
         }
         if client.has_unknown_network || other.has_unknown_network {
-            return Lookup::Unknown("one of the networks is not declared");
+            return DnsAnswer::Unknown("one of the networks is not declared");
         }
 
         let explanation = format!(
@@ -274,22 +280,22 @@ impl<'s> Dns<'s> {
             other.describe_networks()
         );
         let service = self.services[&other.service].object;
-        Lookup::Apart(vec![service], explanation, client.source_of_absence())
+        DnsAnswer::OnOtherNetwork(vec![service], explanation, client.source_of_absence())
     }
 
     /// Returns the result for a name that no service has.
-    fn explain_unknown_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
+    fn explain_unknown_name(&self, host: &str, client: &ComposeEndpoint) -> DnsAnswer<'s> {
         if host.contains(['.', ':']) {
-            return Lookup::External;
+            return DnsAnswer::External;
         }
 
         let is_v1_name = self.is_container_name(host, '_');
         if !client.is_named && (is_v1_name || self.is_container_name(host, '-')) {
-            Lookup::Unknown("it is the name of a container only if the project has that name")
+            DnsAnswer::Unknown("it is the name of a container only if the project has that name")
         } else if is_v1_name {
-            Lookup::Unknown("only Docker Compose 1 gives a container this name")
+            DnsAnswer::Unknown("only Docker Compose 1 gives a container this name")
         } else {
-            Lookup::Missing(client.source_of_absence())
+            DnsAnswer::Missing(client.source_of_absence())
         }
     }
 

@@ -2,14 +2,14 @@
 //! machines can reach its port, and whether it starts after a reboot.
 
 use super::{
-    NO_RESTART, OPEN_LISTENER, OPEN_PORT, Project, Remarks, data_volumes, port::Port, security,
-    storage,
+    NO_RESTART, OPEN_LISTENER, OPEN_PORT, Project, Remarks, data_volumes, port::ComposePort,
+    security, storage,
 };
 use crate::manifest::{
     ManifestSet, Object,
     object::json::{list, map, text},
     redis::roles::{Redis, Volume},
-    roles::Listener,
+    roles::RedisListener,
 };
 use serde_json::Value;
 use std::path::Path;
@@ -57,9 +57,9 @@ impl Project {
 
         self.mark_misplaced_volume(object, redis);
         let image_place = self.place(name, "image", "");
-        data_volumes::implicit(object, dir, is_declared == Some(true), &image_place);
+        data_volumes::mount_implicit_volume(object, dir, is_declared == Some(true), &image_place);
         if is_read_only && is_declared.is_none() {
-            self.ignore(object, "read_only", &Value::Null);
+            self.record_ignored_field(object, "read_only", &Value::Null);
         }
 
         if !is_under_data(dir) {
@@ -109,7 +109,7 @@ impl Project {
     }
 
     /// Records the first port of a Redis, Sentinel or proxy that other machines can reach.
-    pub(super) fn mark_open_listener(&self, set: &mut ManifestSet, listener: &Listener) {
+    pub(super) fn mark_open_listener(&self, set: &mut ManifestSet, listener: &RedisListener) {
         let workload = &listener.id.workload;
         let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
             return;
@@ -117,16 +117,16 @@ impl Project {
 
         let owner = self.network_owner(object.service_name()).to_owned();
         let open = self.ports_open_to_others(&owner).find(|port| listener.may_have(port.target));
-        if let Some(Port { target, .. }) = open {
+        if let Some(ComposePort { target, .. }) = open {
             let place = self.place(&owner, "ports", &target.to_string());
             object.places.insert(format!("{OPEN_LISTENER}{target}"), place);
         }
     }
 
     /// Returns the ports that the service `name` publishes to other machines.
-    fn ports_open_to_others(&self, name: &str) -> impl Iterator<Item = Port> {
+    fn ports_open_to_others(&self, name: &str) -> impl Iterator<Item = ComposePort> {
         let entries = list(&self.model["services"][name], "/ports");
-        entries.iter().flat_map(Port::all).filter(|port| port.is_open)
+        entries.iter().flat_map(ComposePort::parse_all).filter(|port| port.is_open)
     }
 
     /// Returns the service whose network and published ports the service `name` uses. That is the

@@ -55,8 +55,9 @@ impl Project {
     pub(super) fn redis_build(&self, service: &Value) -> Option<RedisBuild> {
         let build = service.get("build")?;
         let context = self.path(text(build, "/context"));
-        let dockerfile =
-            files::normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
+        let dockerfile = files::normalize_path(
+            &context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")),
+        );
         let content = match build["dockerfile_inline"].as_str() {
             Some(inline) => inline.to_owned(),
             None if self.trust.is_inside(&dockerfile) => {
@@ -142,7 +143,7 @@ fn files_below(mut pending: Vec<PathBuf>, trust: &Trust) -> Vec<PathBuf> {
         }
         pending.extend(root.entries(&path).unwrap_or_default());
         if path.under(root).is_file() {
-            all_files.push(files::normal(&path));
+            all_files.push(files::normalize_path(&path));
         }
     }
     all_files

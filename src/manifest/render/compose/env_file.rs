@@ -1,6 +1,6 @@
 //! Parses env files as Docker Compose does.
 
-use super::variables::{Variables, interpolate, lookup};
+use super::variables::{ComposeVariables, interpolate, lookup};
 use crate::manifest::{
     ManifestError, Place,
     object::{
@@ -14,7 +14,7 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The syntax of an env file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
+pub(super) enum EnvFileFormat {
     /// The default, with quotes, comments and references to other variables.
     Dotenv,
     /// `format: raw`: a value is the rest of its line, including quotes and dollar signs.
@@ -40,9 +40,9 @@ enum EnvStatement<'t> {
 /// skipped, and the location of the first one is returned.
 pub(super) fn parse(
     (file, text): (&Path, &str),
-    format: Format,
-    outer: &[&Variables],
-    defined: &mut Variables,
+    format: EnvFileFormat,
+    outer: &[&ComposeVariables],
+    defined: &mut ComposeVariables,
     guard: &Guard,
 ) -> Result<Option<Place>, ManifestError> {
     let mut rest = text.trim_start_matches(BYTE_ORDER_MARK).trim_start();
@@ -82,7 +82,7 @@ pub(super) fn parse(
 /// Returns the location of the line on which `parsed_text`, the start of the file, ends.
 fn place_after(file: &Path, parsed_text: &str) -> Place {
     let line = parsed_text.split('\n').count() as u64;
-    Place { line, ..Place::of_file(files::normal(file)) }
+    Place { line, ..Place::of_file(files::normalize_path(file)) }
 }
 
 /// Returns the first line without its line ending, and the remaining text.
@@ -92,13 +92,13 @@ fn split_line(text: &str) -> (&str, &str) {
 }
 
 /// Returns the statement at the start of `text`, and the remaining text.
-fn parse_statement(text: &str, format: Format) -> (EnvStatement<'_>, &str) {
+fn parse_statement(text: &str, format: EnvFileFormat) -> (EnvStatement<'_>, &str) {
     let (line, rest) = split_line(text);
     if text.starts_with('#') {
         return (EnvStatement::Comment, rest);
     }
 
-    if format == Format::Raw {
+    if format == EnvFileFormat::Raw {
         let statement = match line.split_once('=') {
             Some((name, value)) => EnvStatement::Literal(name, value.into()),
             None => EnvStatement::Inherited(line),
@@ -190,10 +190,15 @@ mod tests {
     use proptest::prelude::*;
 
     fn parsed(text: &str) -> (Vec<String>, Option<u64>) {
-        let mut own = Variables::new();
-        let invalid =
-            parse((Path::new(".env"), text), Format::Dotenv, &[], &mut own, &Guard::default())
-                .expect("a short file");
+        let mut own = ComposeVariables::new();
+        let invalid = parse(
+            (Path::new(".env"), text),
+            EnvFileFormat::Dotenv,
+            &[],
+            &mut own,
+            &Guard::default(),
+        )
+        .expect("a short file");
         (
             own.into_iter().map(|(name, value)| name + "=" + &value).collect(),
             invalid.map(|place| place.line),

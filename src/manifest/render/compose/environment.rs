@@ -6,8 +6,8 @@
 
 use super::{
     Remarks, STAND_IN_PASSWORD,
-    env_file::{self, Format},
-    variables::{Variables, interpolate},
+    env_file::{self, EnvFileFormat},
+    variables::{ComposeVariables, interpolate},
 };
 use crate::{
     base::trust::Trust,
@@ -34,10 +34,10 @@ pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
 const SAMPLE_SUFFIXES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
 
 /// Reads env files, and keeps track of those that were read, missing or invalid.
-pub(super) struct Environment {
+pub(super) struct EnvLoader {
     trust: Trust,
     /// The variables of this process. They take precedence over those of any file.
-    pub(super) process: Variables,
+    pub(super) process: ComposeVariables,
     /// The env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
     /// The required env files that are missing, each with the line that names it.
@@ -48,19 +48,23 @@ pub(super) struct Environment {
 }
 
 /// Fails if the change is not trusted and the file is outside the repository.
-pub(super) fn admit(file: &Path, place: &Place, trust: &Trust) -> Result<(), ManifestError> {
+pub(super) fn check_path_is_allowed(
+    file: &Path,
+    place: &Place,
+    trust: &Trust,
+) -> Result<(), ManifestError> {
     if trust.admits_path(file) {
         return Ok(());
     }
     Err(ManifestError::Compose { place: place.clone(), words: trust.refuse_path(file) })
 }
 
-impl Environment {
+impl EnvLoader {
     pub(super) fn new(guard: Guard, trust: &Trust) -> Self {
         Self {
             guard,
             trust: trust.clone(),
-            process: Variables::new(),
+            process: ComposeVariables::new(),
             files: BTreeSet::new(),
             missing_files: BTreeMap::new(),
             invalid_lines: BTreeMap::new(),
@@ -87,9 +91,9 @@ impl Environment {
     fn read_file(
         &mut self,
         file: &Path,
-        format: Format,
-        outer: &[&Variables],
-        defined: &mut Variables,
+        format: EnvFileFormat,
+        outer: &[&ComposeVariables],
+        defined: &mut ComposeVariables,
     ) -> Result<bool, ManifestError> {
         if !self.trust.admits_path(file) {
             return Ok(false);
@@ -97,7 +101,7 @@ impl Environment {
         let Ok(text) = files::read_text(file, self.trust.root()) else {
             return Ok(false);
         };
-        self.files.insert(files::normal(file));
+        self.files.insert(files::normalize_path(file));
 
         let mut layers = vec![&self.process];
         layers.extend_from_slice(outer);
@@ -113,18 +117,18 @@ impl Environment {
     ///
     /// `named_at` is the line that names the files, which makes them required. It is `None` for the
     /// optional default file.
-    pub(super) fn of_project(
+    pub(super) fn project_variables(
         &mut self,
         files: &[PathBuf],
-        outer: &Variables,
+        outer: &ComposeVariables,
         named_at: Option<&Place>,
-    ) -> Result<Variables, ManifestError> {
-        let mut variables = Variables::new();
+    ) -> Result<ComposeVariables, ManifestError> {
+        let mut variables = ComposeVariables::new();
         for file in files.iter().filter(|file| *file != Path::new("/dev/null")) {
             if let Some(place) = named_at {
-                admit(file, place, &self.trust)?;
+                check_path_is_allowed(file, place, &self.trust)?;
             }
-            let was_read = self.read_file(file, Format::Dotenv, &[outer], &mut variables)?;
+            let was_read = self.read_file(file, EnvFileFormat::Dotenv, &[outer], &mut variables)?;
             if !was_read && let Some(place) = named_at {
                 self.missing_files.insert(file.clone(), place.clone());
             }
@@ -135,19 +139,19 @@ impl Environment {
     }
 
     /// Returns the variables of the sample next to an env file, or none if there is no sample.
-    pub(super) fn sample_of(
+    pub(super) fn sample_variables(
         &mut self,
         file: &Path,
-        outer: &Variables,
-    ) -> Result<Variables, ManifestError> {
+        outer: &ComposeVariables,
+    ) -> Result<ComposeVariables, ManifestError> {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let with_suffix = SAMPLE_SUFFIXES.iter().map(|suffix| format!("{name}{suffix}"));
         let with_prefix = [format!("example{name}"), format!("sample{name}")];
 
-        let mut variables = Variables::new();
+        let mut variables = ComposeVariables::new();
         for sample_name in with_suffix.chain(with_prefix) {
             let sample = file.with_file_name(sample_name);
-            if self.read_file(&sample, Format::Dotenv, &[outer], &mut variables)? {
+            if self.read_file(&sample, EnvFileFormat::Dotenv, &[outer], &mut variables)? {
                 // Invalid lines in a sample are not reported.
                 self.invalid_lines.remove(&sample);
                 break;
@@ -158,20 +162,21 @@ impl Environment {
 
     /// Returns the variables of a service as a JSON object: those of its env files, overridden by
     /// its `environment`. `place` is the location of its `env_file`.
-    pub(super) fn of_service(
+    pub(super) fn service_environment(
         &mut self,
         service: &Value,
         folder: &Path,
-        outer: &Variables,
+        outer: &ComposeVariables,
         place: &Place,
     ) -> Result<Value, ManifestError> {
         let inline = texts(service, "/environment");
-        let mut from_files = Variables::new();
+        let mut from_files = ComposeVariables::new();
         for entry in list(service, "/env_file") {
-            let file = files::normal(&folder.join(text(entry, "/path")));
-            admit(&file, place, &self.trust)?;
+            let file = files::normalize_path(&folder.join(text(entry, "/path")));
+            check_path_is_allowed(&file, place, &self.trust)?;
 
-            let format = if entry["format"] == "raw" { Format::Raw } else { Format::Dotenv };
+            let format =
+                if entry["format"] == "raw" { EnvFileFormat::Raw } else { EnvFileFormat::Dotenv };
             let was_read = self.read_file(&file, format, &[outer, &inline], &mut from_files)?;
             let is_required = entry["required"] != false;
             if !was_read && is_required {
@@ -192,10 +197,10 @@ impl Environment {
         &mut self,
         file: &Path,
         service: &Value,
-        outer: &Variables,
+        outer: &ComposeVariables,
         place: &Place,
-    ) -> Result<Variables, ManifestError> {
-        let mut stand_ins = self.sample_of(file, outer)?;
+    ) -> Result<ComposeVariables, ManifestError> {
+        let mut stand_ins = self.sample_variables(file, outer)?;
 
         // The interpolation only serves to collect the names that the commands refer to.
         let commands = ["command", "entrypoint", "healthcheck"]

@@ -7,13 +7,13 @@
 use super::{
     Project, annotate,
     canonical::scalar,
-    command::Command,
+    command::SplitCommand,
     network::network_keys,
     service::{CONTAINER, user_id},
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind, Topic},
+        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
         products::is_redis_with,
     },
     manifest::{
@@ -60,8 +60,8 @@ struct IgnoredField {
     /// The path of the field, with dots. If a field has several entries, a suffix after a hyphen
     /// distinguishes them, as in `depends_on-files`.
     key: &'static str,
-    effect: Effect,
-    topic: Topic,
+    effect: VerdictEffect,
+    topic: VerdictTopic,
     /// Whether ignoring this value must be recorded.
     matters: fn(&Value) -> bool,
 }
@@ -78,7 +78,7 @@ impl IgnoredField {
     }
 
     fn assumption(&self, subject: String, service: &Object, place: &Place) -> Assumption {
-        let remedy = if matches!(self.effect, Effect::Decides | Effect::Hinders) {
+        let remedy = if matches!(self.effect, VerdictEffect::Decides | VerdictEffect::Hinders) {
             "; test a copy that does without it"
         } else {
             ""
@@ -88,7 +88,7 @@ impl IgnoredField {
             self.display_name(),
             service.service_name()
         );
-        Assumption::new(Kind::Ignored, self.effect, subject, message).about(self.topic)
+        Assumption::new(AssumptionKind::Ignored, self.effect, subject, message).about(self.topic)
     }
 
     fn display_name(&self) -> String {
@@ -101,94 +101,103 @@ impl IgnoredField {
 }
 
 /// A field that matters whenever it is set.
-const fn always(key: &'static str, effect: Effect, topic: Topic) -> IgnoredField {
+const fn always(key: &'static str, effect: VerdictEffect, topic: VerdictTopic) -> IgnoredField {
     IgnoredField { key, effect, topic, matters: |_| true }
 }
 
 /// A field whose value alone does not show whether it matters. The rest of the project decides, and
-/// [`Project::ignore`] records it.
-const fn in_context(key: &'static str, effect: Effect, topic: Topic) -> IgnoredField {
+/// [`Project::record_ignored_field`] records it.
+const fn in_context(key: &'static str, effect: VerdictEffect, topic: VerdictTopic) -> IgnoredField {
     IgnoredField { key, effect, topic, matters: |_| false }
 }
 
 /// The ignored fields of a Redis or Sentinel.
 const SERVER_FIELDS: &[IgnoredField] = &[
-    always("blkio_config", Effect::Helps, Topic::Capacity),
-    always("cgroup_parent", Effect::Helps, Topic::Capacity),
-    always("cpu_quota", Effect::Helps, Topic::Capacity),
-    always("cpus", Effect::Helps, Topic::Capacity),
-    always("cpuset", Effect::Helps, Topic::Capacity),
-    in_context("depends_on-files", Effect::Decides, Topic::Any),
-    in_context("depends_on-start", Effect::Hinders, Topic::Start),
-    in_context("depends_on-success", Effect::Helps, Topic::Start),
-    always("deploy.resources.limits.cpus", Effect::Helps, Topic::Capacity),
+    always("blkio_config", VerdictEffect::Helps, VerdictTopic::Capacity),
+    always("cgroup_parent", VerdictEffect::Helps, VerdictTopic::Capacity),
+    always("cpu_quota", VerdictEffect::Helps, VerdictTopic::Capacity),
+    always("cpus", VerdictEffect::Helps, VerdictTopic::Capacity),
+    always("cpuset", VerdictEffect::Helps, VerdictTopic::Capacity),
+    in_context("depends_on-files", VerdictEffect::Decides, VerdictTopic::Any),
+    in_context("depends_on-start", VerdictEffect::Hinders, VerdictTopic::Start),
+    in_context("depends_on-success", VerdictEffect::Helps, VerdictTopic::Start),
+    always("deploy.resources.limits.cpus", VerdictEffect::Helps, VerdictTopic::Capacity),
     IgnoredField {
         matters: allows_few_processes,
-        ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any)
+        ..always("deploy.resources.limits.pids", VerdictEffect::Decides, VerdictTopic::Any)
     },
-    always("devices", Effect::Hinders, Topic::Start),
-    always("dns", Effect::None, Topic::Any),
-    always("dns_opt", Effect::None, Topic::Any),
-    always("dns_search", Effect::None, Topic::Any),
-    always("domainname", Effect::None, Topic::Any),
-    always("external_links", Effect::Hinders, Topic::Start),
-    always("mem_swappiness", Effect::Hinders, Topic::Capacity),
-    always("memswap_limit", Effect::Hinders, Topic::Capacity),
-    in_context("networks", Effect::Decides, Topic::Any),
-    in_context("networks-undeclared", Effect::Helps, Topic::Start),
-    always("oom_kill_disable", Effect::Decides, Topic::Capacity),
-    always("pid", Effect::Decides, Topic::Kernel),
+    always("devices", VerdictEffect::Hinders, VerdictTopic::Start),
+    always("dns", VerdictEffect::None, VerdictTopic::Any),
+    always("dns_opt", VerdictEffect::None, VerdictTopic::Any),
+    always("dns_search", VerdictEffect::None, VerdictTopic::Any),
+    always("domainname", VerdictEffect::None, VerdictTopic::Any),
+    always("external_links", VerdictEffect::Hinders, VerdictTopic::Start),
+    always("mem_swappiness", VerdictEffect::Hinders, VerdictTopic::Capacity),
+    always("memswap_limit", VerdictEffect::Hinders, VerdictTopic::Capacity),
+    in_context("networks", VerdictEffect::Decides, VerdictTopic::Any),
+    in_context("networks-undeclared", VerdictEffect::Helps, VerdictTopic::Start),
+    always("oom_kill_disable", VerdictEffect::Decides, VerdictTopic::Capacity),
+    always("pid", VerdictEffect::Decides, VerdictTopic::Kernel),
     IgnoredField {
         matters: allows_few_processes,
-        ..always("pids_limit", Effect::Decides, Topic::Any)
+        ..always("pids_limit", VerdictEffect::Decides, VerdictTopic::Any)
     },
-    always("post_start", Effect::Decides, Topic::Any),
-    always("pre_start", Effect::Decides, Topic::Any),
-    always("pre_stop", Effect::Decides, Topic::Stop),
-    always("privileged", Effect::Decides, Topic::Kernel),
-    in_context("privileged-script", Effect::Hinders, Topic::Start),
-    always("provider", Effect::Decides, Topic::Any),
-    in_context("read_only", Effect::Helps, Topic::Any),
-    IgnoredField { matters: |name| name != "runc", ..always("runtime", Effect::Helps, Topic::Any) },
+    always("post_start", VerdictEffect::Decides, VerdictTopic::Any),
+    always("pre_start", VerdictEffect::Decides, VerdictTopic::Any),
+    always("pre_stop", VerdictEffect::Decides, VerdictTopic::Stop),
+    always("privileged", VerdictEffect::Decides, VerdictTopic::Kernel),
+    in_context("privileged-script", VerdictEffect::Hinders, VerdictTopic::Start),
+    always("provider", VerdictEffect::Decides, VerdictTopic::Any),
+    in_context("read_only", VerdictEffect::Helps, VerdictTopic::Any),
+    IgnoredField {
+        matters: |name| name != "runc",
+        ..always("runtime", VerdictEffect::Helps, VerdictTopic::Any)
+    },
     IgnoredField {
         matters: has_custom_profile,
-        ..always("security_opt", Effect::Helps, Topic::Any)
+        ..always("security_opt", VerdictEffect::Helps, VerdictTopic::Any)
     },
-    in_context(SETUP, Effect::Decides, Topic::Any),
-    always("shm_size", Effect::Helps, Topic::Capacity),
+    in_context(SETUP, VerdictEffect::Decides, VerdictTopic::Any),
+    always("shm_size", VerdictEffect::Helps, VerdictTopic::Capacity),
     IgnoredField {
         matters: is_signal_without_save,
-        ..always("stop_signal", Effect::Decides, Topic::LastSave)
+        ..always("stop_signal", VerdictEffect::Decides, VerdictTopic::LastSave)
     },
-    always("storage_opt", Effect::Helps, Topic::Capacity),
-    always("sysctls", Effect::Decides, Topic::Kernel),
-    always("ulimits", Effect::Decides, Topic::Kernel),
+    always("storage_opt", VerdictEffect::Helps, VerdictTopic::Capacity),
+    always("sysctls", VerdictEffect::Decides, VerdictTopic::Kernel),
+    always("ulimits", VerdictEffect::Decides, VerdictTopic::Kernel),
     IgnoredField {
         matters: has_tight_limit,
-        ..always("ulimits-tight", Effect::Decides, Topic::Any)
+        ..always("ulimits-tight", VerdictEffect::Decides, VerdictTopic::Any)
     },
-    always("use_api_socket", Effect::Hinders, Topic::Start),
-    IgnoredField { matters: is_unknown_user, ..always("user", Effect::Decides, Topic::Any) },
-    always("userns_mode", Effect::None, Topic::Any),
-    always("uts", Effect::None, Topic::Any),
+    always("use_api_socket", VerdictEffect::Hinders, VerdictTopic::Start),
+    IgnoredField {
+        matters: is_unknown_user,
+        ..always("user", VerdictEffect::Decides, VerdictTopic::Any)
+    },
+    always("userns_mode", VerdictEffect::None, VerdictTopic::Any),
+    always("uts", VerdictEffect::None, VerdictTopic::Any),
     IgnoredField {
         matters: |name| name != "local",
-        ..always("volume_driver", Effect::Helps, Topic::Any)
+        ..always("volume_driver", VerdictEffect::Helps, VerdictTopic::Any)
     },
 ];
 
 /// The entries that add to those above, or replace them, for an application.
 const APPLICATION_FIELDS: &[IgnoredField] = &[
-    always("cap_add", Effect::Hinders, Topic::Start),
+    always("cap_add", VerdictEffect::Hinders, VerdictTopic::Start),
     IgnoredField {
         matters: awaits_completion,
-        ..always("depends_on", Effect::Helps, Topic::Start)
+        ..always("depends_on", VerdictEffect::Helps, VerdictTopic::Start)
     },
     IgnoredField {
         matters: has_unknown_group,
-        ..always("group_add", Effect::Hinders, Topic::Start)
+        ..always("group_add", VerdictEffect::Hinders, VerdictTopic::Start)
     },
-    IgnoredField { matters: is_unknown_user, ..always("user", Effect::Helps, Topic::Any) },
+    IgnoredField {
+        matters: is_unknown_user,
+        ..always("user", VerdictEffect::Helps, VerdictTopic::Any)
+    },
 ];
 
 /// Returns all ignored fields of an application.
@@ -286,13 +295,13 @@ fn command_line(service: &Value) -> Vec<String> {
     [&service["entrypoint"], &service["command"]]
         .into_iter()
         .filter(|field| !field.is_null())
-        .filter_map(Command::of)
+        .filter_map(SplitCommand::parse)
         .flat_map(|command| command.words)
         .collect()
 }
 
 /// Returns the commands that a service runs, including those of an inline shell script.
-fn commands(service: &Value) -> Vec<roles::Command> {
+fn commands(service: &Value) -> Vec<roles::ScriptCommand> {
     let words: Vec<Value> = command_line(service).into_iter().map(Value::from).collect();
     roles::commands_of(&words)
 }
@@ -305,7 +314,7 @@ fn only_sets_owners(service: &Value) -> bool {
 }
 
 /// Whether a command is known not to change the content of any file.
-fn keeps_content(command: &roles::Command) -> bool {
+fn keeps_content(command: &roles::ScriptCommand) -> bool {
     let writes_to_file = command.output.as_ref().is_some_and(|file| !file.starts_with("/dev/"));
     if writes_to_file {
         return false;
@@ -330,7 +339,7 @@ fn changes_data_at_start(service: &Value, redis_name: &str) -> bool {
     commands(service).iter().any(|command| changes_data(command, redis_name))
 }
 
-fn changes_data(command: &roles::Command, redis_name: &str) -> bool {
+fn changes_data(command: &roles::ScriptCommand, redis_name: &str) -> bool {
     const CHANGES: [&str; 5] = [
         "flushall",
         "flushdb",
@@ -343,7 +352,7 @@ fn changes_data(command: &roles::Command, redis_name: &str) -> bool {
         && CHANGES.iter().any(|change| command.is_given(change))
 }
 
-fn starts_server(command: &roles::Command) -> bool {
+fn starts_server(command: &roles::ScriptCommand) -> bool {
     ["-server", "-sentinel"].iter().any(|suffix| is_redis_with(command.program(), suffix))
 }
 
@@ -411,25 +420,30 @@ fn key_for_dependency(
 
 impl Project {
     /// Records the ignored fields of a Redis or Sentinel.
-    pub(super) fn record_ignored(&self, object: &mut Object, name: &str, server: &Server) {
+    pub(super) fn record_ignored_in_server(
+        &self,
+        object: &mut Object,
+        name: &str,
+        server: &Server,
+    ) {
         let services = &self.model["services"];
         let service = &services[name];
 
         for field in SERVER_FIELDS {
             if let Some(value) = field.relevant_value(service) {
-                self.ignore(object, field.key, value);
+                self.record_ignored_field(object, field.key, value);
             }
         }
 
         for (other_name, dependency) in map(service, "/depends_on") {
             let other = &services[other_name];
             if let Some(key) = key_for_dependency(service, server, other, dependency) {
-                self.ignore(object, key, &command_line(other).into());
+                self.record_ignored_field(object, key, &command_line(other).into());
             }
         }
 
         if runs_privileged_script(service) {
-            self.ignore(object, "privileged-script", &Value::Null);
+            self.record_ignored_field(object, "privileged-script", &Value::Null);
         }
 
         self.record_ignored_setup(object, name);
@@ -440,7 +454,7 @@ impl Project {
     fn record_ignored_setup(&self, object: &mut Object, name: &str) {
         for (other_name, other) in map(&self.model, "/services") {
             if other_name != name && changes_data_at_start(other, name) {
-                self.ignore(object, SETUP, &command_line(other).into());
+                self.record_ignored_field(object, SETUP, &command_line(other).into());
                 object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other_name, "", ""));
                 return;
             }
@@ -453,7 +467,7 @@ impl Project {
             !["default", ""].contains(&key) && self.model["networks"].get(key).is_none()
         });
         if has_undeclared_network {
-            self.ignore(object, "networks-undeclared", &Value::Null);
+            self.record_ignored_field(object, "networks-undeclared", &Value::Null);
         }
 
         let is_cut_off_from_master = server
@@ -461,7 +475,7 @@ impl Project {
             .filter_map(|host| self.model["services"].get(host))
             .any(|master| !share_a_network(service, master));
         if is_cut_off_from_master {
-            self.ignore(object, "networks", &service["networks"]);
+            self.record_ignored_field(object, "networks", &service["networks"]);
         }
     }
 
@@ -483,7 +497,7 @@ impl Project {
     }
 
     /// Records that the field with this key is ignored, with a digest of `value`.
-    pub(super) fn ignore(&self, object: &mut Object, key: &str, value: &Value) {
+    pub(super) fn record_ignored_field(&self, object: &mut Object, key: &str, value: &Value) {
         let annotation = format!("{IGNORED}{key}");
         let digest = format!("{:.12x}", Sha256::digest(value.to_string()));
         annotate(object, &annotation, digest);

@@ -8,7 +8,7 @@ use super::dockerfile::digest_of_options;
 use crate::manifest::{
     ManifestSet, Object, Roles,
     object::{
-        files::normal,
+        files::normalize_path,
         json::{list, text},
     },
 };
@@ -49,15 +49,15 @@ fn identity_keys(service: &Value, project: &str, folder: &Path, files: &[PathBuf
     }
 
     for bind in list(service, "/volumes").iter().filter(|volume| volume["type"] == "bind") {
-        let source = normal(&folder.join(text(bind, "/source")));
+        let source = normalize_path(&folder.join(text(bind, "/source")));
         keys.push(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()));
     }
 
     let build = &service["build"];
     if !build.is_null() {
-        let context = normal(&folder.join(text(build, "/context")));
+        let context = normalize_path(&folder.join(text(build, "/context")));
         let dockerfile_name = build["dockerfile"].as_str().unwrap_or("Dockerfile");
-        let dockerfile = normal(&context.join(dockerfile_name));
+        let dockerfile = normalize_path(&context.join(dockerfile_name));
         keys.push(format!("{CONTEXT}{}", context.display()));
         keys.push(format!("{DOCKERFILE}{}", dockerfile.display()));
         keys.push(format!("{BUILD_OPTIONS}{}", digest_of_options(build)));

@@ -5,12 +5,12 @@
 
 use super::{
     Project, Restart, VOLUME,
-    addresses::{Addresses, Wiring},
+    addresses::{ProjectWiring, Wiring},
     storage,
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind, Topic},
+        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
         root::Under as _,
     },
     manifest::{
@@ -23,16 +23,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The prefix of a key in `Object::places`, followed by the [`Life`] as JSON. Objects that differ
+/// The prefix of a key in `Object::places`, followed by the [`ContainerLifecycle`] as JSON. Objects that differ
 /// only in this key are still equal.
 const LIFECYCLE_PREFIX: &str = "/compose-life/";
-/// The annotation that holds the [`Life`] as JSON where `Object::places` is lost: in a file, a hash
+/// The annotation that holds the [`ContainerLifecycle`] as JSON where `Object::places` is lost: in a file, a hash
 /// or a pod.
-pub(crate) const LIFE_ANNOTATION: &str = "redis-conformance.io/compose-life";
+pub(crate) const LIFECYCLE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 
 /// How the container of a service starts, stops and is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Life {
+pub(crate) struct ContainerLifecycle {
     pub(crate) restart: Restart,
     /// The entries of `depends_on`, by the name of the other service.
     pub(crate) depends_on: BTreeMap<String, Dependency>,
@@ -51,14 +51,14 @@ pub(crate) struct Life {
 /// An entry of `depends_on`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Dependency {
-    pub(crate) condition: Condition,
+    pub(crate) condition: DependencyCondition,
     /// Whether `docker compose restart` of the other service restarts this one too.
     pub(crate) restarts: bool,
 }
 
 /// The state that a dependency must reach before the dependent service starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Condition {
+pub(crate) enum DependencyCondition {
     #[default]
     Started,
     Healthy,
@@ -68,17 +68,22 @@ pub(crate) enum Condition {
 impl Dependency {
     fn from_entry(entry: &Value) -> Self {
         let condition = match text(entry, "/condition") {
-            "service_healthy" => Condition::Healthy,
-            "service_completed_successfully" => Condition::Completed,
-            _ => Condition::Started,
+            "service_healthy" => DependencyCondition::Healthy,
+            "service_completed_successfully" => DependencyCondition::Completed,
+            _ => DependencyCondition::Started,
         };
         Self { condition, restarts: entry["restart"] == true }
     }
 }
 
 impl Project {
-    /// Stores the [`Life`] of each service in its object.
-    pub(super) fn record_lives(&self, set: &mut ManifestSet, roles: &Roles, addresses: &Addresses) {
+    /// Stores the [`ContainerLifecycle`] of each service in its object.
+    pub(super) fn record_lifecycles(
+        &self,
+        set: &mut ManifestSet,
+        roles: &Roles,
+        addresses: &ProjectWiring,
+    ) {
         for object in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
             let name = object.service_name();
             let service = &self.model["services"][name];
@@ -90,10 +95,10 @@ impl Project {
                 .collect();
             let root_folders =
                 if server.is_some() { self.mounts_of_missing_folders(service) } else { Vec::new() };
-            let lifecycle = Life {
+            let lifecycle = ContainerLifecycle {
                 restart: self.effective_restart_policy(name, server),
                 depends_on,
-                tmpfs: storage::in_memory(&self.model, service),
+                tmpfs: storage::folders_in_memory(&self.model, service),
                 root_folders,
                 external_volumes: self.mounts_of_external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
@@ -114,7 +119,7 @@ impl Project {
         if self.starts_after_reboot(name, service) || daemonizes {
             return Restart::Always;
         }
-        Restart::of(service)
+        Restart::for_service(service)
     }
 
     /// Returns the mount points of the volumes that are `external` or backed by a `device`.
@@ -161,11 +166,11 @@ fn runs_chmod(service: &Value) -> bool {
 impl ManifestSet {
     /// Returns a copy that has the lifecycle of each service in an annotation, so that its YAML and
     /// its hashes include it.
-    pub(crate) fn with_annotated_lives(&self) -> Self {
+    pub(crate) fn with_lifecycle_annotations(&self) -> Self {
         let mut set = self.clone();
         for object in &mut set.objects {
-            let Some(lifecycle) = object.life() else { continue };
-            object.json["metadata"]["annotations"][LIFE_ANNOTATION] =
+            let Some(lifecycle) = object.compose_lifecycle() else { continue };
+            object.json["metadata"]["annotations"][LIFECYCLE_ANNOTATION] =
                 json!(lifecycle).to_string().into();
         }
         set
@@ -175,12 +180,12 @@ impl ManifestSet {
 impl Object {
     /// Returns the lifecycle settings, or `None` if this is not the Deployment of a Compose
     /// service.
-    pub(crate) fn life(&self) -> Option<Life> {
+    pub(crate) fn compose_lifecycle(&self) -> Option<ContainerLifecycle> {
         if self.kind() != "Deployment" {
             return None;
         }
         let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFECYCLE_PREFIX));
-        let serialized = in_places.or_else(|| self.annotation(LIFE_ANNOTATION))?;
+        let serialized = in_places.or_else(|| self.annotation(LIFECYCLE_ANNOTATION))?;
         serde_json::from_str(serialized).ok()
     }
 
@@ -195,15 +200,15 @@ impl Object {
     ///
     /// The first applies to a pass, with the effect `on_pass`. The second applies to a failure that
     /// is about a missing file.
-    pub(crate) fn files_lost_on_cluster(&self, on_pass: Effect) -> [Assumption; 2] {
+    pub(crate) fn files_lost_on_cluster(&self, on_pass: VerdictEffect) -> [Assumption; 2] {
         let files = format!("the files of {}", self.subject());
         let message = format!(
             "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
              the target local or docker"
         );
-        let for_pass = Assumption::new(Kind::LostFiles, on_pass, &files, &message);
-        let for_failure =
-            Assumption::hindering(Kind::LostFiles, files, message).about(Topic::MissingFile);
+        let for_pass = Assumption::new(AssumptionKind::LostFiles, on_pass, &files, &message);
+        let for_failure = Assumption::hindering(AssumptionKind::LostFiles, files, message)
+            .about(VerdictTopic::MissingFile);
         [for_pass, for_failure]
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! The volume gets a special name in the pod, so that reports and fixes can refer to it.
 
-use super::{Project, service::POD, storage::MOUNTS, unset::Usage, written::File};
+use super::{Project, service::POD, storage::MOUNTS, unset::VariableUsage, written::ComposeFile};
 use crate::{
-    base::{products, root::Root},
+    base::{products, root::BaseFolder},
     manifest::{
         Edit, Object, Place,
         object::{
@@ -36,7 +36,7 @@ impl Project {
     pub(super) fn mark_misplaced_volume(&self, deployment: &mut Object, redis: &Redis) {
         let name = deployment.service_name();
         let data_dir_is_unknown = redis.unknown_dir.is_some()
-            || self.unset_in(name).any(|(_, usage)| may_set_data_dir(usage));
+            || self.unset_variables_in(name).any(|(_, usage)| may_set_data_dir(usage));
         if data_dir_is_unknown {
             return;
         }
@@ -83,7 +83,7 @@ impl Project {
 }
 
 /// Whether an unset variable that is used in this way may decide the `dir` of Redis.
-fn may_set_data_dir(usage: &Usage) -> bool {
+fn may_set_data_dir(usage: &VariableUsage) -> bool {
     let is_in_command = ["command", "entrypoint"].contains(&usage.field.as_str());
     is_in_command && usage.option().is_none_or(|option| option == "dir")
 }
@@ -142,9 +142,9 @@ impl Object {
     }
 
     /// Returns the edit of the Compose file that mounts the misplaced volume at `path` instead.
-    pub(super) fn move_misplaced_volume(&self, path: &str, root: &Root) -> Option<Edit> {
+    pub(super) fn move_misplaced_volume(&self, path: &str, root: &BaseFolder) -> Option<Edit> {
         let (old_path, place) = self.misplaced_volume()?;
-        let file = File::read(&place.file, root).ok()?;
+        let file = ComposeFile::read(&place.file, root).ok()?;
         let mounts_at = pointer::join("/services", self.service_name()) + "/volumes";
 
         for document in &file.documents {

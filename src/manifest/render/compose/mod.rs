@@ -42,26 +42,26 @@ mod words;
 mod written;
 
 use self::{
-    addresses::Addresses,
-    port::{Port, port_entries},
+    addresses::ProjectWiring,
+    port::{ComposePort, port_entries},
     resolve::{Resolved, resolve},
-    service::Pod,
-    unread::Unread,
-    unset::Usage,
-    written::{File, Written},
+    service::ServiceConverter,
+    unread::UnreadService,
+    unset::VariableUsage,
+    written::{ComposeFile, ComposeSourceMap},
 };
 pub(crate) use super::secrets::STAND_IN_PASSWORD;
 use crate::{
     base::{
         products,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
-        Edit, Index, ManifestError, ManifestSet, Object, Place, Roles, Untested,
+        Edit, ManifestError, ManifestSet, Object, ObjectIndex, Place, Roles, Untested,
         object::{
             files,
-            image::is_name_of_a_server,
+            image::is_server_name,
             json::{has, list, map, text},
             pointer,
         },
@@ -69,7 +69,7 @@ use crate::{
             concern::{is_password, is_redis_service},
             roles::Server,
         },
-        roles::Listener,
+        roles::RedisListener,
     },
 };
 pub(crate) use addresses::{HOST_GATEWAY, HOST_NAME};
@@ -83,13 +83,13 @@ pub(crate) use data_volumes::{
 };
 pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
-pub(in crate::manifest) use dns::{Dns, Lookup};
+pub(in crate::manifest) use dns::{Dns, DnsAnswer};
 pub(crate) use fields::is_field as is_service_field;
-pub(crate) use life::{Condition, LIFE_ANNOTATION, Life};
+pub(crate) use life::{ContainerLifecycle, DependencyCondition, LIFECYCLE_ANNOTATION};
 pub(crate) use misplaced::MISPLACED_VOLUME;
-pub(crate) use names::{Names, scaled_services};
+pub(crate) use names::{ComposeNames, scaled_services};
 pub(in crate::manifest) use paths::{
-    ServiceNames, chosen_by_env, has_redis_image, is_named_for_compose, mounted_folders,
+    ServiceNames, files_named_in_env, has_redis_image, is_named_for_compose, mounted_folders,
     only_changes, sources,
 };
 pub(crate) use paths::{files_of, has_default_name, is_compose_file, override_of};
@@ -145,7 +145,7 @@ struct Project {
     /// The services, volumes, networks, configs and secrets, with all variables filled in.
     model: Value,
     /// The source files, for finding the location of a field.
-    written: Written,
+    written: ComposeSourceMap,
     /// The folder that relative paths start from.
     folder: PathBuf,
     /// Whether a variable or a file sets the `name` of the model. Otherwise the name is a guess,
@@ -154,11 +154,11 @@ struct Project {
     /// The env files that provide variables for the Compose files, whether they exist or not.
     env_files: Vec<PathBuf>,
     /// The unset variables of Redis services that got a stand-in value, each with its uses.
-    unset: BTreeMap<String, Vec<Usage>>,
+    unset: BTreeMap<String, Vec<VariableUsage>>,
     /// For each service, its environment variables whose values refer to an unset variable.
     incomplete: BTreeMap<String, Vec<String>>,
     /// The services and included projects that cannot be read completely.
-    unread: Vec<Unread>,
+    unread: Vec<UnreadService>,
 }
 
 /// Loads the files of a project. Returns its manifest set, and the services that may be a Redis but
@@ -171,7 +171,7 @@ pub(crate) fn load(
     trust: &Trust,
 ) -> Result<Option<(ManifestSet, Vec<Untested>)>, ManifestError> {
     let Some(first) = files.first() else { return Ok(None) };
-    let folder = files::normal(first.parent().unwrap_or(Path::new("")));
+    let folder = files::normalize_path(first.parent().unwrap_or(Path::new("")));
     let Resolved { mut project, mut remarks, .. } = resolve(files, &folder, trust)?;
     if !project.model["services"].is_object() && project.unread.is_empty() {
         return Ok(None);
@@ -202,7 +202,7 @@ impl Project {
         Self {
             trust: trust.clone(),
             model: Value::Null,
-            written: Written::default(),
+            written: ComposeSourceMap::default(),
             folder: PathBuf::new(),
             is_named: false,
             env_files: Vec::new(),
@@ -214,7 +214,7 @@ impl Project {
 
     /// Converts a path of the model into one that is valid from the current folder.
     fn path(&self, path: &str) -> PathBuf {
-        let path = files::normal(&self.folder.join(path));
+        let path = files::normalize_path(&self.folder.join(path));
         if path.as_os_str().is_empty() { ".".into() } else { path }
     }
 
@@ -232,7 +232,7 @@ impl Project {
             }
             let image = list(service, "/ports")
                 .iter()
-                .flat_map(Port::all)
+                .flat_map(ComposePort::parse_all)
                 .find_map(|port| images.get(&port.target));
             let Some(image) = image else { continue };
 
@@ -249,14 +249,14 @@ impl Project {
     fn into_set(mut self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
         let mut set = ManifestSet { remarks, ..ManifestSet::default() };
         let untested = self.add_services(&mut set);
-        set.settle();
+        set.finalize();
 
         let roles = Roles::of(&set);
         let addresses = self.addresses(&set, &roles);
         if let Some(variable) = addresses.host_variable() {
             self.unset.remove(variable);
         }
-        self.record_lives(&mut set, &roles, &addresses);
+        self.record_lifecycles(&mut set, &roles, &addresses);
 
         for server in roles.servers() {
             self.complete_server(&mut set, server, &roles, &addresses)?;
@@ -265,7 +265,7 @@ impl Project {
         self.complete_applications(&mut set, &roles);
 
         let servers: Vec<&Server> = roles.servers().collect();
-        let listeners = Listener::with_gateways(&Index::of(&set), &servers);
+        let listeners = RedisListener::with_gateways(&ObjectIndex::new(&set), &servers);
         for listener in &listeners {
             self.mark_open_listener(&mut set, listener);
         }
@@ -274,7 +274,7 @@ impl Project {
             self.apply_host_behavior(&mut set, redis);
             if let Some(claim) = data_volumes::claim_for_mixed_folder(&mut set, redis) {
                 set.objects.push(claim);
-                set.settle();
+                set.finalize();
             }
         }
         for sentinel in &roles.sentinels {
@@ -282,7 +282,7 @@ impl Project {
                 data_volumes::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels)
             {
                 set.objects.push(claim);
-                set.settle();
+                set.finalize();
             }
         }
 
@@ -322,7 +322,7 @@ impl Project {
             }
 
             let workload = names::substitute(name, &mut taken_names);
-            let (mut objects, remarks) = Pod::of(self, name, &service, &workload);
+            let (mut objects, remarks) = ServiceConverter::convert(self, name, &service, &workload);
             let deployment = &mut objects[0];
             self.describe_application(name, &service, deployment);
             set.objects.extend(objects);
@@ -350,7 +350,8 @@ impl Project {
             format!("{name} has no image: name one, such as `image: redis:7`")
         };
 
-        let has_unset_image = self.unset_in(name).any(|(_, usage)| usage.field == "image");
+        let has_unset_image =
+            self.unset_variables_in(name).any(|(_, usage)| usage.field == "image");
         if has_unset_image || self.looks_like_redis(name, service) {
             return Some(Untested {
                 needs_operator: false,
@@ -368,19 +369,21 @@ impl Project {
     /// Whether the name, the command, the build or a port of a service suggests that it is a Redis.
     fn looks_like_redis(&self, name: &str, service: &Value) -> bool {
         let command_line = format!("{}{}", service["command"], service["entrypoint"]);
-        if is_name_of_a_server(name) || products::mentions_redis_with(&command_line, "-server") {
+        if is_server_name(name) || products::mentions_redis_with(&command_line, "-server") {
             return true;
         }
 
         self.redis_build(service).is_some()
-            || port_entries(service).flat_map(Port::all).any(|port| port.target == REDIS_PORT)
+            || port_entries(service)
+                .flat_map(ComposePort::parse_all)
+                .any(|port| port.target == REDIS_PORT)
     }
 
     /// Returns a text that changes with any input of a service that cannot run: its definition, its
     /// volumes and its build.
     fn fingerprint(&self, service: &Value) -> String {
         let volumes: Vec<String> =
-            storage::named_volumes(service).map(|key| self.volume(&key)).collect();
+            storage::named_volumes(service).map(|key| self.volume_identity(&key)).collect();
         let build_digest = self.redis_build(service).map(|build| build.digest(&self.trust));
         format!("{service}{volumes:?}{build_digest:?}")
     }
@@ -392,7 +395,7 @@ impl Project {
         set: &mut ManifestSet,
         server: &Server,
         roles: &Roles,
-        addresses: &Addresses,
+        addresses: &ProjectWiring,
     ) -> Result<(), ManifestError> {
         let workload = &server.id.workload;
         let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
@@ -407,8 +410,8 @@ impl Project {
             object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
         }
         let redis = roles.redis.iter().find(|redis| redis.server.id == server.id);
-        self.restrict(object, &name, redis);
-        self.record_ignored(object, &name, server);
+        self.apply_security_settings(object, &name, redis);
+        self.record_ignored_in_server(object, &name, server);
         if let Some(build) = self.redis_build(service) {
             annotate(object, BUILD, build.digest(&self.trust));
         }
@@ -417,7 +420,7 @@ impl Project {
         let obstacle = self
             .missing_config(&name, server)
             .or_else(|| self.difference_from_docker(&name, server, roles))
-            .or_else(|| self.unknown_address(&name, server, roles, addresses));
+            .or_else(|| self.explain_unreachable_address(&name, server, roles, addresses));
         if let Some((place, reason)) = obstacle {
             object.set_obstacle(place, reason);
         }
@@ -431,7 +434,7 @@ impl Project {
             let is_server = roles.servers().any(|server| server.id.workload.name == object.name());
             if !is_server {
                 let name = object.service_name().to_owned();
-                self.restrict(object, &name, None);
+                self.apply_security_settings(object, &name, None);
                 self.record_ignored_in_application(object);
             }
         }
@@ -450,7 +453,10 @@ impl Project {
 
     /// Returns each use of an unset variable in a service, with the name of the variable. Passwords
     /// are left out.
-    fn unset_in<'p>(&'p self, service: &'p str) -> impl Iterator<Item = (&'p String, &'p Usage)> {
+    fn unset_variables_in<'p>(
+        &'p self,
+        service: &'p str,
+    ) -> impl Iterator<Item = (&'p String, &'p VariableUsage)> {
         let mut uses = Vec::new();
         for (variable, usages) in &self.unset {
             for usage in usages {
@@ -466,7 +472,7 @@ impl Project {
     fn annotate_unset_variables(&self, object: &mut Object, name: &str) {
         let mut settings = Vec::new();
         let mut variables = Vec::new();
-        for (variable, usage) in self.unset_in(name) {
+        for (variable, usage) in self.unset_variables_in(name) {
             if let Some(option) = usage.option()
                 && option != "port"
             {
@@ -526,12 +532,16 @@ impl Object {
     /// volume if it has one, and otherwise add a named volume.
     ///
     /// Returns `None` if the file cannot be read, or if the name for the new volume is taken.
-    pub(crate) fn named_volume(&self, path: &str, root: &Root) -> Option<Vec<Edit>> {
+    pub(crate) fn edits_for_named_volume(
+        &self,
+        path: &str,
+        root: &BaseFolder,
+    ) -> Option<Vec<Edit>> {
         if self.misplaced_volume().is_some() {
             return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);
         }
 
-        let file = File::read(&self.place.file, root).ok()?;
+        let file = ComposeFile::read(&self.place.file, root).ok()?;
         let document =
             file.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
         let volume_name = format!("{}-data", self.service_name());

@@ -29,7 +29,7 @@ const SUFFIX_ROOM: usize = 8;
 const GENERATED_CHARACTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
 
 /// Returns the name in lower case, with dashes for the characters that Kubernetes does not allow.
-pub(super) fn allowed(name: &str) -> String {
+pub(super) fn to_kubernetes_name(name: &str) -> String {
     let name = name.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     name.trim_matches('-').to_owned()
 }
@@ -37,13 +37,13 @@ pub(super) fn allowed(name: &str) -> String {
 /// Returns the name itself if Kubernetes allows it. Otherwise returns a similar name that is not
 /// in `taken`, and adds it there.
 pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
-    let mut base = allowed(name);
+    let mut base = to_kubernetes_name(name);
     if base == name && name.len() <= LONGEST_LABEL {
         return base;
     }
 
     base.truncate(LONGEST_LABEL - SUFFIX_ROOM);
-    let mut candidate = allowed(&base);
+    let mut candidate = to_kubernetes_name(&base);
     let mut number = 1;
     while !taken.insert(candidate.clone()) {
         number += 1;
@@ -83,7 +83,7 @@ fn replace_words<'t>(
 
 /// Returns the words with a dash in the commands, variables and files of all services, in lower
 /// case. Substitutes and generated container names have a dash.
-pub(super) fn mentioned(objects: &[Object]) -> HashSet<String> {
+pub(super) fn words_with_dash(objects: &[Object]) -> HashSet<String> {
     let mut texts = Vec::new();
     for object in objects {
         for value in FIELDS_WITH_HOSTS.iter().filter_map(|field| object.at(field)) {
@@ -127,10 +127,10 @@ fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
 
 /// Maps the substitutes of a Compose project back to the names that the user wrote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Names(BTreeMap<String, String>);
+pub(crate) struct ComposeNames(BTreeMap<String, String>);
 
-impl Names {
-    pub(crate) fn of(set: &ManifestSet) -> Self {
+impl ComposeNames {
+    pub(crate) fn for_set(set: &ManifestSet) -> Self {
         let written_names = set
             .objects
             .iter()
@@ -198,14 +198,14 @@ impl Object {
             return host;
         }
         match self.docker_volume() {
-            Some(volume) if allowed(volume) == self.name() => volume,
+            Some(volume) if to_kubernetes_name(volume) == self.name() => volume,
             _ => self.name(),
         }
     }
 
     /// Whether this is the claim for the volume with this key in a Compose file.
     pub(crate) fn is_of_volume(&self, key: &str) -> bool {
-        self.annotation(super::VOLUME).is_some() && allowed(key) == self.name()
+        self.annotation(super::VOLUME).is_some() && to_kubernetes_name(key) == self.name()
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn only_names_of_objects_are_restored() {
-        let names = Names([("redis-server".into(), "redis_server".into())].into());
+        let names = ComposeNames([("redis-server".into(), "redis_server".into())].into());
         assert_eq!(
             names.restore("Run redis-server in Deployment default/redis-server."),
             "Run redis-server in Deployment default/redis_server."
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_pod_is_called_by_its_service_unless_that_has_several() {
-        let names = Names([("redis-1".into(), "redis_1".into())].into());
+        let names = ComposeNames([("redis-1".into(), "redis_1".into())].into());
         let text = "redis-1-v5fpmg6fdf-4cq84 crashes: copy-rdh644dfdh-j6hw4 took over, says \
                     watch-j4bvxkpjvd-ldgbc. See my-second-redis.";
         assert_eq!(
@@ -250,7 +250,7 @@ mod tests {
             let names: HashSet<String> = hosts.iter().map(|host| substitute_host(host, &mut taken)).collect();
             prop_assert_eq!(names.len(), hosts.len());
             for name in names {
-                prop_assert!(name == allowed(&name) && name.len() <= LONGEST_LABEL && name.starts_with(char::is_alphabetic), "{}", name);
+                prop_assert!(name == to_kubernetes_name(&name) && name.len() <= LONGEST_LABEL && name.starts_with(char::is_alphabetic), "{}", name);
             }
         }
     }

@@ -7,10 +7,10 @@ use super::{
     Project, SERVICE,
     addresses::address_of,
     annotate,
-    dns::{ENDPOINT, Endpoint, HOST_MODE},
+    dns::{ComposeEndpoint, ENDPOINT, HOST_MODE},
     is_redis_service,
-    names::{HOST, mentioned, rename_hosts, substitute_host},
-    port::{Port, port_entries},
+    names::{HOST, rename_hosts, substitute_host, words_with_dash},
+    port::{ComposePort, port_entries},
     service::replicas,
 };
 use crate::manifest::{
@@ -40,7 +40,7 @@ impl Project {
     /// does not resolve has no Service either.
     pub(super) fn connect(&self, objects: &mut Vec<Object>) {
         let services = map(&self.model, "/services");
-        let mut taken = mentioned(objects);
+        let mut taken = words_with_dash(objects);
         let hosts_per_service: Vec<Vec<String>> =
             services.iter().map(|(name, service)| self.host_names(name, service, &taken)).collect();
         for (service, hosts) in services.values().zip(&hosts_per_service) {
@@ -104,7 +104,9 @@ impl Project {
     fn headless_service(&self, name: &str, host: &str, substitute: &str) -> Object {
         let mut added_names = HashSet::new();
         let mut ports = Vec::new();
-        for port in port_entries(&self.model["services"][name]).filter_map(Port::of) {
+        for port in
+            port_entries(&self.model["services"][name]).filter_map(ComposePort::parse_single)
+        {
             if added_names.insert(port.name()) {
                 ports.push(json!({
                     "name": port.name(),
@@ -124,7 +126,7 @@ impl Project {
     }
 
     /// Describes how a service is connected, for resolving host names later.
-    fn endpoint(&self, name: &str, service: &Value, hosts: &[String]) -> Endpoint {
+    fn endpoint(&self, name: &str, service: &Value, hosts: &[String]) -> ComposeEndpoint {
         let mut links = BTreeMap::new();
         for link in strings_at(service, "/links") {
             let (linked_service, alias) = link.split_once(':').unwrap_or((link, link));
@@ -137,13 +139,13 @@ impl Project {
             .collect();
         let published = list(service, "/ports")
             .iter()
-            .flat_map(Port::all)
+            .flat_map(ComposePort::parse_all)
             .filter_map(|port| Some((port.published.parse().ok()?, port.target)))
             .collect();
         let has_unknown_network = network_keys(service)
             .any(|key| key != "default" && self.model["networks"].get(key).is_none());
 
-        Endpoint {
+        ComposeEndpoint {
             service: name.to_owned(),
             mode: text(service, "/network_mode").to_owned(),
             networks: self.hosts_by_network(service, hosts),

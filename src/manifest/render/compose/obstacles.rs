@@ -30,7 +30,7 @@ impl Project {
 
         // An unread file may define a missing service or volume, and an unset variable may name it.
         let has_unset_reference = self
-            .unset_in(name)
+            .unset_variables_in(name)
             .any(|(_, usage)| ["volumes", "depends_on"].contains(&usage.field.as_str()));
         let can_check_references = self.unread.is_empty() && !has_unset_reference;
 
@@ -83,7 +83,7 @@ impl Project {
     pub(super) fn missing_config(&self, name: &str, server: &Server) -> Option<(Place, String)> {
         let service = &self.model["services"][name];
         for (target, _) in &server.config.missing {
-            let Some(source) = storage::bound_to(service, target) else { continue };
+            let Some(source) = storage::bind_source(service, target) else { continue };
             let path = self.path(&source);
             if !self.trust.admits_path(&path) || path.under(self.trust.root()).is_file() {
                 continue;
@@ -107,7 +107,9 @@ impl Project {
         server: &Server,
         roles: &Roles,
     ) -> Option<(Place, String)> {
-        if let Some((variable, usage)) = self.unset_in(name).find(|(_, usage)| usage.decides()) {
+        if let Some((variable, usage)) =
+            self.unset_variables_in(name).find(|(_, usage)| usage.decides_setting())
+        {
             let reason = format!(
                 "the unset variable {variable} decides `{}`; set it in the environment or in .env",
                 usage.option()?

@@ -2,15 +2,15 @@
 
 use super::{
     Project,
-    environment::Environment,
+    environment::EnvLoader,
     resolve::{Resolved, resolve},
-    variables::Variables,
-    written::File,
+    variables::ComposeVariables,
+    written::ComposeFile,
 };
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -38,7 +38,7 @@ pub(crate) fn has_default_name(file: &Path) -> bool {
 }
 
 /// Whether a path is a Compose file, judged by its content and its name.
-pub(crate) fn is_compose_file(path: &Path, root: &Root) -> bool {
+pub(crate) fn is_compose_file(path: &Path, root: &BaseFolder) -> bool {
     if !path.under(root).is_file() {
         return false;
     }
@@ -63,7 +63,7 @@ pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool
 
 /// Returns the override file, such as `compose.override.yaml`, that Docker Compose reads by default
 /// after this file.
-pub(crate) fn override_of(file: &Path, root: &Root) -> Option<PathBuf> {
+pub(crate) fn override_of(file: &Path, root: &BaseFolder) -> Option<PathBuf> {
     if !file.under(root).is_file() || !has_default_name(file) {
         return None;
     }
@@ -75,7 +75,7 @@ pub(crate) fn override_of(file: &Path, root: &Root) -> Option<PathBuf> {
 
 /// Returns the files that Docker Compose reads for a folder or a file. An override file comes after
 /// the file that it overrides.
-pub(crate) fn files_of(path: &Path, root: &Root) -> Vec<PathBuf> {
+pub(crate) fn files_of(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = Vec::new();
     if path.under(root).is_dir() {
         let mut candidates = DEFAULT_NAMES.iter().map(|name| path.join(name));
@@ -88,11 +88,11 @@ pub(crate) fn files_of(path: &Path, root: &Root) -> Vec<PathBuf> {
         paths.extend(overridden_by(path, root));
         paths.push(path.to_owned());
     }
-    paths.iter().map(|file| files::normal(file)).collect()
+    paths.iter().map(|file| files::normalize_path(file)).collect()
 }
 
 /// Returns the file that `file` overrides by default, or `None` if it is not an override file.
-fn overridden_by(file: &Path, root: &Root) -> Option<PathBuf> {
+fn overridden_by(file: &Path, root: &BaseFolder) -> Option<PathBuf> {
     DEFAULT_NAMES
         .iter()
         .map(|name| file.with_file_name(name))
@@ -113,8 +113,8 @@ pub(in crate::manifest) struct ServiceNames {
 impl ServiceNames {
     /// Reads the names from a file. An unreadable file has none: loading the project reports the
     /// error.
-    pub(in crate::manifest) fn of(file: &Path, root: &Root) -> Self {
-        let Ok(file) = File::read(file, root) else { return Self::default() };
+    pub(in crate::manifest) fn read(file: &Path, root: &BaseFolder) -> Self {
+        let Ok(file) = ComposeFile::read(file, root) else { return Self::default() };
 
         let defined: BTreeSet<String> = file
             .services()
@@ -138,8 +138,9 @@ fn is_complete_definition(service: &Value) -> bool {
 }
 
 /// Whether `file` has only services of `base` and publishes no port, so that it is of no use alone.
-pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -> bool {
-    let (Ok(file), Ok(base)) = (File::read(file, root), File::read(base, root)) else {
+pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &BaseFolder) -> bool {
+    let (Ok(file), Ok(base)) = (ComposeFile::read(file, root), ComposeFile::read(base, root))
+    else {
         return false;
     };
     let base_names: BTreeSet<&String> = base.services().map(|(name, _)| name).collect();
@@ -148,10 +149,10 @@ pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -
 
 /// Returns the files that `COMPOSE_FILE` names in the `.env` next to `file`. Returns `None` if the
 /// variable is not set, or if one of the files is missing or outside the repository.
-pub(in crate::manifest) fn chosen_by_env(file: &Path, trust: &Trust) -> Option<Vec<PathBuf>> {
+pub(in crate::manifest) fn files_named_in_env(file: &Path, trust: &Trust) -> Option<Vec<PathBuf>> {
     // An error in the `.env` is reported when the project is loaded.
-    let variables = Environment::new(Guard::default(), trust)
-        .of_project(&[file.with_file_name(".env")], &Variables::new(), None)
+    let variables = EnvLoader::new(Guard::default(), trust)
+        .project_variables(&[file.with_file_name(".env")], &ComposeVariables::new(), None)
         .ok()?;
 
     let names = variables.get("COMPOSE_FILE")?;
@@ -189,8 +190,8 @@ pub(in crate::manifest) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<Pa
         .flat_map(|service| list(service, "/volumes"))
         .map(|mount| text(mount, "/source"))
         .filter(|source| source.starts_with('.'))
-        .map(|source| files::normal(&project.path(source)))
-        .filter(|path| !files::normal(file).starts_with(path))
+        .map(|source| files::normalize_path(&project.path(source)))
+        .filter(|path| !files::normalize_path(file).starts_with(path))
         .collect()
 }
 
@@ -216,7 +217,7 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
         candidates.push(mounted);
         for path in candidates {
             if path.under(trust.root()).is_file() {
-                source_paths.insert(files::normal(&path));
+                source_paths.insert(files::normalize_path(&path));
             }
         }
     }

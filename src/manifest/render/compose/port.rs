@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// A port that a service publishes on its host.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Port {
+pub(super) struct ComposePort {
     /// The port in the container.
     pub(super) target: u16,
     /// The port on the host, as it is written. If the host chooses one, this equals `target`.
@@ -16,11 +16,11 @@ pub(super) struct Port {
     pub(super) is_open: bool,
 }
 
-impl Port {
+impl ComposePort {
     /// Returns all ports of an entry, which may be a range such as `7000-7002:6379-6381`. An
     /// invalid entry has none.
-    pub(super) fn all(entry: &Value) -> Vec<Self> {
-        if let Some(port) = Self::of(entry) {
+    pub(super) fn parse_all(entry: &Value) -> Vec<Self> {
+        if let Some(port) = Self::parse_single(entry) {
             return vec![port];
         }
         entry.as_str().and_then(Self::parse_range).unwrap_or_default()
@@ -36,7 +36,7 @@ impl Port {
         // `6381`.
         let (ports, protocol) = text.split_once('/').unwrap_or((text, ""));
         let (start, last_target) = ports.rsplit_once('-')?;
-        let first = Self::of(&format!("{start}/{protocol}").into())?;
+        let first = Self::parse_single(&format!("{start}/{protocol}").into())?;
         let first_published: u32 = first.published.split('-').next()?.parse().ok()?;
         let last_target: u16 = last_target.parse().ok()?;
 
@@ -55,7 +55,7 @@ impl Port {
 
     /// Parses an entry with a single port: `6379:6379`, `127.0.0.1:6379:6379/tcp`, or the long form
     /// with named fields. Returns `None` for a range.
-    pub(super) fn of(entry: &Value) -> Option<Self> {
+    pub(super) fn parse_single(entry: &Value) -> Option<Self> {
         let fields = if entry.is_object() {
             PortFields::from_long_form(entry)?
         } else {
@@ -132,9 +132,13 @@ mod tests {
         #[case] published: &str,
         #[case] is_open: bool,
     ) {
-        let expected =
-            Port { target: 6379, published: published.into(), protocol: "TCP".into(), is_open };
-        assert_eq!(Port::of(&entry), Some(expected));
+        let expected = ComposePort {
+            target: 6379,
+            published: published.into(),
+            protocol: "TCP".into(),
+            is_open,
+        };
+        assert_eq!(ComposePort::parse_single(&entry), Some(expected));
     }
 
     #[rstest::rstest]
@@ -146,11 +150,16 @@ mod tests {
         #[case] published: &str,
         #[case] is_open: bool,
     ) {
-        let ports = Port::all(&json!(entry));
+        let ports = ComposePort::parse_all(&json!(entry));
         assert_eq!(ports.len(), 3);
         assert_eq!(
             ports[1],
-            Port { target: 6379, published: published.into(), protocol: "TCP".into(), is_open }
+            ComposePort {
+                target: 6379,
+                published: published.into(),
+                protocol: "TCP".into(),
+                is_open
+            }
         );
     }
 }

@@ -7,17 +7,17 @@
 use super::{
     Project, Remarks, canonical,
     canonical::{entries_mut, is_remote, scalar, visit},
-    environment::{Environment, PROJECT_NAME, admit},
+    environment::{EnvLoader, PROJECT_NAME, check_path_is_allowed},
     merge::{merge, reset, take_tags},
-    unread::Unread,
+    unread::UnreadService,
     unset,
-    unset::Filler,
-    variables::{Variables, lookup},
-    written::File,
+    unset::VariableFiller,
+    variables::{ComposeVariables, lookup},
+    written::ComposeFile,
 };
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -52,7 +52,7 @@ struct ProjectPart {
     files: Vec<PathBuf>,
     /// The folder that relative paths start from.
     folder: PathBuf,
-    variables: Variables,
+    variables: ComposeVariables,
 }
 
 /// A YAML document with its variables filled in, its fields in their long forms, and its paths
@@ -67,7 +67,7 @@ struct ExpandedDocument {
 /// The files that `extends` refers to within one [`ProjectPart`].
 struct BaseFiles<'p> {
     /// The variables of the part, which also apply to these files.
-    variables: &'p Variables,
+    variables: &'p ComposeVariables,
     expanded: HashMap<PathBuf, Rc<ExpandedDocument>>,
 }
 
@@ -88,12 +88,12 @@ enum ReferencedFile {
 /// The state of one pass over the files of a project.
 struct Resolver {
     project: Project,
-    environment: Environment,
+    environment: EnvLoader,
     /// The variables of the top-level project.
-    variables: Variables,
+    variables: ComposeVariables,
     /// The values for unset variables. Empty in the first pass.
-    stand_ins: Variables,
-    parsed_files: HashMap<PathBuf, Arc<File>>,
+    stand_ins: ComposeVariables,
+    parsed_files: HashMap<PathBuf, Arc<ComposeFile>>,
     /// The model of each included project, so that it is resolved only once.
     included_models: HashMap<ProjectPart, Value>,
     guard: Guard,
@@ -151,9 +151,9 @@ fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
     format!("stand-ins replace the unset variables {names}; {remedy}")
 }
 
-fn absolute(path: &Path, root: &Root) -> PathBuf {
+fn absolute(path: &Path, root: &BaseFolder) -> PathBuf {
     let under_root = Path::new(".").join(path).under(root);
-    files::normal(&std::path::absolute(under_root).unwrap_or_default())
+    files::normalize_path(&std::path::absolute(under_root).unwrap_or_default())
 }
 
 /// Clones a value, and counts its size against the budget of `guard`.
@@ -180,9 +180,9 @@ impl Resolver {
         let guard = Guard::default();
         Self {
             project: Project::new(trust),
-            environment: Environment::new(guard.clone(), trust),
-            variables: Variables::new(),
-            stand_ins: Variables::new(),
+            environment: EnvLoader::new(guard.clone(), trust),
+            variables: ComposeVariables::new(),
+            stand_ins: ComposeVariables::new(),
             parsed_files: HashMap::new(),
             included_models: HashMap::new(),
             guard,
@@ -195,8 +195,11 @@ impl Resolver {
         let parsed = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
 
         self.project.env_files.push(folder.join(".env"));
-        self.variables =
-            self.environment.of_project(&self.project.env_files, &Variables::new(), None)?;
+        self.variables = self.environment.project_variables(
+            &self.project.env_files,
+            &ComposeVariables::new(),
+            None,
+        )?;
 
         let last_named_document = parsed
             .iter()
@@ -213,17 +216,17 @@ impl Resolver {
         self.project.model = self.resolve_part(&top_level, &self.guard.clone())?;
         self.project.model["name"] = name.into();
 
-        self.project.incomplete = unset::incomplete(&self.project.model);
+        self.project.incomplete = unset::incomplete_environments(&self.project.model);
         self.project.unset = unset::take_usages(&mut self.project.model);
         self.project.unset.retain(|name, _| !self.stand_ins.contains_key(name));
         Ok(self)
     }
 
     /// Returns a parsed file, from the cache if possible.
-    fn parse(&mut self, path: &Path) -> Result<Arc<File>, ManifestError> {
+    fn parse(&mut self, path: &Path) -> Result<Arc<ComposeFile>, ManifestError> {
         let file = match self.parsed_files.remove(path) {
             Some(file) => file,
-            None => Arc::new(File::read(path, self.project.trust.root())?),
+            None => Arc::new(ComposeFile::read(path, self.project.trust.root())?),
         };
 
         // The cache outlives a pass, so it does not show whether this pass has seen the file.
@@ -237,8 +240,8 @@ impl Resolver {
         Ok(file)
     }
 
-    fn filler<'r>(&'r self, variables: &'r Variables) -> Filler<'r> {
-        Filler {
+    fn filler<'r>(&'r self, variables: &'r ComposeVariables) -> VariableFiller<'r> {
+        VariableFiller {
             variables: [&self.environment.process, variables],
             stand_ins: &self.stand_ins,
             guard: &self.guard,
@@ -274,10 +277,10 @@ impl Resolver {
 
     /// Returns the variables in the sample env files of all parts. Those of the top-level project
     /// take precedence.
-    fn read_samples(&mut self) -> Result<Variables, ManifestError> {
-        let mut samples = Variables::new();
+    fn read_samples(&mut self) -> Result<ComposeVariables, ManifestError> {
+        let mut samples = ComposeVariables::new();
         for file in self.project.env_files.iter().rev() {
-            samples.extend(self.environment.sample_of(file, &self.variables)?);
+            samples.extend(self.environment.sample_variables(file, &self.variables)?);
         }
         Ok(samples)
     }
@@ -319,7 +322,7 @@ impl Resolver {
         &self,
         source: &Object,
         folder: &Path,
-        variables: &Variables,
+        variables: &ComposeVariables,
     ) -> Result<ExpandedDocument, ManifestError> {
         let file = source.place.file.to_path_buf();
         let mut content = clone_within_budget(&source.json, &Place::of_file(&file), &self.guard)?;
@@ -331,7 +334,7 @@ impl Resolver {
         let filler = self.filler(variables);
         filler.fill(&mut content);
         canonical::expand(&mut content, &self.relative_path(folder));
-        filler.pass_on(&mut content);
+        filler.inherit_named_variables(&mut content);
 
         self.guard.check().map_err(|refused| refused.at(Place::of_file(&file)))?;
         Ok(ExpandedDocument { file, content, tags })
@@ -351,7 +354,7 @@ impl Resolver {
         }
 
         let file = self.project.path(reference);
-        admit(&file, place, &self.project.trust)?;
+        check_path_is_allowed(&file, place, &self.project.trust)?;
         if !file.under(self.project.trust.root()).is_file() {
             let reason = format!("{} is not there: add it or correct the path", file.display());
             return Ok(ReferencedFile::Unavailable(reason));
@@ -364,7 +367,7 @@ impl Resolver {
         &mut self,
         document: &mut ExpandedDocument,
         source: &Object,
-        variables: &Variables,
+        variables: &ComposeVariables,
         guard: &Guard,
     ) -> Result<(), ManifestError> {
         let includes = document.content["include"].take();
@@ -380,7 +383,7 @@ impl Resolver {
     fn resolve_include(
         &mut self,
         entry: &Value,
-        outer: &Variables,
+        outer: &ComposeVariables,
         place: &Place,
         guard: &Guard,
     ) -> Result<Value, ManifestError> {
@@ -412,7 +415,7 @@ impl Resolver {
         &mut self,
         entry: &Value,
         files: Vec<PathBuf>,
-        outer: &Variables,
+        outer: &ComposeVariables,
         place: &Place,
         guard: &Guard,
     ) -> Result<Value, ManifestError> {
@@ -442,9 +445,9 @@ impl Resolver {
         &mut self,
         entry: &Value,
         folder: &Path,
-        outer: &Variables,
+        outer: &ComposeVariables,
         place: &Place,
-    ) -> Result<Variables, ManifestError> {
+    ) -> Result<ComposeVariables, ManifestError> {
         let mut env_files: Vec<PathBuf> =
             list(entry, "/env_file").iter().map(|path| self.project.path(text(path, ""))).collect();
         let named_at = if env_files.is_empty() { None } else { Some(place) };
@@ -461,7 +464,7 @@ impl Resolver {
             .spend(Cost::Content, copied_bytes)
             .map_err(|refused| refused.at(place.clone()))?;
 
-        let variables = self.environment.of_project(&env_files, outer, named_at)?;
+        let variables = self.environment.project_variables(&env_files, outer, named_at)?;
         for file in env_files {
             if self.guard.is_first_visit(("env", &file)) {
                 self.project.env_files.push(file);
@@ -473,7 +476,7 @@ impl Resolver {
     /// Records that a service cannot be read completely. `None` stands for a whole included
     /// project.
     fn mark_unread(&mut self, service: Option<&str>, place: &Place, reason: &str) {
-        self.project.unread.push(Unread {
+        self.project.unread.push(UnreadService {
             service: service.map(str::to_owned),
             place: place.clone(),
             reason: reason.to_owned(),
@@ -600,8 +603,12 @@ impl Resolver {
         for (name, service) in entries_mut(model, "services") {
             if service.get("env_file").is_some_and(Value::is_array) {
                 let place = written.place(&format!("/services/{name}/env_file"), "");
-                service["environment"] =
-                    self.environment.of_service(service, folder, &self.variables, &place)?;
+                service["environment"] = self.environment.service_environment(
+                    service,
+                    folder,
+                    &self.variables,
+                    &place,
+                )?;
             }
         }
         Ok(())
@@ -613,7 +620,7 @@ impl Resolver {
             for (name, entry) in map(&self.project.model, section) {
                 let file = self.project.path(text(entry, "/file"));
                 let place = self.project.written.place(&format!("{section}/{name}/file"), "");
-                admit(&file, &place, &self.project.trust)?;
+                check_path_is_allowed(&file, &place, &self.project.trust)?;
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use super::{
     Project,
     canonical::scalar,
-    service::{CONTAINER, POD, put, user_id},
+    service::{CONTAINER, POD, set_with_source, user_id},
     storage,
 };
 use crate::manifest::{Object, object::json::list, redis::roles::Redis};
@@ -25,14 +25,19 @@ pub(super) fn is_read_only(service: &Value) -> bool {
 impl Project {
     /// Applies the security settings of the service `name` to its Deployment. `redis` is `None` for
     /// a service that is not a Redis.
-    pub(super) fn restrict(&self, object: &mut Object, name: &str, redis: Option<&Redis>) {
+    pub(super) fn apply_security_settings(
+        &self,
+        object: &mut Object,
+        name: &str,
+        redis: Option<&Redis>,
+    ) {
         let service = &self.model["services"][name];
 
         let dropped = capabilities(service, "cap_drop");
         if !dropped.is_empty() && service["privileged"] != true {
             let at = format!("{CONTAINER}/securityContext/capabilities");
             let changes = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
-            put(object, &at, changes, &self.place(name, "cap_drop", ""));
+            set_with_source(object, &at, changes, &self.place(name, "cap_drop", ""));
         }
 
         let groups: Vec<u32> = list(service, "/group_add")
@@ -41,7 +46,7 @@ impl Project {
             .collect();
         if !groups.is_empty() {
             let at = format!("{POD}/securityContext/supplementalGroups");
-            put(object, &at, json!(groups), &self.place(name, "group_add", ""));
+            set_with_source(object, &at, json!(groups), &self.place(name, "group_add", ""));
         }
 
         if is_read_only(service) {
@@ -57,13 +62,13 @@ impl Project {
         let has_data_in_memory =
             redis.is_some_and(|redis| storage::is_in_memory(&self.model, service, &redis.data.dir));
         if has_data_in_memory {
-            self.ignore(object, "read_only", &Value::Null);
+            self.record_ignored_field(object, "read_only", &Value::Null);
             return;
         }
 
         let place = self.place(name, "read_only", "");
         let at = format!("{CONTAINER}/securityContext/readOnlyRootFilesystem");
-        put(object, &at, json!(true), &place);
+        set_with_source(object, &at, json!(true), &place);
         storage::mount_memory(object, &self.model, service, &place);
     }
 }

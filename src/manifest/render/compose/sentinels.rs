@@ -5,10 +5,10 @@
 
 use super::{
     Project,
-    port::{Port, port_entries},
+    port::{ComposePort, port_entries},
 };
 use crate::manifest::{
-    ImageRef, Index, ManifestSet, Object, Roles,
+    ImageRef, ManifestSet, Object, ObjectIndex, Roles,
     object::json::{map, text},
 };
 use serde_json::Value;
@@ -58,15 +58,16 @@ impl Project {
 
         let build = self.redis_build(service);
         let has_sentinel_name = ends_with_sentinel(name) || ends_with_sentinel(image.base());
-        let has_sentinel_port =
-            port_entries(service).flat_map(Port::all).any(|port| port.target == SENTINEL_PORT);
+        let has_sentinel_port = port_entries(service)
+            .flat_map(ComposePort::parse_all)
+            .any(|port| port.target == SENTINEL_PORT);
         has_sentinel_name || has_sentinel_port || build.is_some_and(|build| build.starts_sentinel)
     }
 }
 
 /// Returns the indices in `roles.redis` of the servers that an unknown Sentinel may monitor.
 fn possibly_monitored(set: &ManifestSet, roles: &Roles) -> Vec<usize> {
-    let mut groups = roles.sets(&Index::of(set));
+    let mut groups = roles.replication_sets(&ObjectIndex::new(set));
 
     // If no group has a replica, each Redis may be the master.
     if groups.iter().any(|members| is_replicated(members, roles)) {

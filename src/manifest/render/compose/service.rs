@@ -6,9 +6,9 @@
 use super::{
     Project, Remarks, SERVICE,
     canonical::scalar,
-    command::Command,
-    names::allowed,
-    port::{Port, port_entries},
+    command::SplitCommand,
+    names::to_kubernetes_name,
+    port::{ComposePort, port_entries},
 };
 use crate::manifest::{
     Object, Place,
@@ -49,34 +49,34 @@ pub(super) fn replicas(service: &Value) -> u64 {
 }
 
 /// Builds the Deployment of one service, field by field.
-pub(super) struct Pod<'p> {
+pub(super) struct ServiceConverter<'p> {
     pub(super) project: &'p Project,
     /// The name of the service, as it is written in the Compose file.
     pub(super) name: &'p str,
     pub(super) service: &'p Value,
     pub(super) deployment: Object,
     /// The claims, ConfigMaps and Secrets that the Deployment mounts.
-    pub(super) others: Vec<Object>,
+    pub(super) mounted_objects: Vec<Object>,
     pub(super) remarks: Remarks,
 }
 
 /// Appends an entry to the list at a JSON pointer, and records `place` as its source.
 pub(super) fn append(object: &mut Object, list_at: &str, entry: Value, place: &Place) {
     let at = format!("{list_at}/{}", list(&object.json, list_at).len());
-    put(object, &at, entry, place);
+    set_with_source(object, &at, entry, place);
 }
 
 /// Sets the value at a JSON pointer, and records `place` as its source.
-pub(super) fn put(object: &mut Object, at: &str, value: Value, place: &Place) {
+pub(super) fn set_with_source(object: &mut Object, at: &str, value: Value, place: &Place) {
     pointer::set(&mut object.json, at, value);
     object.places.insert(at.to_owned(), place.clone());
 }
 
-impl<'p> Pod<'p> {
+impl<'p> ServiceConverter<'p> {
     /// Converts a service that has an image. Returns its objects and the remarks about it.
     ///
     /// The first object is the Deployment, which is named `workload`.
-    pub(super) fn of(
+    pub(super) fn convert(
         project: &'p Project,
         name: &'p str,
         service: &'p Value,
@@ -90,7 +90,7 @@ impl<'p> Pod<'p> {
             name,
             service,
             deployment,
-            others: Vec::new(),
+            mounted_objects: Vec::new(),
             remarks: Remarks::new(),
         };
 
@@ -102,11 +102,11 @@ impl<'p> Pod<'p> {
         converter.set_user();
         converter.set_memory_limit();
         converter.set_readiness_probe();
-        converter.storage();
+        converter.add_mounts();
         converter.add_ports();
 
         let mut objects = vec![converter.deployment];
-        objects.extend(converter.others);
+        objects.extend(converter.mounted_objects);
         (objects, converter.remarks)
     }
 
@@ -119,7 +119,7 @@ impl<'p> Pod<'p> {
     /// Sets a value of the Deployment, and records this field of the service as its source.
     fn set_from_field(&mut self, at: &str, value: Value, field: &str) {
         let place = self.place(field, "");
-        put(&mut self.deployment, at, value, &place);
+        set_with_source(&mut self.deployment, at, value, &place);
     }
 
     pub(super) fn remark(&mut self, field: &str, entry: &str, message: String) {
@@ -142,7 +142,9 @@ impl<'p> Pod<'p> {
         if self.service[field].is_null() {
             return;
         }
-        let Some(Command { words, cut_at }) = Command::of(&self.service[field]) else { return };
+        let Some(SplitCommand { words, cut_at }) = SplitCommand::parse(&self.service[field]) else {
+            return;
+        };
 
         if let Some(operator) = cut_at {
             let message = format!(
@@ -232,7 +234,7 @@ impl<'p> Pod<'p> {
     fn add_ports(&mut self) {
         let mut added_names = HashSet::new();
         for entry in port_entries(self.service) {
-            let Some(port) = Port::of(entry) else {
+            let Some(port) = ComposePort::parse_single(entry) else {
                 let message = format!("a range of ports of {} is ignored", self.name);
                 self.remark("ports", text(entry, ""), message);
                 continue;
@@ -279,7 +281,7 @@ fn empty_deployment(name: &str, service: &Value, workload: &str) -> Value {
 }
 
 fn is_dns_label(host: &str) -> bool {
-    (1..64).contains(&host.len()) && allowed(host) == host
+    (1..64).contains(&host.len()) && to_kubernetes_name(host) == host
 }
 
 /// Returns the words of the command that a `healthcheck` runs, or none if it runs no command.

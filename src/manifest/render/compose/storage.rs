@@ -5,11 +5,11 @@
 
 use super::{
     BOUND_PATH, STAND_IN_PASSWORD, VOLUME, annotate,
-    names::allowed,
-    service::{POD, Pod, append},
+    names::to_kubernetes_name,
+    service::{POD, ServiceConverter, append},
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -106,7 +106,7 @@ impl MountedContent {
 
     /// Reads a file, or the files of a folder. All get the permissions of the first file, plus read
     /// permission for all users.
-    fn read(path: &Path, root: &Root) -> Result<Self, ManifestError> {
+    fn read(path: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
         let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
         let paths = if path.under(root).is_dir() {
             visible_files(path, root).map_err(unreadable)?
@@ -133,7 +133,7 @@ impl MountedContent {
 }
 
 /// Returns the files directly inside a folder, sorted.
-fn visible_files(folder: &Path, root: &Root) -> io::Result<Vec<PathBuf>> {
+fn visible_files(folder: &Path, root: &BaseFolder) -> io::Result<Vec<PathBuf>> {
     // Hidden files, such as `.env`, are for tools on the host, and often hold passwords.
     let is_hidden = |file: &Path| config_map_key(file).starts_with('.');
 
@@ -152,7 +152,7 @@ fn config_map_key(file: &Path) -> String {
 }
 
 /// Returns the path on the host that a service mounts at `target`.
-pub(super) fn bound_to(service: &Value, target: &str) -> Option<String> {
+pub(super) fn bind_source(service: &Value, target: &str) -> Option<String> {
     for entry in list(service, "/volumes") {
         if let MountSource::Bind(path) = MountSource::from_entry(entry)
             && text(entry, "/target") == target
@@ -164,7 +164,7 @@ pub(super) fn bound_to(service: &Value, target: &str) -> Option<String> {
 }
 
 /// Returns the folders that a service keeps in memory. A restart empties them.
-pub(super) fn in_memory(model: &Value, service: &Value) -> Vec<String> {
+pub(super) fn folders_in_memory(model: &Value, service: &Value) -> Vec<String> {
     // An entry of `tmpfs` has the form `PATH[:OPTIONS]`.
     let mut folders: Vec<String> = list(service, "/tmpfs")
         .iter()
@@ -182,13 +182,13 @@ pub(super) fn in_memory(model: &Value, service: &Value) -> Vec<String> {
 
 /// Whether a path in the container is inside a folder that the service keeps in memory.
 pub(super) fn is_in_memory(model: &Value, service: &Value, path: &str) -> bool {
-    in_memory(model, service).iter().any(|folder| Path::new(path).starts_with(folder))
+    folders_in_memory(model, service).iter().any(|folder| Path::new(path).starts_with(folder))
 }
 
 /// Mounts a volume at each folder that the service keeps in memory. This keeps those folders
 /// writable under a read-only root file system.
 pub(super) fn mount_memory(deployment: &mut Object, model: &Value, service: &Value, place: &Place) {
-    for folder in in_memory(model, service) {
+    for folder in folders_in_memory(model, service) {
         let volume = json!({ "emptyDir": { "medium": "Memory" } });
         add_volume(deployment, volume, json!({ "mountPath": folder }), place);
     }
@@ -225,7 +225,7 @@ pub(super) fn new_claim(name: &str, place: &Place) -> Object {
     let claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": { "name": allowed(name) },
+        "metadata": { "name": to_kubernetes_name(name) },
         "spec": {
             "accessModes": ["ReadWriteOnce"],
             "resources": { "requests": { "storage": "1Gi" } },
@@ -236,13 +236,13 @@ pub(super) fn new_claim(name: &str, place: &Place) -> Object {
 
 /// Whether a bind-mounted path becomes a claim, because it is a folder for data or a folder whose
 /// files cannot be copied.
-fn needs_claim(path: &Path, root: &Root) -> bool {
+fn needs_claim(path: &Path, root: &BaseFolder) -> bool {
     let Ok(is_for_data) = is_data_folder(path, root) else { return false };
     is_for_data || (path.under(root).is_dir() && MountedContent::read(path, root).is_err())
 }
 
 /// Whether a folder is for data: it does not exist yet, or holds only files that Redis writes.
-fn is_data_folder(folder: &Path, root: &Root) -> io::Result<bool> {
+fn is_data_folder(folder: &Path, root: &BaseFolder) -> io::Result<bool> {
     if !folder.under(root).exists() {
         return Ok(true);
     }
@@ -259,9 +259,9 @@ fn is_written_by_redis(file_name: &str) -> bool {
         || [".rdb", ".aof", ".log"].iter().any(|extension| file_name.ends_with(extension))
 }
 
-impl Pod<'_> {
+impl ServiceConverter<'_> {
     /// Mounts the `volumes`, `configs` and `secrets` of the service.
-    pub(super) fn storage(&mut self) {
+    pub(super) fn add_mounts(&mut self) {
         for entry in list(self.service, "/volumes") {
             self.mount_volume(entry);
         }
@@ -304,7 +304,7 @@ impl Pod<'_> {
 
     fn mount_named_volume(&mut self, key: &str, entry: &Value, target: &MountTarget<'_>) {
         let claim_name = self.project.volume_name(key);
-        let on_host = self.project.volume(key);
+        let on_host = self.project.volume_identity(key);
         self.mount_claim(&claim_name, &on_host, target);
 
         if let Some(subpath) = entry.pointer("/volume/subpath") {
@@ -335,9 +335,9 @@ impl Pod<'_> {
         }
 
         // No ConfigMap is added if the files cannot be read.
-        let config_map_index = self.others.len();
+        let config_map_index = self.mounted_objects.len();
         self.mount_files(FileStore::ConfigMap, &path, target);
-        if let Some(config_map) = self.others.get_mut(config_map_index) {
+        if let Some(config_map) = self.mounted_objects.get_mut(config_map_index) {
             annotate(config_map, BOUND_PATH, in_project);
         }
     }
@@ -378,9 +378,9 @@ impl Pod<'_> {
     fn mount_claim(&mut self, name: &str, on_host: &str, target: &MountTarget<'_>) {
         let mut claim = new_claim(name, &target.place);
         claim.json["metadata"]["annotations"] = json!({ VOLUME: on_host });
-        self.others.push(claim);
+        self.mounted_objects.push(claim);
 
-        let volume = json!({ "persistentVolumeClaim": { "claimName": allowed(name) } });
+        let volume = json!({ "persistentVolumeClaim": { "claimName": to_kubernetes_name(name) } });
         let mount = json!({ "mountPath": target.path, "readOnly": target.is_read_only });
         add_volume(&mut self.deployment, volume, mount, &target.place);
     }
@@ -403,10 +403,10 @@ impl Pod<'_> {
         content: MountedContent,
         target: &MountTarget<'_>,
     ) {
-        let name = allowed(&format!("{}-{}", self.deployment.name(), target.path));
+        let name = to_kubernetes_name(&format!("{}-{}", self.deployment.name(), target.path));
         let volume = store.volume(&name, content.mode);
         let single_key = content.single_key.clone();
-        self.others.push(store.object(&name, content, &target.place));
+        self.mounted_objects.push(store.object(&name, content, &target.place));
 
         let Some(key) = single_key else {
             let mount = json!({ "mountPath": target.path, "readOnly": target.is_read_only });

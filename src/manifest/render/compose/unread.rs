@@ -1,7 +1,7 @@
 //! Removes the Compose services that cannot be read in full, so that no rule judges an incomplete
 //! service.
 
-use super::{Project, Remarks, command::Command, service::memory_limit, unset::Usage};
+use super::{Project, Remarks, command::SplitCommand, service::memory_limit, unset::VariableUsage};
 use crate::{
     base::products::mentions_redis,
     manifest::{
@@ -12,7 +12,7 @@ use crate::{
 use serde_json::Value;
 
 /// A service or an included project with a reference or a value that cannot be read.
-pub(super) struct Unread {
+pub(super) struct UnreadService {
     /// The name of the service. `None` for an included project, which may hold any service.
     pub(super) service: Option<String>,
     pub(super) place: Place,
@@ -31,7 +31,7 @@ impl Project {
     /// Removes the unreadable services from the model. Those that may be a Redis are returned as
     /// untested, and the others get a remark.
     pub(super) fn set_aside_unread(&mut self, remarks: &mut Remarks) -> Vec<Untested> {
-        let with_unreadable_values: Vec<Unread> = map(&self.model, "/services")
+        let with_unreadable_values: Vec<UnreadService> = map(&self.model, "/services")
             .iter()
             .filter(|(name, service)| self.may_be_server(name, service))
             .filter_map(|(name, service)| self.unreadable_value(name, service))
@@ -39,7 +39,7 @@ impl Project {
         self.unread.extend(with_unreadable_values);
 
         let mut untested = Vec::new();
-        for Unread { service, place, reason } in &self.unread {
+        for UnreadService { service, place, reason } in &self.unread {
             let part = match service {
                 None => LeftOutPart {
                     subject: "an included project".to_owned(),
@@ -90,16 +90,16 @@ impl Project {
     }
 
     /// Returns the first field of a service whose value cannot be read, if there is one.
-    fn unreadable_value(&self, name: &str, service: &Value) -> Option<Unread> {
+    fn unreadable_value(&self, name: &str, service: &Value) -> Option<UnreadService> {
         for field in ["entrypoint", "command"] {
-            if Command::of(&service[field]).is_none() {
+            if SplitCommand::parse(&service[field]).is_none() {
                 let problem = "has an open quote or an unquoted parenthesis: write it as a list";
                 return Some(self.unreadable_field(name, field, problem));
             }
         }
 
         if let Some((field, None)) = memory_limit(service)
-            && !self.unset_in(name).any(|(_, usage)| field.starts_with(&usage.field))
+            && !self.unset_variables_in(name).any(|(_, usage)| field.starts_with(&usage.field))
         {
             let problem = "is not a size: write one such as 256m";
             return Some(self.unreadable_field(name, field, problem));
@@ -114,7 +114,9 @@ impl Project {
 
         let has_relative_target =
             mounts.iter().any(|mount| !text(mount, "/target").starts_with('/'));
-        if has_relative_target || self.unset_in(name).any(|(_, usage)| begins_mount_target(usage)) {
+        if has_relative_target
+            || self.unset_variables_in(name).any(|(_, usage)| begins_mount_target(usage))
+        {
             let problem = "has a target that is unknown or relative: write an absolute path, and \
                            set its variables";
             return Some(self.unreadable_field(name, "volumes", problem));
@@ -122,14 +124,14 @@ impl Project {
         None
     }
 
-    fn unreadable_field(&self, name: &str, field: &str, problem: &str) -> Unread {
+    fn unreadable_field(&self, name: &str, field: &str, problem: &str) -> UnreadService {
         let reason = format!("`{}` of {name} {problem}", field.replace('/', "."));
-        Unread { service: Some(name.into()), place: self.place(name, field, ""), reason }
+        UnreadService { service: Some(name.into()), place: self.place(name, field, ""), reason }
     }
 }
 
 /// Whether an unset variable stands at the start of a mount's target, as in `data:${DIR}`.
-fn begins_mount_target(usage: &Usage) -> bool {
+fn begins_mount_target(usage: &VariableUsage) -> bool {
     usage.field == "volumes"
         && usage.before.ends_with(':')
         && usage.before.matches(':').count() == 1

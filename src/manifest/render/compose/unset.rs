@@ -6,7 +6,7 @@ use super::{
     addresses::HOST_GATEWAY,
     canonical::entries_mut,
     merge::merge,
-    variables::{Variables, interpolate, lookup, strings_mut},
+    variables::{ComposeVariables, interpolate, lookup, strings_mut},
 };
 use crate::{
     base::products::mentions_redis,
@@ -52,7 +52,7 @@ const RECORD_INCOMPLETE_VALUE: usize = 2;
 const MAX_BYTES_BEFORE: usize = 64;
 
 /// One use of an unset variable in a service.
-pub(super) struct Usage {
+pub(super) struct VariableUsage {
     pub(super) service: String,
     /// The field of the service, such as `command`.
     pub(super) field: String,
@@ -60,7 +60,7 @@ pub(super) struct Usage {
     pub(super) before: String,
 }
 
-impl Usage {
+impl VariableUsage {
     /// Returns the Redis option that gets the variable as its value: `port` for `--port ${PORT}`.
     pub(super) fn option(&self) -> Option<&str> {
         if !["command", "entrypoint"].contains(&self.field.as_str()) {
@@ -72,7 +72,7 @@ impl Usage {
     }
 
     /// Whether the variable decides a setting that no stand-in may choose, such as `appendonly`.
-    pub(super) fn decides(&self) -> bool {
+    pub(super) fn decides_setting(&self) -> bool {
         self.option()
             .is_some_and(|option| !is_password(option) && harmless_default(option).is_none())
     }
@@ -113,21 +113,21 @@ impl Project {
     pub(super) fn announced_variables(&self) -> Vec<&String> {
         self.unset
             .iter()
-            .filter(|(_, usages)| usages.iter().any(Usage::is_announced))
+            .filter(|(_, usages)| usages.iter().any(VariableUsage::is_announced))
             .map(|(name, _)| name)
             .collect()
     }
 }
 
 /// Chooses the value for an unset variable. `example` is its value in a sample of the env file.
-pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -> String {
-    if is_password(name) || usages.iter().filter_map(Usage::option).any(is_password) {
+pub(super) fn stand_in(name: &str, usages: &[VariableUsage], example: Option<&String>) -> String {
+    if is_password(name) || usages.iter().filter_map(VariableUsage::option).any(is_password) {
         return STAND_IN_PASSWORD.into();
     }
     if let Some(value) = example.filter(|value| !value.is_empty()) {
         return value.clone();
     }
-    if usages.iter().any(Usage::is_announced) {
+    if usages.iter().any(VariableUsage::is_announced) {
         return HOST_GATEWAY.to_string();
     }
     usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
@@ -137,14 +137,14 @@ pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -
 ///
 /// Its methods return no error when a size limit is exceeded. The guard remembers that, and the
 /// caller must check it.
-pub(super) struct Filler<'f> {
+pub(super) struct VariableFiller<'f> {
     /// The first layer that has a variable gives its value.
-    pub(super) variables: [&'f Variables; 2],
-    pub(super) stand_ins: &'f Variables,
+    pub(super) variables: [&'f ComposeVariables; 2],
+    pub(super) stand_ins: &'f ComposeVariables,
     pub(super) guard: &'f Guard,
 }
 
-impl Filler<'_> {
+impl VariableFiller<'_> {
     pub(super) fn fill(&self, document: &mut Value) {
         self.fill_fields(document);
         for (_, service) in entries_mut(document, "services") {
@@ -207,7 +207,7 @@ impl Filler<'_> {
 
     /// Gives values to the `environment` entries, configs and secrets that only name a variable.
     /// The fields must be in their long forms.
-    pub(super) fn pass_on(&self, document: &mut Value) {
+    pub(super) fn inherit_named_variables(&self, document: &mut Value) {
         for (_, service) in entries_mut(document, "services") {
             if service["environment"].is_object() {
                 self.inherit_environment(service);
@@ -257,7 +257,7 @@ fn text_before_variable<'t>(field: &str, before: &'t str, previous: &'t str) -> 
 }
 
 /// Returns, by service, the names in `environment` whose values lack an unset variable.
-pub(super) fn incomplete(model: &Value) -> BTreeMap<String, Vec<String>> {
+pub(super) fn incomplete_environments(model: &Value) -> BTreeMap<String, Vec<String>> {
     map(model, "/services")
         .iter()
         .map(|(name, service)| (name.clone(), incomplete_entries(service)))
@@ -285,7 +285,7 @@ fn incomplete_entries(service: &Value) -> Vec<String> {
 
 /// Removes the records of unset variables from a model. Returns the uses that may concern a Redis,
 /// by variable.
-pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
+pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<VariableUsage>> {
     let mut by_variable = BTreeMap::new();
     for (name, service) in entries_mut(model, "services") {
         take_usages_from(name, service, &mut by_variable);
@@ -298,7 +298,7 @@ pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
 fn take_usages_from(
     service: &str,
     owner: &mut Value,
-    by_variable: &mut BTreeMap<String, Vec<Usage>>,
+    by_variable: &mut BTreeMap<String, Vec<VariableUsage>>,
 ) {
     let records_by_field = pointer::remove(owner, &format!("/{USAGES}")).unwrap_or_default();
     let concerns_redis = service.is_empty() || is_redis_service(service, owner);
@@ -312,7 +312,7 @@ fn take_usages_from(
             let before = record[RECORD_BEFORE].as_str().unwrap_or_default();
             let may_be_redis_image = field == "image" && mentions_redis(name);
             if concerns_redis || may_be_redis_image {
-                by_variable.entry(name.into()).or_default().push(Usage {
+                by_variable.entry(name.into()).or_default().push(VariableUsage {
                     service: service.into(),
                     field: field.clone(),
                     before: before.into(),

@@ -1,13 +1,13 @@
 //! Interpolates variables in the syntax of Docker Compose, such as `${NAME:-default}`.
 
-use crate::manifest::object::guard::{Cost, Guard, Refused};
+use crate::manifest::object::guard::{Cost, Guard, GuardError};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-pub(super) type Variables = BTreeMap<String, String>;
+pub(super) type ComposeVariables = BTreeMap<String, String>;
 
 /// Returns a variable's value from the first layer that has it.
-pub(super) fn lookup<'v>(layers: &[&'v Variables], name: &str) -> Option<&'v String> {
+pub(super) fn lookup<'v>(layers: &[&'v ComposeVariables], name: &str) -> Option<&'v String> {
     layers.iter().find_map(|layer| layer.get(name))
 }
 
@@ -17,10 +17,10 @@ pub(super) fn lookup<'v>(layers: &[&'v Variables], name: &str) -> Option<&'v Str
 /// with the variable's name and the text before it.
 pub(super) fn interpolate(
     text: &str,
-    variables: &[&Variables],
+    variables: &[&ComposeVariables],
     on_unset: &mut dyn FnMut(&str, &str) -> String,
     guard: &Guard,
-) -> Result<String, Refused> {
+) -> Result<String, GuardError> {
     let mut output = String::new();
     interpolate_into(text, variables, on_unset, &mut output, guard)?;
     Ok(output)
@@ -73,11 +73,11 @@ fn split_braced(text: &str) -> Option<(&str, &str)> {
 /// Appends the interpolated text to `output`.
 fn interpolate_into(
     mut rest: &str,
-    variables: &[&Variables],
+    variables: &[&ComposeVariables],
     on_unset: &mut dyn FnMut(&str, &str) -> String,
     output: &mut String,
     guard: &Guard,
-) -> Result<(), Refused> {
+) -> Result<(), GuardError> {
     while let Some((before, after)) = rest.split_once('$') {
         output.push_str(before);
 

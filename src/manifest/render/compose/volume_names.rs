@@ -40,7 +40,7 @@ impl Project {
 
     /// Returns a text that identifies a named volume on the host. If this text changes between two
     /// versions, the data is left behind.
-    pub(super) fn volume(&self, key: &str) -> String {
+    pub(super) fn volume_identity(&self, key: &str) -> String {
         let mut identity = format!("volume {}", self.name_on_host(key));
         for (option, value) in map(&self.model["volumes"][key], "/driver_opts") {
             if option != "o" {

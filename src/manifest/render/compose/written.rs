@@ -2,7 +2,7 @@
 //! model of a project.
 
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         ManifestError, Object, Place,
         object::{
@@ -17,19 +17,19 @@ use serde_json::Value;
 use std::{collections::HashMap, path::Path, sync::Arc};
 
 /// A parsed Compose file.
-pub(super) struct File {
+pub(super) struct ComposeFile {
     pub(super) text: String,
     pub(super) documents: Vec<Arc<Object>>,
     /// The location of the first duplicate key. Docker Compose refuses a file that has one.
     pub(super) repeated_key: Option<Place>,
 }
 
-impl File {
-    pub(super) fn read(path: &Path, root: &Root) -> Result<Self, ManifestError> {
+impl ComposeFile {
+    pub(super) fn read(path: &Path, root: &BaseFolder) -> Result<Self, ManifestError> {
         let text = files::read_text(path, root)?;
         let (documents, remarks) =
             yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned())).map_err(
-                |error| ManifestError::NotYaml { place: error.place, words: error.words },
+                |error| ManifestError::NotYaml { place: error.place, words: error.message },
             )?;
 
         // For Compose files, the YAML reader remarks only on duplicate keys.
@@ -56,14 +56,14 @@ impl File {
 
 /// Maps the fields of a project's model to the lines that they come from.
 #[derive(Default)]
-pub(super) struct Written {
-    pub(super) files: Vec<Arc<File>>,
+pub(super) struct ComposeSourceMap {
+    pub(super) files: Vec<Arc<ComposeFile>>,
     /// The definitions of each resource, by a pointer such as `/services/redis`. A later definition
     /// overrides an earlier one.
     definitions: HashMap<String, Vec<ResourceDefinition>>,
 }
 
-impl Written {
+impl ComposeSourceMap {
     /// Records the resources that a document defines.
     pub(super) fn add(&mut self, document: &Arc<Object>) {
         for kind in ["/services", "/volumes", "/networks", "/configs", "/secrets"] {
@@ -76,7 +76,7 @@ impl Written {
     }
 
     /// Records that the service `heir` extends the service `base` of `file`.
-    pub(super) fn inherit(&mut self, heir: &str, file: &File, base: &str) {
+    pub(super) fn inherit(&mut self, heir: &str, file: &ComposeFile, base: &str) {
         let base_at = pointer::join("/services", base);
         let definitions = self.definitions.entry(pointer::join("/services", heir)).or_default();
         for document in &file.documents {

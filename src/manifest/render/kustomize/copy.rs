@@ -1,10 +1,10 @@
 //! Copies the files of a kustomize build into a temporary folder, and edits the kustomizations
 //! there. This serves builds that kustomize cannot run on the user's files as they are.
 
-use super::{Build, RENDERED_CHARTS, secrets};
+use super::{KustomizeBuild, RENDERED_CHARTS, secrets};
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -25,7 +25,7 @@ const PLUGIN_FIELDS: [&str; 3] = ["/generators", "/transformers", "/validators"]
 
 /// Whether a kustomization names a file outside its own folder.
 pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
-    let folder = files::normal(&kustomization.folder);
+    let folder = files::normalize_path(&kustomization.folder);
     kustomization
         .references()
         .iter()
@@ -37,12 +37,13 @@ pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
 pub(super) fn write(
     root: &Path,
     target: &Path,
-    build: &Build,
+    build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
 ) -> io::Result<PathBuf> {
     let mirror = Mirror { root };
-    let kustomizations = Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT)
-        .map_err(io::Error::other)?;
+    let kustomizations =
+        Kustomization::read_all_from(target, build.edited.as_ref(), BaseFolder::CURRENT)
+            .map_err(io::Error::other)?;
 
     for kustomization in &kustomizations {
         for file in files_to_copy(kustomization, &build.trust)? {
@@ -51,7 +52,7 @@ pub(super) fn write(
     }
 
     for mut kustomization in kustomizations {
-        secrets::take_out(&mut kustomization);
+        secrets::remove_missing_files(&mut kustomization);
         let Kustomization { folder, mut object, .. } = kustomization;
         if build.is_unrestricted {
             mirror.move_outside_files_in(&mut object.json, &folder, &build.trust)?;
@@ -69,7 +70,7 @@ pub(super) fn write(
             append(&mut object.json, "/buildMetadata", "originAnnotations");
         }
 
-        let file = files::kustomization_in(&folder, Root::CURRENT)
+        let file = files::kustomization_in(&folder, BaseFolder::CURRENT)
             .unwrap_or_else(|| folder.join("kustomization.yaml"));
         mirror.write(&file, object.json.to_string())?;
     }
@@ -90,9 +91,9 @@ fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec
 
     let plugins = PLUGIN_FIELDS.iter().flat_map(|at| list(&object.json, at));
     for plugin in plugins.filter_map(Value::as_str) {
-        let plugin_path = files::normal(&folder.join(plugin));
+        let plugin_path = files::normalize_path(&folder.join(plugin));
         let searched = if plugin_path.is_dir() { &plugin_path } else { folder };
-        let tree = files::walk(searched, Root::CURRENT).map_err(io::Error::other)?;
+        let tree = files::walk(searched, BaseFolder::CURRENT).map_err(io::Error::other)?;
         paths.extend(tree.files);
     }
 

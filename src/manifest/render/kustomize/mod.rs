@@ -8,17 +8,17 @@ pub(super) mod secrets;
 
 use super::{
     hosts,
-    hosts::Failure,
+    hosts::RequestFailure,
     ignore::is_left_out,
     kustomization::Kustomization,
-    origin::{Naming, Origins},
+    origin::{FileNamer, Origins},
     program,
-    program::Output,
-    quoted::Quoted,
+    program::RendererOutput,
+    quoted::ErrorRedactor,
 };
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -47,7 +47,7 @@ const OPTION_ERRORS: [&str; 3] = ["external plugin", "plugin root", "security;"]
 
 /// A kustomization to build, and how to build it.
 #[derive(Debug)]
-pub(in crate::manifest) struct Build {
+pub(in crate::manifest) struct KustomizeBuild {
     pub(in crate::manifest) folder: PathBuf,
     /// Replaces the folder's own kustomization.
     pub(in crate::manifest) edited: Option<Kustomization>,
@@ -58,8 +58,8 @@ pub(in crate::manifest) struct Build {
     pub(in crate::manifest) trust: Trust,
 }
 
-impl Build {
-    pub(in crate::manifest) fn of(folder: &Path, trust: &Trust) -> Self {
+impl KustomizeBuild {
+    pub(in crate::manifest) fn new(folder: &Path, trust: &Trust) -> Self {
         Self {
             folder: folder.to_owned(),
             edited: None,
@@ -78,7 +78,7 @@ impl Build {
     pub(in crate::manifest) fn objects(
         &self,
         given: &Path,
-        output: &Output,
+        output: &RendererOutput,
         rendered_in: &Path,
         charts: BTreeMap<PathBuf, ManifestSet>,
     ) -> Result<ManifestSet, ManifestError> {
@@ -86,7 +86,7 @@ impl Build {
         let file = kustomization_file(&self.folder, root);
         let mut set = ManifestSet::default();
         for warning in &output.warnings {
-            set.remark(Place::of_file(files::normal(&file)), warning.clone());
+            set.remark(Place::of_file(files::normalize_path(&file)), warning.clone());
         }
 
         // Lines of kustomize's output mean nothing to the user. The kustomization file stands for
@@ -104,13 +104,13 @@ impl Build {
             set.objects.retain(|object| !secrets::is_incomplete(object));
         }
 
-        let naming = Naming::new(given, root)?;
+        let naming = FileNamer::new(given, root)?;
         let mut origins = Origins::new(naming, self.kustomizations()?, rendered_in);
         for (folder, rendered) in charts {
             origins.add_source(folder.join(RENDERED_CHARTS), rendered.objects);
         }
         for object in &mut set.objects {
-            origins.place(object);
+            origins.relocate(object);
         }
         Ok(set)
     }
@@ -121,9 +121,9 @@ impl Build {
 ///
 /// `charts` has the objects of each kustomization's `helmCharts`, by its absolute folder.
 pub(in crate::manifest) async fn render(
-    build: &Build,
+    build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
-) -> Result<(Output, PathBuf), ManifestError> {
+) -> Result<(RendererOutput, PathBuf), ManifestError> {
     let root = build.trust.root();
     let folder = build.folder.as_path();
     let kustomizations = build.kustomizations()?;
@@ -158,14 +158,14 @@ pub(in crate::manifest) async fn render(
 /// that the user would get. If this build succeeds, its objects have no origins.
 async fn build_without_wrapper(
     program: &KustomizeProgram,
-    build: &Build,
+    build: &KustomizeBuild,
     wrapper_message: &str,
-) -> Result<Output, ManifestError> {
+) -> Result<RendererOutput, ManifestError> {
     let root = build.trust.root();
     let result = program.run(&build.folder, &build.trust).await?;
     let mut output = result.map_err(|message| build_error(&build.folder, &message, root))?;
 
-    let reason = Quoted::by_kustomize(&build.folder, root).redacted(wrapper_message);
+    let reason = ErrorRedactor::for_kustomization(&build.folder, root).redacted(wrapper_message);
     output.warnings.push(format!("kustomize does not tell where objects come from: {reason}"));
     Ok(output)
 }
@@ -175,25 +175,25 @@ fn temp_dir_error(cause: io::Error) -> ManifestError {
 }
 
 /// Returns the kustomization file in a folder, or the folder itself if it has none.
-fn kustomization_file(folder: &Path, root: &Root) -> PathBuf {
+fn kustomization_file(folder: &Path, root: &BaseFolder) -> PathBuf {
     files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned())
 }
 
 /// Returns the error for a failed build of the copy in `copy_root`. It names the user's own paths,
 /// and hides the secrets in the patches of the edited kustomization.
-fn copy_build_error(build: &Build, copy_root: &Path, message: &str) -> ManifestError {
+fn copy_build_error(build: &KustomizeBuild, copy_root: &Path, message: &str) -> ManifestError {
     let patches = build.edited.as_ref().map(Kustomization::patches).unwrap_or_default();
-    let quoted = Quoted::by_documents(patches.iter().map(|patch| &patch.object.json));
+    let quoted = ErrorRedactor::for_documents(patches.iter().map(|patch| &patch.object.json));
     let message = message.replace(&*copy_root.to_string_lossy(), "");
     build_error(&build.folder, &quoted.redacted(&message), build.trust.root())
 }
 
 /// Turns kustomize's message into an error. That is [`ManifestError::Kustomize`] for a mistake in
 /// the manifests, and [`ManifestError::Release`] if they may build where they are deployed.
-fn build_error(folder: &Path, message: &str, root: &Root) -> ManifestError {
+fn build_error(folder: &Path, message: &str, root: &BaseFolder) -> ManifestError {
     let path = kustomization_file(folder, root);
-    let place = Place::of_file(files::normal(&path));
-    let quoted = Quoted::by_kustomize(folder, root);
+    let place = Place::of_file(files::normalize_path(&path));
+    let quoted = ErrorRedactor::for_kustomization(folder, root);
 
     if let Some(remedy) = remedy_outside_manifests(message) {
         let words =
@@ -262,16 +262,16 @@ impl KustomizeProgram {
         folder: &Path,
         kustomizations: &[Kustomization],
         trust: &Trust,
-    ) -> Result<Result<Output, String>, ManifestError> {
+    ) -> Result<Result<RendererOutput, String>, ManifestError> {
         let Some((url, place)) = kustomizations.iter().find_map(Kustomization::remote_base) else {
             return self.run(folder, trust).await;
         };
 
         let request = async { self.run(folder, trust).await.map_err(|error| error.to_string())? };
-        match hosts::ask(url, request).await {
+        match hosts::request_if_reachable(url, request).await {
             Ok(output) => Ok(Ok(output)),
-            Err(Failure::Refused(message)) => Ok(Err(message)),
-            Err(Failure::OutOfReach(reason)) => Err(ManifestError::Release {
+            Err(RequestFailure::Refused(message)) => Ok(Err(message)),
+            Err(RequestFailure::OutOfReach(reason)) => Err(ManifestError::Release {
                 place,
                 words: format!("kustomize cannot fetch this resource: {reason}"),
             }),
@@ -282,7 +282,7 @@ impl KustomizeProgram {
         &self,
         folder: &Path,
         trust: &Trust,
-    ) -> Result<Result<Output, String>, ManifestError> {
+    ) -> Result<Result<RendererOutput, String>, ManifestError> {
         program::run(&self.path, [self.subcommand.as_ref(), folder.as_os_str()], trust).await
     }
 }
@@ -304,7 +304,7 @@ impl WrapperKustomization {
 
         // Only the outermost kustomization's buildMetadata counts, so the user's own is passed on.
         let mut metadata = vec![json!("originAnnotations")];
-        if let Ok(Some(kustomization)) = Kustomization::read(target, Root::CURRENT) {
+        if let Ok(Some(kustomization)) = Kustomization::read(target, BaseFolder::CURRENT) {
             let options = list(&kustomization.object.json, "/buildMetadata").iter();
             metadata.extend(options.filter(|option| **option == "managedByLabel").cloned());
         }

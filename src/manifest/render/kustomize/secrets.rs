@@ -15,7 +15,7 @@ use std::path::PathBuf;
 const INCOMPLETE: &str = "annotations/redis-conformance.io~1incomplete";
 
 /// An entry of a kustomization that names a missing secret file.
-pub(in crate::manifest) struct Lacking {
+pub(in crate::manifest) struct MissingSecretFile {
     /// The path as it is written in the entry.
     pub(in crate::manifest) name: String,
     pub(in crate::manifest) file: PathBuf,
@@ -26,7 +26,7 @@ pub(in crate::manifest) struct Lacking {
     generator: Option<String>,
 }
 
-/// An entry of a kustomization that may name a secret file. Its fields are those of [`Lacking`].
+/// An entry of a kustomization that may name a secret file. Its fields are those of [`MissingSecretFile`].
 struct SecretEntry<'k> {
     name: &'k str,
     at: String,
@@ -34,7 +34,7 @@ struct SecretEntry<'k> {
 }
 
 /// Returns the entries of a kustomization whose secret files are missing and ignored by git.
-pub(in crate::manifest) fn lacking(kustomization: &Kustomization) -> Vec<Lacking> {
+pub(in crate::manifest) fn missing_files(kustomization: &Kustomization) -> Vec<MissingSecretFile> {
     let Kustomization { folder, object, root } = kustomization;
     let mut entries = secret_resources_and_patches(object);
     entries.extend(secret_generator_inputs(object));
@@ -44,10 +44,10 @@ pub(in crate::manifest) fn lacking(kustomization: &Kustomization) -> Vec<Lacking
         if !is_local_path(name) {
             continue;
         }
-        let file = files::normal(&folder.join(name));
+        let file = files::normalize_path(&folder.join(name));
         if is_left_out(folder, &file, root) {
             let place = object.place_of(&at);
-            missing.push(Lacking { name: name.to_owned(), file, place, at, generator });
+            missing.push(MissingSecretFile { name: name.to_owned(), file, place, at, generator });
         }
     }
     missing
@@ -112,9 +112,9 @@ fn is_local_path(entry: &str) -> bool {
 
 /// Removes the entries that name missing secret files. Their generators stay, because patches may
 /// name the generated objects.
-pub(super) fn take_out(kustomization: &mut Kustomization) {
+pub(super) fn remove_missing_files(kustomization: &mut Kustomization) {
     // In reverse, so that a removal does not shift the entries that are still to be removed.
-    for Lacking { at, generator, .. } in lacking(kustomization).into_iter().rev() {
+    for MissingSecretFile { at, generator, .. } in missing_files(kustomization).into_iter().rev() {
         let json = &mut kustomization.object.json;
         pointer::remove(json, &at);
         if let Some(generator) = generator {

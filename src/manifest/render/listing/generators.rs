@@ -4,7 +4,7 @@
 
 use super::{has_only, metadata};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         Object, Place,
         object::{files, pointer},
@@ -64,7 +64,7 @@ fn apply_options(document: &Object, generator_at: &str, config_map: &mut Object)
 }
 
 /// Adds the content of a file to a ConfigMap. `entry` is `PATH` or `KEY=PATH`.
-fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &Root) -> Option<()> {
+fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &BaseFolder) -> Option<()> {
     let file_name = entry.rsplit('/').next()?;
     let (key, relative_path) = entry.split_once('=').unwrap_or((file_name, entry));
 
@@ -74,7 +74,7 @@ fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &Root) ->
         return None;
     }
 
-    let path = files::normal(&folder.join(relative_path));
+    let path = files::normalize_path(&folder.join(relative_path));
     let is_plain_path = !relative_path.contains('=') && !relative_path.contains("..");
     if !is_plain_path || !root.real(&path).starts_with(root.real(folder)) {
         return None;

@@ -10,11 +10,11 @@ mod patches;
 
 use super::{
     kustomization::{Kustomization, RESOURCES},
-    kustomize::Build,
-    release::may_declare,
+    kustomize::KustomizeBuild,
+    release::may_declare_release,
 };
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         ManifestSet, Object, Workload, is_built_in,
         object::{files, guard::Guard, json::list, pointer},
@@ -75,7 +75,7 @@ impl KustomizationKind {
 
 /// Returns the objects that kustomize would build. `None` if kustomize is needed, or if none of the
 /// objects may declare a release.
-pub(in crate::manifest) fn read(build: &Build) -> Option<ManifestSet> {
+pub(in crate::manifest) fn read(build: &KustomizeBuild) -> Option<ManifestSet> {
     let mut objects = read_folder(
         &build.folder,
         build.edited.as_ref(),
@@ -83,7 +83,7 @@ pub(in crate::manifest) fn read(build: &Build) -> Option<ManifestSet> {
         &Guard::default(),
         build.trust.root(),
     )?;
-    if !objects.iter().any(|object| may_declare(object.api_version())) {
+    if !objects.iter().any(|object| may_declare_release(object.api_version())) {
         return None;
     }
 
@@ -102,11 +102,11 @@ fn read_folder(
     edited: Option<&Kustomization>,
     kind: KustomizationKind,
     parent_guard: &Guard,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Option<Vec<Object>> {
     let real_folder = root.real(folder);
     let guard = parent_guard.follow(&real_folder).ok()?;
-    let kustomization = Kustomization::read_unless(folder, edited, root).ok().flatten()?;
+    let kustomization = Kustomization::edited_or_read(folder, edited, root).ok().flatten()?;
     let document = &kustomization.object;
     if !has_only_supported_fields(document, kind) {
         return None;
@@ -145,9 +145,9 @@ fn read_entry(
     folder: &Path,
     real_folder: &Path,
     guard: &Guard,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Option<Vec<Object>> {
-    let path = files::normal(&folder.join(entry));
+    let path = files::normalize_path(&folder.join(entry));
     let real_path = real_folder.join(entry).canonicalize().ok()?;
     let is_ancestor = real_folder.starts_with(&real_path);
     if entry.is_absolute() || root.real(&path) != real_path || is_ancestor {
@@ -203,7 +203,7 @@ fn has_only(value: &Value, known: &[&str]) -> bool {
 }
 
 /// Returns the objects of a resource file, if kustomize would copy all of them unchanged.
-fn read_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
+fn read_file(file: &Path, root: &BaseFolder) -> Option<Vec<Object>> {
     let text = files::read_text(file, root).ok()?;
     if INTERPRETED.iter().any(|marker| text.contains(marker)) {
         return None;
@@ -340,7 +340,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
             let lists = if part.contains("Component") { "resources: [a.yaml]\ncomponents: [../part]" } else { "resources: [./a.yaml, ../part]" };
             let root = tree(&format!("{lists}\n{top}"), &format!("resources: [a.yaml]\n{part}"), &others.join("\n---\n"));
             let folder = root.path().join("top");
-            prop_assert_eq!(read(&Build::of(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()), Some(built(&folder).hashes()));
+            prop_assert_eq!(read(&KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited())).map(|set| set.hashes()), Some(built(&folder).hashes()));
         }
     }
 
@@ -370,7 +370,7 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
         let root = tree("", &part, &format!("{release}\n---\n{}", OTHERS[1]));
         let folder = root.path().join("part");
         assert_eq!(
-            read(&Build::of(&folder, &crate::base::trust::Trust::inherited()))
+            read(&KustomizeBuild::new(&folder, &crate::base::trust::Trust::inherited()))
                 .map(|set| set.hashes()),
             is_applied.then(|| built(&folder).hashes())
         );
@@ -398,8 +398,11 @@ generatorOptions: {disableNameSuffixHash: true, labels: {a: b, c: d}, annotation
     fn anything_else_is_left_to_kustomize(#[case] rest: &str, #[case] other: &str) {
         let root = tree(&format!("resources: [a.yaml, {rest}"), "resources: [a.yaml]", other);
         assert!(
-            read(&Build::of(&root.path().join("top"), &crate::base::trust::Trust::inherited()))
-                .is_none()
+            read(&KustomizeBuild::new(
+                &root.path().join("top"),
+                &crate::base::trust::Trust::inherited()
+            ))
+            .is_none()
         );
     }
 }

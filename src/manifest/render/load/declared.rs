@@ -7,14 +7,17 @@ use super::{Loader, PlanObjects};
 use crate::{
     base::root::Under as _,
     manifest::{
-        Index, ManifestError, ManifestSet, Object, Releases, Roles,
+        ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
         object::{
             files,
-            guard::{Guard, Refused},
+            guard::{Guard, GuardError},
         },
         render::{
-            release::{Declared, Folder, Installs, Tool, files_with_variables, may_declare},
-            sources::{declared, declared_below},
+            release::{
+                AppliedFolder, GitOpsTool, Installs, ReleaseDeclaration, files_with_variables,
+                may_declare_release,
+            },
+            sources::{find_releases, find_releases_below},
         },
     },
 };
@@ -33,8 +36,8 @@ type NestedResult = Result<(ManifestSet, Releases), ManifestError>;
 
 /// A declaration together with the folder that it applies.
 struct FolderDeclaration<'d> {
-    declared: &'d Declared,
-    folder: &'d Folder,
+    declared: &'d ReleaseDeclaration,
+    folder: &'d AppliedFolder,
 }
 
 impl Loader {
@@ -42,13 +45,13 @@ impl Loader {
         Self {
             guard,
             is_selected: true,
-            above: Arc::clone(&self.above),
+            outer_objects: Arc::clone(&self.outer_objects),
             ..Self::new(&self.options)
         }
     }
 
     /// Reads a declared folder and all that it declares. The future is boxed because it recurses.
-    fn read_folder(mut self, folder: &Folder) -> BoxFuture<'_, NestedResult> {
+    fn read_folder(mut self, folder: &AppliedFolder) -> BoxFuture<'_, NestedResult> {
         Box::pin(async move {
             let mut plan = folder.plan()?;
             let is_plain_folder = folder.overlay.is_empty()
@@ -66,12 +69,12 @@ impl Loader {
     /// as skipped.
     fn skip_those_without_redis(
         &mut self,
-        folder: &Folder,
+        folder: &AppliedFolder,
         kustomizations: Vec<PathBuf>,
     ) -> Vec<PathBuf> {
         let mut kept = Vec::new();
         for path in kustomizations {
-            let subfolder = Folder { path: files::normal(&path), ..folder.clone() };
+            let subfolder = AppliedFolder { path: files::normalize_path(&path), ..folder.clone() };
             if subfolder.may_lead_to_redis() {
                 kept.push(path);
             } else {
@@ -89,12 +92,13 @@ impl Loader {
         &mut self,
         objects: &[Object],
         helmfiles: &[PathBuf],
-    ) -> Vec<Declared> {
-        let declarations = declared_below(&self.above, objects, helmfiles, &self.options);
-        let flux_folders: Vec<&Folder> = declarations
+    ) -> Vec<ReleaseDeclaration> {
+        let declarations =
+            find_releases_below(&self.outer_objects, objects, helmfiles, &self.options);
+        let flux_folders: Vec<&AppliedFolder> = declarations
             .iter()
-            .filter_map(Declared::folder)
-            .filter(|folder| folder.tool == Tool::Flux)
+            .filter_map(ReleaseDeclaration::folder)
+            .filter(|folder| folder.tool == GitOpsTool::Flux)
             .collect();
         if flux_folders.len() < 2 {
             return declarations;
@@ -106,8 +110,9 @@ impl Loader {
 
         // Read the declarations again, now with the sources as they were built.
         let hashes: Vec<String> = sources.iter().map(Object::hash).collect();
-        self.above = self.above.iter().cloned().chain(sources).collect();
-        let mut declarations = declared_below(&self.above, objects, helmfiles, &self.options);
+        self.outer_objects = self.outer_objects.iter().cloned().chain(sources).collect();
+        let mut declarations =
+            find_releases_below(&self.outer_objects, objects, helmfiles, &self.options);
         for declared in &mut declarations {
             if let Ok(Installs::Manifests(folder)) = &mut declared.installs {
                 folder.variables.supplied.clone_from(&hashes);
@@ -118,7 +123,7 @@ impl Loader {
 
     /// Builds the folders that hold a source of Flux variables, and returns the objects from the
     /// files of those sources. `folders` must not be empty.
-    async fn build_variable_sources(&mut self, folders: &[&Folder]) -> Vec<Object> {
+    async fn build_variable_sources(&mut self, folders: &[&AppliedFolder]) -> Vec<Object> {
         let declaring_file = &folders[0].overlay.0.place.file;
         let source_files = files_with_variables(declaring_file, &self.options.trust);
         if source_files.is_empty() {
@@ -150,12 +155,12 @@ impl Loader {
     }
 
     /// Returns the objects of a folder, without following the releases that they declare.
-    async fn own_objects(mut self, folder: &Folder) -> Result<Vec<Object>, ManifestError> {
+    async fn own_objects(mut self, folder: &AppliedFolder) -> Result<Vec<Object>, ManifestError> {
         let path = Path::new(".").join(&folder.path);
         let PlanObjects { kustomized: mut set, plain } =
             self.build(&path, folder.plan()?, Some(folder)).await?;
         set.append(plain);
-        folder.adopt(&mut set.objects);
+        folder.apply_namespace(&mut set.objects);
         self.releases.substitute(folder, &mut set.objects)?;
         Ok(set.objects)
     }
@@ -164,23 +169,23 @@ impl Loader {
     /// releases read are removed from `set`.
     pub(super) async fn install(
         &mut self,
-        declarations: &[Declared],
+        declarations: &[ReleaseDeclaration],
         set: &mut ManifestSet,
     ) -> Result<ManifestSet, ManifestError> {
         for declared in declarations {
-            self.releases.declared.insert(declared.listed(&set.objects));
+            self.releases.declared.insert(declared.summary(&set.objects));
             self.releases.referred.extend(declared.sources());
         }
 
         let mut used_paths: BTreeSet<PathBuf> = declarations
             .iter()
             .filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))))
-            .flat_map(Declared::paths)
+            .flat_map(ReleaseDeclaration::paths)
             .collect();
         self.releases.used.extend(used_paths.iter().cloned());
         used_paths.retain(|path| path.under(self.options.root()).is_dir());
 
-        let mut pending: Vec<&Declared> = declarations
+        let mut pending: Vec<&ReleaseDeclaration> = declarations
             .iter()
             .filter(|declared| declared.is_selected(self.is_selected, &self.options.charts))
             .collect();
@@ -200,7 +205,7 @@ impl Loader {
     fn remove_files_of_releases(
         &self,
         set: &mut ManifestSet,
-        declarations: &[Declared],
+        declarations: &[ReleaseDeclaration],
         used_paths: &BTreeSet<PathBuf>,
     ) {
         let declaring_files: BTreeSet<&Path> =
@@ -227,7 +232,7 @@ impl Loader {
     /// because they count as Flux or Argo CD has changed them.
     async fn follow_folders(
         &mut self,
-        pending: &mut Vec<&Declared>,
+        pending: &mut Vec<&ReleaseDeclaration>,
         siblings: &[Object],
         used_paths: &mut BTreeSet<PathBuf>,
     ) -> Result<ManifestSet, ManifestError> {
@@ -240,7 +245,7 @@ impl Loader {
             let results = self.read_folders(outermost, used_paths).await?;
             for (FolderDeclaration { declared, folder }, result) in results {
                 if let Ok((set, nested)) = &result {
-                    self.releases.owned.extend(declared.owned(&set.objects, &nested.owned));
+                    self.releases.owned.extend(declared.owned_objects(&set.objects, &nested.owned));
                 }
                 match self.merge_nested(result, &mut installed)? {
                     Ok(()) => mark_folder_as_read(declared, folder, pending, used_paths),
@@ -270,7 +275,8 @@ impl Loader {
     fn remember_config_maps_and_secrets(&mut self, objects: &[Object]) {
         let sources =
             objects.iter().filter(|object| ["ConfigMap", "Secret"].contains(&object.kind()));
-        self.above = self.above.iter().chain(sources).map(without_field_places).collect();
+        self.outer_objects =
+            self.outer_objects.iter().chain(sources).map(without_field_places).collect();
     }
 
     /// Reads declared folders concurrently. A folder that was read before is only added to
@@ -299,8 +305,8 @@ impl Loader {
     /// Returns the guard for reading a folder. `None` if reading the folder would add nothing.
     fn enter_folder(
         &mut self,
-        declared: &Declared,
-        folder: &Folder,
+        declared: &ReleaseDeclaration,
+        folder: &AppliedFolder,
     ) -> Result<Option<Guard>, ManifestError> {
         if !folder.changes_objects() && declared.place.file.starts_with(&folder.path) {
             return Ok(None);
@@ -313,12 +319,14 @@ impl Loader {
         // A release may apply a folder that leads to this very release. If the release changes the
         // objects, they are read once more.
         let followed = match self.guard.follow(self.options.root().real(&folder.path)) {
-            Err(Refused::Cycle) if folder.changes_objects() => self.guard.follow(folder.identity()),
+            Err(GuardError::Cycle) if folder.changes_objects() => {
+                self.guard.follow(folder.identity())
+            }
             followed => followed,
         };
         match followed {
             Ok(guard) => Ok(Some(guard)),
-            Err(Refused::Cycle) => Ok(None),
+            Err(GuardError::Cycle) => Ok(None),
             Err(refused) => Err(refused.at(declared.place.clone())),
         }
     }
@@ -355,11 +363,11 @@ impl Loader {
         installed: &'s mut ManifestSet,
     ) -> BoxFuture<'s, Result<(), ManifestError>> {
         Box::pin(async move {
-            let rendered_charts = self
-                .releases
-                .rendered_after(earlier_releases, |object| may_declare(object.api_version()));
+            let rendered_charts = self.releases.rendered_after(earlier_releases, |object| {
+                may_declare_release(object.api_version())
+            });
             for objects in rendered_charts {
-                let mut declarations = declared(&objects, &[], &self.options);
+                let mut declarations = find_releases(&objects, &[], &self.options);
                 // A chart may render the Application that installs it.
                 declarations.retain(|declared| {
                     self.guard.is_first_visit((declared.subject(), declared.fingerprint(&[])))
@@ -417,9 +425,9 @@ impl Loader {
 /// Adds a folder that was read to `used_paths`. If the folder holds declarations, its files are
 /// added too, and the declarations in these files are removed from `pending`.
 fn mark_folder_as_read(
-    declared: &Declared,
-    folder: &Folder,
-    pending: &mut Vec<&Declared>,
+    declared: &ReleaseDeclaration,
+    folder: &AppliedFolder,
+    pending: &mut Vec<&ReleaseDeclaration>,
     used_paths: &mut BTreeSet<PathBuf>,
 ) {
     used_paths.insert(folder.path.clone());
@@ -435,12 +443,14 @@ fn mark_folder_as_read(
 
 /// Removes and returns the declarations of folders that do not themselves lie in another declared
 /// folder. If all do, they form a cycle, and the first is taken. `None` if no folder is declared.
-fn take_outermost<'d>(pending: &mut Vec<&'d Declared>) -> Option<Vec<FolderDeclaration<'d>>> {
+fn take_outermost<'d>(
+    pending: &mut Vec<&'d ReleaseDeclaration>,
+) -> Option<Vec<FolderDeclaration<'d>>> {
     let first = pending.iter().position(|declared| declared.folder().is_some())?;
     let folders: BTreeSet<&Path> =
         pending.iter().filter_map(|declared| Some(declared.folder()?.path.as_path())).collect();
 
-    let mut outermost: Vec<&Declared> =
+    let mut outermost: Vec<&ReleaseDeclaration> =
         pending.extract_if(.., |declared| is_outermost(declared, &folders)).collect();
     if outermost.is_empty() {
         outermost.push(pending.remove(first));
@@ -452,7 +462,7 @@ fn take_outermost<'d>(pending: &mut Vec<&'d Declared>) -> Option<Vec<FolderDecla
 }
 
 /// Whether a declaration applies a folder, and its file lies in none of `folders` but that one.
-fn is_outermost(declared: &Declared, folders: &BTreeSet<&Path>) -> bool {
+fn is_outermost(declared: &ReleaseDeclaration, folders: &BTreeSet<&Path>) -> bool {
     let Some(folder) = declared.folder() else { return false };
     let mut ancestors = declared.place.file.ancestors();
     ancestors.all(|ancestor| ancestor == folder.path || !folders.contains(ancestor))
@@ -491,9 +501,9 @@ fn may_affect_redis(text: &str, needed: &BTreeSet<NeededObject>) -> bool {
 fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<NeededObject>> {
     let objects = set.objects.iter().map(without_field_places).collect();
     let mut settled = ManifestSet { objects, remarks: Vec::new() };
-    settled.settle();
-    let index = Index::of(&settled);
-    let roles = Roles::of_index(&index);
+    settled.finalize();
+    let index = ObjectIndex::new(&settled);
+    let roles = Roles::from_index(&index);
     roles.servers().next()?;
 
     let mut needed = BTreeSet::new();

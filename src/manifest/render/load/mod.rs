@@ -9,25 +9,26 @@ use super::{
     compose, helm, ignore,
     kustomization::Kustomization,
     kustomize,
-    kustomize::{Build, secrets, secrets::Lacking},
+    kustomize::{KustomizeBuild, secrets, secrets::MissingSecretFile},
     listing,
-    plan::{Plan, plan},
+    plan::{RenderPlan, plan},
     prerendered,
-    program::Output,
+    program::RendererOutput,
     release::{
-        Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile,
-        of_kustomization,
+        AppliedFolder, GitOpsTool, Release, ReleaseDeclaration, chart_of_values, helmfiles_in,
+        is_helmfile, of_kustomization,
     },
-    sources::declared,
+    sources::find_releases,
 };
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
-        Index, LoadOptions, ManifestError, ManifestSet, Object, Place, Releases, Roles, Untested,
+        LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
+        Untested,
         object::{files, guard::Guard},
         redis::{concern::has_redis_below, untested},
     },
@@ -70,7 +71,7 @@ impl ManifestSet {
     /// A [`ManifestError`] that names the problem, its location and the remedy.
     /// [`ManifestError::is_a_finding`] distinguishes mistakes in the set from those of the caller.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
-        Self::load_with(path, &LoadOptions::of_library()).await
+        Self::load_with(path, &LoadOptions::for_library()).await
     }
 
     /// Like [`Self::load`], with the options of a run.
@@ -87,8 +88,8 @@ impl ManifestSet {
         options: &LoadOptions,
     ) -> Result<(Self, Releases), ManifestError> {
         let (set, mut releases) = Self::load_without_roles(path, options).await?;
-        let index = Index::of(&set);
-        releases.untested.extend(untested::unknown_servers(&index, &Roles::of_index(&index)));
+        let index = ObjectIndex::new(&set);
+        releases.untested.extend(untested::unknown_servers(&index, &Roles::from_index(&index)));
         Ok((set, releases))
     }
 
@@ -102,13 +103,13 @@ impl ManifestSet {
         if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
             return blocking(path, move || {
-                Self::of_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)
+                Self::load_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)
             })
             .await;
         }
 
         let mut loader = Loader::new(options);
-        let set = match Release::named(path, &options.charts, options.root()) {
+        let set = match Release::from_path(path, &options.charts, options.root()) {
             Some(release) => loader.read_release(&release).await?,
             None => {
                 let root = options.root().clone();
@@ -122,7 +123,7 @@ impl ManifestSet {
     /// Loads only the part of a path that `plan` lists.
     pub(in crate::manifest) async fn load_plan(
         path: &Path,
-        plan: Plan,
+        plan: RenderPlan,
         options: &LoadOptions,
     ) -> Result<(Self, Releases), ManifestError> {
         let mut loader = Loader::new(options);
@@ -132,12 +133,13 @@ impl ManifestSet {
 
     /// Loads Compose files as `docker compose -f A -f B` does. If they have no services, the error
     /// ends with `why_empty`, which says what was skipped.
-    pub(in crate::manifest) fn of_compose(
+    pub(in crate::manifest) fn load_compose(
         paths: &[PathBuf],
         why_empty: String,
         trust: &Trust,
     ) -> Result<(Self, Releases), ManifestError> {
-        let normalized: Vec<PathBuf> = paths.iter().map(|path| files::normal(path)).collect();
+        let normalized: Vec<PathBuf> =
+            paths.iter().map(|path| files::normalize_path(path)).collect();
         let Some((set, untested)) = compose::load(&normalized, &BTreeMap::new(), trust)? else {
             let path = paths.last().cloned().unwrap_or_default();
             return Err(ManifestError::Empty { path, why: why_empty });
@@ -154,12 +156,12 @@ struct Loader {
     options: LoadOptions,
     releases: Releases,
     /// The error of the first chart that was left out because it cannot be rendered.
-    refused: Option<ManifestError>,
+    first_chart_error: Option<ManifestError>,
     guard: Guard,
     /// Whether `--release` has selected the release that leads here, and so all releases within it.
     is_selected: bool,
     /// The ConfigMaps and Secrets of the sets that lead here.
-    above: Arc<[Object]>,
+    outer_objects: Arc<[Object]>,
 }
 
 /// The objects of a plan, by the kind of their source.
@@ -182,10 +184,10 @@ impl Loader {
         Self {
             options: options.clone(),
             releases: Releases::default(),
-            refused: None,
+            first_chart_error: None,
             guard: Guard::default(),
             is_selected: false,
-            above: Arc::default(),
+            outer_objects: Arc::default(),
         }
     }
 
@@ -197,21 +199,21 @@ impl Loader {
         mut set: ManifestSet,
     ) -> Result<(ManifestSet, Releases), ManifestError> {
         self.follow_skipped(&mut set).await;
-        self.releases.untested.extend(untested::of_operators(&set));
+        self.releases.untested.extend(untested::needing_controllers(&set));
 
         let declares_releases = !self.releases.declared.is_empty();
         let given_namespace = self.options.charts.namespace.as_deref();
         if !declares_releases && (self.releases.is_empty() || given_namespace.is_some()) {
             set.settle_in(given_namespace, self.releases.is_kustomized);
         } else {
-            set.settle();
+            set.finalize();
         }
-        self.releases.unresolved.mark(&mut set);
+        self.releases.unresolved.add_obstacles(&mut set);
 
         if !set.objects.is_empty() || declares_releases {
             return Ok((set, self.releases));
         }
-        if let Some(error) = self.refused {
+        if let Some(error) = self.first_chart_error {
             return Err(error);
         }
 
@@ -220,7 +222,7 @@ impl Loader {
         if compose_files.is_empty() {
             return Err(ManifestError::Empty { path: path.to_owned(), why });
         }
-        ManifestSet::of_compose(&compose_files, why, &self.options.trust)
+        ManifestSet::load_compose(&compose_files, why, &self.options.trust)
     }
 
     /// Renders the release that the given path names, and the releases that its chart declares.
@@ -239,8 +241,8 @@ impl Loader {
     async fn read(
         &mut self,
         path: &Path,
-        plan: Plan,
-        folder: Option<&Folder>,
+        plan: RenderPlan,
+        folder: Option<&AppliedFolder>,
     ) -> Result<ManifestSet, ManifestError> {
         if let Some(folder) = folder {
             self.record_followed(&plan, folder);
@@ -255,14 +257,14 @@ impl Loader {
         let kustomized_count = set.objects.len();
         set.append(plain);
         if let Some(folder) = folder {
-            folder.adopt(&mut set.objects);
+            folder.apply_namespace(&mut set.objects);
             self.releases.substitute(folder, &mut set.objects)?;
         }
 
         let declarations = self.declarations(&set.objects, &helmfiles).await;
         let mut installed = self.install(&declarations, &mut set).await?;
         for chart in &charts {
-            let is_declared = self.releases.used.contains(&files::normal(chart));
+            let is_declared = self.releases.used.contains(&files::normalize_path(chart));
             if !is_declared {
                 let earlier_releases = self.releases.count();
                 installed.append(self.read_undeclared_chart(chart).await?);
@@ -279,9 +281,9 @@ impl Loader {
     }
 
     /// Records the kustomizations, files and components that are read for a declared folder.
-    fn record_followed(&mut self, plan: &Plan, folder: &Folder) {
+    fn record_followed(&mut self, plan: &RenderPlan, folder: &AppliedFolder) {
         let paths = plan.kustomizations.iter().chain(&plan.files);
-        self.releases.followed.extend(paths.map(|path| files::normal(path)));
+        self.releases.followed.extend(paths.map(|path| files::normalize_path(path)));
         self.releases.followed.extend(folder.components());
     }
 
@@ -289,22 +291,22 @@ impl Loader {
     async fn build(
         &mut self,
         path: &Path,
-        plan: Plan,
-        folder: Option<&Folder>,
+        plan: RenderPlan,
+        folder: Option<&AppliedFolder>,
     ) -> Result<PlanObjects, ManifestError> {
-        let is_unrestricted = folder.is_some_and(|folder| folder.tool == Tool::Flux);
+        let is_unrestricted = folder.is_some_and(|folder| folder.tool == GitOpsTool::Flux);
 
         // An edited kustomization covers the whole plan.
         if let Some(folder) = folder
-            && let Some(edited) = folder.edited(&plan)?
+            && let Some(edited) = folder.edited_kustomization(&plan)?
         {
-            let unedited = Build::of(path, &self.options.trust);
-            let build = Build { edited: Some(edited), is_unrestricted, ..unedited };
+            let unedited = KustomizeBuild::new(path, &self.options.trust);
+            let build = KustomizeBuild { edited: Some(edited), is_unrestricted, ..unedited };
             let kustomized = self.kustomize(path, build).await?;
             return Ok(PlanObjects { kustomized, plain: ManifestSet::default() });
         }
 
-        let Plan { mut kustomizations, files: plain_files, parsed, .. } = plan;
+        let RenderPlan { mut kustomizations, files: plain_files, parsed, .. } = plan;
         let given = path.to_owned();
         let root = self.options.root().clone();
         let plain = blocking(path, move || read_files(&given, &plain_files, parsed, &root)).await?;
@@ -315,7 +317,10 @@ impl Loader {
         self.releases.is_kustomized |= !kustomizations.is_empty();
         let mut kustomized = ManifestSet::default();
         for kustomization in kustomizations {
-            let build = Build { is_unrestricted, ..Build::of(&kustomization, &self.options.trust) };
+            let build = KustomizeBuild {
+                is_unrestricted,
+                ..KustomizeBuild::new(&kustomization, &self.options.trust)
+            };
             kustomized.append(self.kustomize(path, build).await?);
         }
         Ok(PlanObjects { kustomized, plain })
@@ -329,8 +334,8 @@ impl Loader {
         objects: &[Object],
     ) -> Result<(), ManifestError> {
         let root = self.options.root();
-        let declarations = declared(objects, &[], &self.options);
-        for folder in declarations.iter().filter_map(Declared::folder) {
+        let declarations = find_releases(objects, &[], &self.options);
+        for folder in declarations.iter().filter_map(ReleaseDeclaration::folder) {
             let applied: Vec<PathBuf> =
                 folder.plan()?.kustomizations.iter().map(|path| root.real(path)).collect();
             kustomizations
@@ -342,7 +347,7 @@ impl Loader {
     /// Returns the objects of a chart that no file declares. A chart that cannot be rendered is
     /// left out, so that the other manifests still load.
     async fn read_undeclared_chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
-        let release = Release::of_folder(chart, &self.options.charts);
+        let release = Release::for_local_chart(chart, &self.options.charts);
         let mut set = match self.releases.install(&release, &self.options).await {
             Ok(set) => set,
             Err(reason) => return self.leave_out_chart(chart, &release, reason),
@@ -356,7 +361,7 @@ impl Loader {
             && self.options.charts.values.is_empty()
         {
             set.remark(
-                Place::of_file(files::normal(file)),
+                Place::of_file(files::normalize_path(file)),
                 "the chart ran with its default values; name this file to test it",
             );
         }
@@ -374,25 +379,25 @@ impl Loader {
         let place = release.place(root);
         let error = match helm::first_template(chart, root)? {
             Some(template) if which::which("helm").is_err() => {
-                ManifestError::Chart { place: template, chart: files::normal(chart) }
+                ManifestError::Chart { place: template, chart: files::normalize_path(chart) }
             }
             _ => ManifestError::Release { place: place.clone(), words: reason.clone() },
         };
 
         let mut set = ManifestSet::default();
         let remark = format!("this chart is left out: {error}");
-        set.remark(Place::of_file(files::normal(chart)), remark);
+        set.remark(Place::of_file(files::normalize_path(chart)), remark);
 
         if has_redis_below(chart, root) {
             self.releases.untested.push(Untested {
                 needs_operator: false,
-                subject: format!("chart {}", files::normal(chart).display()),
+                subject: format!("chart {}", files::normalize_path(chart).display()),
                 place,
                 fingerprint: reason.clone(),
                 reason,
             });
         }
-        self.refused.get_or_insert(error);
+        self.first_chart_error.get_or_insert(error);
         Ok(set)
     }
 
@@ -400,7 +405,7 @@ impl Loader {
     async fn kustomize(
         &mut self,
         given: &Path,
-        mut build: Build,
+        mut build: KustomizeBuild,
     ) -> Result<ManifestSet, ManifestError> {
         Kustomization::check_references(&build.folder, build.edited.as_ref(), &build.trust)?;
         if let Some(set) = listing::read(&build) {
@@ -408,8 +413,8 @@ impl Loader {
         }
 
         let kustomizations = build.kustomizations()?;
-        let missing_secrets: Vec<Lacking> =
-            kustomizations.iter().flat_map(secrets::lacking).collect();
+        let missing_secrets: Vec<MissingSecretFile> =
+            kustomizations.iter().flat_map(secrets::missing_files).collect();
         build.lacks_secrets = !missing_secrets.is_empty();
         let RenderedCharts { by_folder: charts, mut remarks, first_failure } =
             self.render_helm_charts(&kustomizations, &build).await?;
@@ -431,8 +436,8 @@ impl Loader {
             let stand_in = format!("the file {}", secret.name);
             self.releases.stand_ins.insert(stand_in, secret.place.clone());
         }
-        if self.refused.is_none() {
-            self.refused = first_failure;
+        if self.first_chart_error.is_none() {
+            self.first_chart_error = first_failure;
         }
 
         let path = given.to_owned();
@@ -447,7 +452,7 @@ impl Loader {
     async fn render_helm_charts(
         &mut self,
         kustomizations: &[Kustomization],
-        build: &Build,
+        build: &KustomizeBuild,
     ) -> Result<RenderedCharts, ManifestError> {
         let mut charts = RenderedCharts::default();
         for kustomization in kustomizations {
@@ -456,7 +461,7 @@ impl Loader {
             }
 
             let declarations = of_kustomization(kustomization, &build.trust);
-            let declarations: Vec<&Declared> = declarations.iter().collect();
+            let declarations: Vec<&ReleaseDeclaration> = declarations.iter().collect();
             let untested_before = self.releases.untested.len();
             let left_out_before = self.releases.left_out.len();
             let mut set = ManifestSet::default();
@@ -485,10 +490,10 @@ impl Loader {
 
 /// Runs kustomize. If that fails for an unedited example, its prerendered output is used.
 async fn render_or_use_prerendered(
-    build: &Build,
+    build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
-    root: &Root,
-) -> Result<(Output, PathBuf), ManifestError> {
+    root: &BaseFolder,
+) -> Result<(RendererOutput, PathBuf), ManifestError> {
     match kustomize::render(build, charts).await {
         Err(error) if build.edited.is_none() => prerendered::find(&build.folder, root).ok_or(error),
         result => result,
@@ -496,8 +501,11 @@ async fn render_or_use_prerendered(
 }
 
 /// Attributes an error of kustomize to the first missing secret file, if there is one.
-fn blame_missing_secret(error: ManifestError, missing_secrets: &[Lacking]) -> ManifestError {
-    let Some(Lacking { name, place, .. }) = missing_secrets.first() else { return error };
+fn blame_missing_secret(
+    error: ManifestError,
+    missing_secrets: &[MissingSecretFile],
+) -> ManifestError {
+    let Some(MissingSecretFile { name, place, .. }) = missing_secrets.first() else { return error };
     let ManifestError::Kustomize { words, .. } = &error else { return error };
     let words = format!(
         "it needs {name}, which git ignores, and does not build without it: {words}; create that \
@@ -509,10 +517,10 @@ fn blame_missing_secret(error: ManifestError, missing_secrets: &[Lacking]) -> Ma
 /// Fails if a set has no Redis, and the name of a missing secret file suggests that it holds one.
 fn check_redis_is_not_missing(
     set: &ManifestSet,
-    missing_secrets: &[Lacking],
+    missing_secrets: &[MissingSecretFile],
 ) -> Result<(), ManifestError> {
     let suspect = missing_secrets.iter().find(|secret| mentions_redis(&secret.name));
-    let Some(Lacking { name, place, .. }) = suspect else { return Ok(()) };
+    let Some(MissingSecretFile { name, place, .. }) = suspect else { return Ok(()) };
     if Roles::of(set).servers().next().is_some() {
         return Ok(());
     }
@@ -539,10 +547,10 @@ fn read_files(
     given: &Path,
     paths: &[PathBuf],
     mut parsed: BTreeMap<PathBuf, ManifestSet>,
-    root: &Root,
+    root: &BaseFolder,
 ) -> Result<ManifestSet, ManifestError> {
     let manifests: Vec<&PathBuf> = paths.iter().filter(|file| !is_helmfile(file)).collect();
-    let results = files::on_all_cores(&manifests, |file| {
+    let results = files::parallel_map(&manifests, |file| {
         if parsed.contains_key(*file) { Ok(ManifestSet::default()) } else { read_file(file, root) }
     });
 
@@ -563,18 +571,18 @@ fn read_files(
     Ok(set)
 }
 
-fn read_file(file: &Path, root: &Root) -> Result<ManifestSet, ManifestError> {
+fn read_file(file: &Path, root: &BaseFolder) -> Result<ManifestSet, ManifestError> {
     let mut set = ManifestSet::default();
-    set.read_in(&files::read_text(file, root)?, &files::normal(file))?;
+    set.read_in(&files::read_text(file, root)?, &files::normalize_path(file))?;
     Ok(set)
 }
 
 /// Whether a file is below the folder `given`, but not directly in it.
-fn is_in_subfolder(file: &Path, given: &Path, root: &Root) -> bool {
-    let folder = files::normal(given);
+fn is_in_subfolder(file: &Path, given: &Path, root: &BaseFolder) -> bool {
+    let folder = files::normalize_path(given);
     given.under(root).is_dir()
-        && files::normal(file).starts_with(&folder)
-        && file.parent().map(files::normal) != Some(folder)
+        && files::normalize_path(file).starts_with(&folder)
+        && file.parent().map(files::normalize_path) != Some(folder)
 }
 
 /// Warns that `kubectl apply` needs `-R` for the manifests in subfolders, if there are any.
@@ -584,7 +592,7 @@ fn remark_on_subfolders(set: &mut ManifestSet, given: &Path, in_subfolders: &[&P
     let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
 
-    let normalized = files::normal(given);
+    let normalized = files::normalize_path(given);
     let folder = if normalized == Path::new("") { given } else { normalized.as_path() };
     set.remark(
         Place::of_file(folder),

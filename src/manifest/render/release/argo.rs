@@ -2,13 +2,14 @@
 //! installs.
 
 use super::{
-    Declared, Folder, Installs, Release, Remote, Source, Tool, repository,
-    values::{self, RENDER_IT, Set, Values},
+    AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
+    repository,
+    values::{self, RENDER_IT, SetValue, ValuesSource},
     variables::Variables,
 };
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -18,7 +19,7 @@ use crate::{
             json::{has, list, text},
             pointer,
         },
-        render::{kustomization::Kustomization, overlay::Overlay},
+        render::{kustomization::Kustomization, overlay::KustomizeOverlay},
     },
 };
 use serde_json::{Map, Value, json};
@@ -38,7 +39,7 @@ const OVERLAY_FIELDS: [&str; 9] = [
 ];
 
 /// Returns one release for each source that names a chart or a path.
-pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
+pub(super) fn read(application: &Object, trust: &Trust) -> Vec<ReleaseDeclaration> {
     let mut sources: Vec<(String, &Value)> = application.items_at("/spec/sources").collect();
     if sources.is_empty()
         && let Some(source) = application.at("/spec/source")
@@ -54,7 +55,12 @@ pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
 }
 
 /// Reads the source to which `at` points, with the options of its override files.
-fn read_source(application: &Object, at: &str, source: &Value, trust: &Trust) -> Declared {
+fn read_source(
+    application: &Object,
+    at: &str,
+    source: &Value,
+    trust: &Trust,
+) -> ReleaseDeclaration {
     let overrides = override_files(application, source, trust.root());
     let mut merged = application.clone();
     let installs = merge_overrides(&mut merged, at, &overrides, trust).and_then(|()| {
@@ -62,16 +68,22 @@ fn read_source(application: &Object, at: &str, source: &Value, trust: &Trust) ->
         ApplicationSource { application: &merged, at, source, trust }.installs()
     });
 
-    let mut declared =
-        Declared::new(application.kind(), application.name(), &merged, at, installs, trust);
+    let mut declared = ReleaseDeclaration::new(
+        application.kind(),
+        application.name(),
+        &merged,
+        at,
+        installs,
+        trust,
+    );
     declared.referred.extend(overrides);
     declared
 }
 
 /// Returns the files in a source's folder that override its options.
-fn override_files(application: &Object, source: &Value, root: &Root) -> Vec<PathBuf> {
+fn override_files(application: &Object, source: &Value, root: &BaseFolder) -> Vec<PathBuf> {
     let Some(path) = source["path"].as_str() else { return Vec::new() };
-    let Some(folder) = repository::path(&application.place.file, path, root) else {
+    let Some(folder) = repository::resolve_path(&application.place.file, path, root) else {
         return Vec::new();
     };
 
@@ -88,7 +100,7 @@ fn merge_overrides(
     trust: &Trust,
 ) -> Result<(), String> {
     for file in overrides {
-        let file = values::admitted(file.clone(), trust)?;
+        let file = values::checked_path(file.clone(), trust)?;
         let options = values::read(&file, trust.root())?;
         for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
             application.merge_field(&format!("{at}{field}"), &options, field);
@@ -117,13 +129,13 @@ impl ApplicationSource<'_> {
         }
 
         if let Some(remote) = self.remote_chart() {
-            return self.release(Source::Remote(remote)).map(Installs::Chart);
+            return self.release(ChartSource::Remote(remote)).map(Installs::Chart);
         }
 
         repository::check_revision(text(self.source, "/targetRevision"))?;
         let path = self.path_in_tree(text(self.source, "/path"))?;
         if self.is_rendered_by_helm(&path) {
-            self.release(Source::Local(path)).map(Installs::Chart)
+            self.release(ChartSource::Local(path)).map(Installs::Chart)
         } else {
             self.folder(path).map(Installs::Manifests)
         }
@@ -138,7 +150,7 @@ impl ApplicationSource<'_> {
             None if url.starts_with("oci://") => url.to_owned(),
             None => return None,
         };
-        Some(Remote::at(&reference, text(self.source, "/targetRevision")))
+        Some(Remote::from_reference(&reference, text(self.source, "/targetRevision")))
     }
 
     /// Whether Argo CD takes a folder for a chart. Unless the source's options name the tool, a
@@ -163,13 +175,13 @@ impl ApplicationSource<'_> {
 
     /// Finds a path that is relative to the root of the repository.
     fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
-        let path = repository::path(&self.application.place.file, name, self.trust.root())
+        let path = repository::resolve_path(&self.application.place.file, name, self.trust.root())
             .ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?;
-        values::admitted(path, self.trust)
+        values::checked_path(path, self.trust)
     }
 
     /// Returns the release of a chart with the source's `helm` options.
-    fn release(&self, chart: Source) -> Result<Release, String> {
+    fn release(&self, chart: ChartSource) -> Result<Release, String> {
         let helm = &self.source["helm"];
         let at = self.at;
 
@@ -181,7 +193,7 @@ impl ApplicationSource<'_> {
         values.extend(values::inline(self.application, &format!("{at}/helm/{inline_field}"))?);
 
         let parameters = self.application.items_at(&format!("{at}/helm/parameters"));
-        let set = parameters.map(|(at, _)| Set::of_entry(self.application, &at)).collect();
+        let set = parameters.map(|(at, _)| SetValue::from_entry(self.application, &at)).collect();
         let name = helm["releaseName"].as_str().unwrap_or(self.application.name());
         Ok(Release {
             name: Some(name.to_owned()),
@@ -190,12 +202,12 @@ impl ApplicationSource<'_> {
             set,
             is_templated: true,
             keeps_secrets: keeps_secrets(self.application),
-            ..Release::of(chart)
+            ..Release::new(chart)
         })
     }
 
     /// Resolves an entry of `valueFiles`. `None` if the file is missing and the source allows that.
-    fn values_file(&self, name: &str, chart: &Source) -> Result<Option<Values>, String> {
+    fn values_file(&self, name: &str, chart: &ChartSource) -> Result<Option<ValuesSource>, String> {
         if name.contains("://") || name.contains('*') {
             return Err(format!("a values file is encrypted, remote or a pattern; {RENDER_IT}"));
         }
@@ -207,9 +219,11 @@ impl ApplicationSource<'_> {
                 self.check_reference(reference)?;
                 self.path_in_tree(path)
             }
-            (None, Source::Local(_)) if name.starts_with('/') => self.path_in_tree(name),
-            (None, Source::Local(folder)) => values::admitted(folder.join(name), self.trust),
-            (None, Source::Remote(_)) => return Ok(Some(Values::OfChart(name.into()))),
+            (None, ChartSource::Local(_)) if name.starts_with('/') => self.path_in_tree(name),
+            (None, ChartSource::Local(folder)) => {
+                values::checked_path(folder.join(name), self.trust)
+            }
+            (None, ChartSource::Remote(_)) => return Ok(Some(ValuesSource::InChart(name.into()))),
         };
 
         let may_be_missing = self.source["helm"]["ignoreMissingValueFiles"] == true;
@@ -217,7 +231,7 @@ impl ApplicationSource<'_> {
         if may_be_missing && !file.as_deref().is_ok_and(|file| file.under(root).is_file()) {
             return Ok(None);
         }
-        Ok(Some(Values::File(file?)))
+        Ok(Some(ValuesSource::File(file?)))
     }
 
     /// Fails unless the source that `$reference` names can be this working tree.
@@ -236,12 +250,12 @@ impl ApplicationSource<'_> {
     }
 
     /// Returns the folder of manifests with the source's `kustomize` and `directory` options.
-    fn folder(&self, path: PathBuf) -> Result<Folder, String> {
+    fn folder(&self, path: PathBuf) -> Result<AppliedFolder, String> {
         let overlay = self.overlay(&path)?;
-        let mut folder = Folder {
+        let mut folder = AppliedFolder {
             path,
             namespace: self.namespace(),
-            tool: Tool::ArgoCd(self.source["directory"].clone()),
+            tool: GitOpsTool::ArgoCd(self.source["directory"].clone()),
             overlay,
             variables: Variables::default(),
             trust: self.trust.clone(),
@@ -253,9 +267,10 @@ impl ApplicationSource<'_> {
     }
 
     /// Translates the source's `kustomize` options into the fields of a kustomization.
-    fn overlay(&self, folder: &Path) -> Result<Overlay, String> {
+    fn overlay(&self, folder: &Path) -> Result<KustomizeOverlay, String> {
         let options_at = format!("{}/kustomize", self.at);
-        let mut overlay = Overlay::of(self.application, &options_at, &OVERLAY_FIELDS);
+        let mut overlay =
+            KustomizeOverlay::from_fields(self.application, &options_at, &OVERLAY_FIELDS);
         if overlay.is_empty() {
             return Ok(overlay);
         }
@@ -326,7 +341,7 @@ fn repository_name(source: &Value) -> &str {
 
 /// Whether a source names the root of another repository. `path: .` exists in every tree, so it
 /// only means `folder` if that has the kustomization or the chart which the source renders.
-pub(super) fn means_another_root(source: &Value, folder: &Path, root: &Root) -> bool {
+pub(super) fn means_another_root(source: &Value, folder: &Path, root: &BaseFolder) -> bool {
     let is_root =
         source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());
     if !is_root {

@@ -12,7 +12,7 @@ const TIME: Duration = Duration::from_secs(8);
 
 /// Tracks the time of the steps of a search. No time is counted until [`Self::resume`] is called.
 #[derive(Debug, Default)]
-pub(crate) struct Budget {
+pub(crate) struct AdviceBudget {
     spent: Duration,
     /// The duration of the longest step so far. The next step may take as long.
     longest: Duration,
@@ -28,7 +28,7 @@ struct StepStart {
     processor_time: Option<Duration>,
 }
 
-impl Budget {
+impl AdviceBudget {
     /// Starts to time a step.
     pub(crate) fn resume(&mut self) {
         self.step_start =
@@ -76,7 +76,9 @@ mod tests {
 
     #[test]
     fn no_step_begins_that_would_end_too_late() {
-        let allows = |spent| Budget { spent, longest: TIME / 3, ..Budget::default() }.allows_step();
+        let allows = |spent| {
+            AdviceBudget { spent, longest: TIME / 3, ..AdviceBudget::default() }.allows_step()
+        };
         assert_eq!([TIME / 2, TIME * 3 / 4].map(allows), [true, false]);
     }
 }

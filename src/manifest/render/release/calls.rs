@@ -5,7 +5,7 @@
 ///
 /// A call with arguments, such as `lookup a b`, becomes `list a b` followed by its replacement. So
 /// the replacement is the rest of a pipeline, which gets the arguments as a list.
-pub(super) struct Calls<'c> {
+pub(super) struct CallReplacements<'c> {
     /// The operand that replaces `now`.
     pub(super) now: &'c str,
     /// The pipeline for `randInt`. `None` leaves the call as it is.
@@ -14,7 +14,7 @@ pub(super) struct Calls<'c> {
     pub(super) lookup: Option<&'c str>,
 }
 
-impl Calls<'_> {
+impl CallReplacements<'_> {
     /// Returns the template with its calls replaced. Every line keeps its number. Text, comments
     /// and strings stay as they are.
     pub(super) fn rewrite(&self, mut template: &str) -> String {
@@ -124,7 +124,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    const CALLS: Calls<'_> = Calls { now: "(T)", rand_int: Some("|R "), lookup: Some("|F ") };
+    const CALLS: CallReplacements<'_> =
+        CallReplacements { now: "(T)", rand_int: Some("|R "), lookup: Some("|F ") };
 
     #[rstest::rstest]
     #[case("now {{ now | date `now` }} {{now.Unix}}", "now {{ (T) | date `now` }} {{(T).Unix}}")]

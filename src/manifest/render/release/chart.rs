@@ -3,14 +3,14 @@
 //! If Helm must see the chart in a changed form, a copy is written to a scratch folder. The user's
 //! own folder is never changed.
 
-use super::{Remote, Source, revision::Revision, values};
+use super::{ChartSource, Remote, revision::ReleaseRevision, values};
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         LoadOptions, Object, Place,
         object::{
             files,
-            guard::{Cost, Guard, Refused},
+            guard::{Cost, Guard, GuardError},
             json::{list, text},
             pointer, yaml,
         },
@@ -47,14 +47,14 @@ pub(super) struct Chart {
     /// Whether `values.yaml` was dropped, so that Helm must not see it.
     is_without_defaults: bool,
     /// For an empty placeholder chart, the source of the dependency that has not been pulled.
-    pending: Option<Source>,
+    pending: Option<ChartSource>,
 }
 
 /// Loading.
 impl Chart {
     /// Reads a chart and its dependencies in the working tree. Empty placeholders stand for the
     /// other dependencies until [`Self::pull_dependencies`] is called.
-    pub(super) async fn load(source: &Source, options: &LoadOptions) -> Result<Self, String> {
+    pub(super) async fn load(source: &ChartSource, options: &LoadOptions) -> Result<Self, String> {
         let chart = Self::load_boxed(source, &Guard::default(), options).await?;
         chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         Ok(chart)
@@ -62,7 +62,7 @@ impl Chart {
 
     /// Boxes the future of [`Self::load_nested`], which recurses.
     fn load_boxed<'s>(
-        source: &'s Source,
+        source: &'s ChartSource,
         parent_guard: &'s Guard,
         options: &'s LoadOptions,
     ) -> BoxFuture<'s, Result<Self, String>> {
@@ -70,14 +70,14 @@ impl Chart {
     }
 
     async fn load_nested(
-        source: &Source,
+        source: &ChartSource,
         parent_guard: &Guard,
         options: &LoadOptions,
     ) -> Result<Self, String> {
         let root = options.root();
         let (path, display_path) = match source {
-            Source::Local(path) => (path.clone(), files::normal(path)),
-            Source::Remote(remote) => {
+            ChartSource::Local(path) => (path.clone(), files::normalize_path(path)),
+            ChartSource::Remote(remote) => {
                 let archive = remote.fetch(options).await?;
                 let archive = absolute(&archive).map_err(|error| error.to_string())?;
                 (archive, PathBuf::from(&remote.name))
@@ -124,13 +124,13 @@ impl Chart {
 
             let source = match repository.strip_prefix("file://") {
                 Some(relative) => {
-                    let path = files::normal(&folder.join(relative));
-                    Source::Local(values::admitted(path, &options.trust)?)
+                    let path = files::normalize_path(&folder.join(relative));
+                    ChartSource::Local(values::checked_path(path, &options.trust)?)
                 }
-                None => Source::Remote(remote_dependency(dependency, &lock)),
+                None => ChartSource::Remote(remote_dependency(dependency, &lock)),
             };
             let is_in_tree =
-                matches!(&source, Source::Local(path) if path.under(options.root()).exists());
+                matches!(&source, ChartSource::Local(path) if path.under(options.root()).exists());
             let subchart = if is_in_tree {
                 Self::load_boxed(&source, guard, options).await?
             } else {
@@ -146,7 +146,7 @@ impl Chart {
     /// Makes the empty chart that stands for a dependency until it is pulled from `source`.
     fn placeholder(
         name: &str,
-        source: Source,
+        source: ChartSource,
         display_path: &Path,
         guard: &Guard,
     ) -> io::Result<Self> {
@@ -291,7 +291,7 @@ impl Chart {
     /// writes it.
     pub(super) fn file(&self, name: &Path) -> Option<(Place, String)> {
         if let Some(content) = self.files.get(name) {
-            let place = Place::of_file(files::normal(&self.display_path.join(name)));
+            let place = Place::of_file(files::normalize_path(&self.display_path.join(name)));
             return Some((place, String::from_utf8_lossy(content).into_owned()));
         }
 
@@ -303,7 +303,7 @@ impl Chart {
 
     /// Like [`Self::file`], but a missing file is an error.
     pub(super) fn required_file(&self, name: &Path) -> Result<(Place, String), String> {
-        self.file(&files::normal(name))
+        self.file(&files::normalize_path(name))
             .ok_or_else(|| format!("the chart {} has no file {}", self.name(), name.display()))
     }
 
@@ -364,7 +364,7 @@ impl Chart {
 
     /// Returns the location of `Chart.yaml`.
     pub(super) fn place(&self) -> Place {
-        Place::of_file(files::normal(&self.display_path.join("Chart.yaml")))
+        Place::of_file(files::normalize_path(&self.display_path.join("Chart.yaml")))
     }
 
     /// Hides the chart's own `values.yaml`, also from Helm.
@@ -421,7 +421,7 @@ impl Chart {
 
     /// Whether the default of the value at a pointer is a boolean. Templates take any text for
     /// true.
-    pub(super) fn has_switch(&self, at: &str) -> bool {
+    pub(super) fn has_boolean_default(&self, at: &str) -> bool {
         self.defaults().iter().any(|(prefix, values)| {
             let default = at.strip_prefix(prefix).and_then(|in_chart| values.at(in_chart));
             default.is_some_and(Value::is_boolean)
@@ -444,8 +444,12 @@ impl Chart {
 impl Chart {
     /// Returns the path to pass to Helm. If the chart must differ from its folder or archive, that
     /// is a copy in `scratch`.
-    pub(super) fn lay_out(&self, scratch: &Path, revision: Revision<'_>) -> io::Result<PathBuf> {
-        let extra_template = revision.template();
+    pub(super) fn lay_out(
+        &self,
+        scratch: &Path,
+        revision: ReleaseRevision<'_>,
+    ) -> io::Result<PathBuf> {
+        let extra_template = revision.added_template();
         if let Some(path) = &self.path
             && extra_template.is_none()
             && self.is_as_stored(revision)
@@ -462,7 +466,7 @@ impl Chart {
     }
 
     /// Whether Helm can use the chart as it is on disk.
-    fn is_as_stored(&self, revision: Revision<'_>) -> bool {
+    fn is_as_stored(&self, revision: ReleaseRevision<'_>) -> bool {
         if self.is_without_defaults || self.pending.is_some() {
             return false;
         }
@@ -473,7 +477,7 @@ impl Chart {
         self.subcharts.iter().all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
     }
 
-    fn copy_to(&self, copy: &Path, revision: Revision<'_>) -> io::Result<()> {
+    fn copy_to(&self, copy: &Path, revision: ReleaseRevision<'_>) -> io::Result<()> {
         fs::create_dir_all(copy.join("charts"))?;
         self.write_loaded_files(copy, revision)?;
         self.link_other_files(copy)?;
@@ -490,7 +494,7 @@ impl Chart {
         Ok(())
     }
 
-    fn write_loaded_files(&self, copy: &Path, revision: Revision<'_>) -> io::Result<()> {
+    fn write_loaded_files(&self, copy: &Path, revision: ReleaseRevision<'_>) -> io::Result<()> {
         for (name, content) in &self.files {
             let stays_inside = name.components().all(|part| matches!(part, Component::Normal(_)));
             if !stays_inside {
@@ -536,10 +540,10 @@ impl Chart {
 }
 
 /// Returns the folder of a chart, and the folders that it depends on at any depth.
-pub(super) fn folders(chart: &Path, root: &Root) -> Vec<PathBuf> {
+pub(super) fn folders(chart: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let guard = Guard::default();
     let mut visited = Vec::new();
-    let mut to_visit = vec![files::normal(chart)];
+    let mut to_visit = vec![files::normalize_path(chart)];
     while let Some(folder) = to_visit.pop() {
         if guard.is_first_visit(root.real(&folder))
             && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), root)
@@ -556,7 +560,7 @@ fn local_dependencies(chart: &Path, metadata: &Value) -> Vec<PathBuf> {
     list(metadata, "/dependencies")
         .iter()
         .filter_map(|dependency| text(dependency, "/repository").strip_prefix("file://"))
-        .map(|folder| files::normal(&chart.join(folder)))
+        .map(|folder| files::normalize_path(&chart.join(folder)))
         .collect()
 }
 
@@ -609,7 +613,7 @@ fn is_disabled(dependency: &Value, prefix: &str, values: &Value) -> bool {
     let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
     let conditions = text(dependency, "/condition").split(',').map(str::trim);
     for key in conditions.filter(|key| !key.is_empty()) {
-        let at = values::pointer_of(key);
+        let at = values::key_to_pointer(key);
         let global = if key.starts_with("global.") { pointer::get(values, &at) } else { None };
         let value = global.or_else(|| pointer::get(values, &format!("{prefix}{at}")));
         match value.and_then(Value::as_bool) {
@@ -647,7 +651,7 @@ fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Chart
 }
 
 /// Reads the files of a chart's folder that describe the chart, or hold templates and values.
-fn read_folder(chart: &Path, guard: &Guard, root: &Root) -> io::Result<ChartFiles> {
+fn read_folder(chart: &Path, guard: &Guard, root: &BaseFolder) -> io::Result<ChartFiles> {
     let mut files = ChartFiles::new();
     let mut to_visit = vec![(PathBuf::new(), guard.clone())];
     while let Some((folder, guard)) = to_visit.pop() {
@@ -679,13 +683,13 @@ fn spend_file_size(guard: &Guard, file: &Path, size: u64) -> io::Result<()> {
     guard.spend(Cost::Content, bytes).map_err(|refused| guard_error(file, refused))
 }
 
-fn guard_error(path: &Path, refused: Refused) -> io::Error {
+fn guard_error(path: &Path, refused: GuardError) -> io::Error {
     io::Error::other(refused.at(Place::of_file(path)))
 }
 
 /// Returns the text that Helm must see instead of a file's content, or `None` if the file can stay.
 /// Only templates and `values.yaml` change, and the documents of `values.yaml` are merged into one.
-fn rewritten(name: &Path, content: &[u8], revision: Revision<'_>) -> Option<String> {
+fn rewritten(name: &Path, content: &[u8], revision: ReleaseRevision<'_>) -> Option<String> {
     let is_values = name == Path::new("values.yaml");
     if !is_values && !name.starts_with("templates") {
         return None;
@@ -695,7 +699,7 @@ fn rewritten(name: &Path, content: &[u8], revision: Revision<'_>) -> Option<Stri
     if is_values
         && has_separator(content)
         && let Ok(documents) = values::documents(text, &Place::default())
-        && let Some(merged) = values::merged(&documents)
+        && let Some(merged) = values::merge_into_one_text(&documents)
     {
         return Some(revision.rewrite(&merged).unwrap_or(merged));
     }

@@ -4,19 +4,20 @@
 //! release of a helmfile or a kustomization. It installs a chart or a folder of manifests.
 
 use super::{
-    Folder, Owner, Release, SOURCE_IGNORE, Source, argo, flux, helmfile, repository,
-    values::{RENDER_IT, Values},
+    AppliedFolder, ChartSource, OwningRelease, Release, SOURCE_IGNORE, argo, flux, helmfile,
+    repository,
+    values::{RENDER_IT, ValuesSource},
 };
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
         LoadOptions, Object, Place,
-        object::{files, json, meaning::meaning},
-        redis::concern::below_redis,
+        object::{files, json, meaning::significant_content},
+        redis::concern::nested_redis_values,
         render::helm,
     },
 };
@@ -57,7 +58,7 @@ pub(crate) fn is_policy(object: &Object) -> bool {
 
 /// A release as a file declares it.
 #[derive(Debug)]
-pub(in crate::manifest) struct Declared {
+pub(in crate::manifest) struct ReleaseDeclaration {
     /// The kind of the declaration, such as `HelmRelease`.
     pub(in crate::manifest) kind: String,
     pub(in crate::manifest) name: String,
@@ -65,7 +66,7 @@ pub(in crate::manifest) struct Declared {
     pub(in crate::manifest) place: Place,
     /// Whether its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
-    pub(super) owner: Owner,
+    pub(super) owner: OwningRelease,
     /// The folders of the repository that it names.
     pub(super) folders: Vec<PathBuf>,
     /// The declaration as JSON, without the [`SCHEDULING`] fields.
@@ -75,22 +76,22 @@ pub(in crate::manifest) struct Declared {
     pub(super) referred: Vec<PathBuf>,
     /// The chart or folder that it installs, or the reason why that cannot be worked out.
     pub(in crate::manifest) installs: Result<Installs, String>,
-    pub(super) root: Root,
+    pub(super) root: BaseFolder,
 }
 
 #[derive(Debug)]
 pub(in crate::manifest) enum Installs {
     Chart(Release),
-    Manifests(Folder),
+    Manifests(AppliedFolder),
 }
 
 /// The summary of a declared release, as far as it is known before it is rendered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Listed {
+pub(crate) struct ReleaseSummary {
     pub(crate) name: String,
     /// Its kind and name, such as `HelmRelease redis`.
     pub(crate) subject: String,
-    pub(crate) owner: Owner,
+    pub(crate) owner: OwningRelease,
     pub(crate) file: Arc<PathBuf>,
     /// The declaration as JSON.
     pub(crate) written: String,
@@ -118,7 +119,7 @@ pub(in crate::manifest) fn declarations(
     helmfiles: &[PathBuf],
     leads_to_redis: LeadsToRedis,
     options: &LoadOptions,
-) -> Vec<Declared> {
+) -> Vec<ReleaseDeclaration> {
     let mut releases = Vec::new();
     for object in objects {
         releases.extend(declared_by(object, objects, outer_objects, options));
@@ -142,7 +143,7 @@ fn declared_by(
     set: &[Object],
     outer_objects: &[Object],
     options: &LoadOptions,
-) -> Vec<Declared> {
+) -> Vec<ReleaseDeclaration> {
     match (object.group(), object.kind()) {
         ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, set, options)],
         ("kustomize.toolkit.fluxcd.io", "Kustomization") => {
@@ -151,13 +152,20 @@ fn declared_by(
         ("argoproj.io", "Application") => argo::read(object, &options.trust),
         ("argoproj.io", kind @ "ApplicationSet") | ("helm.cattle.io", kind @ "HelmChart") => {
             let installs = Err(format!("this kind is not rendered here; {RENDER_IT}"));
-            vec![Declared::new(kind, object.name(), object, "/spec", installs, &options.trust)]
+            vec![ReleaseDeclaration::new(
+                kind,
+                object.name(),
+                object,
+                "/spec",
+                installs,
+                &options.trust,
+            )]
         }
         _ => Vec::new(),
     }
 }
 
-impl Declared {
+impl ReleaseDeclaration {
     /// `at` points to the part of `object` that declares the release.
     pub(super) fn new(
         kind: &str,
@@ -183,9 +191,15 @@ impl Declared {
         let suggests_redis = mentions_redis(name)
             || chart_mentions_redis
             || installs.as_ref().is_ok_and(is_remote_redis_chart)
-            || !below_redis(&spec).is_empty();
+            || !nested_redis_values(&spec).is_empty();
 
-        let owner = Owner::of(kind, name, object, installs.as_ref().ok(), trust.root());
+        let owner = OwningRelease::from_declaration(
+            kind,
+            name,
+            object,
+            installs.as_ref().ok(),
+            trust.root(),
+        );
         let folders = named_folders(object, at, chart_at, &spec, trust);
         let referred = if installs.is_ok() {
             Vec::new()
@@ -212,7 +226,7 @@ impl Declared {
     }
 
     /// Returns the folder of manifests that the release installs, if it installs one.
-    pub(in crate::manifest) fn folder(&self) -> Option<&Folder> {
+    pub(in crate::manifest) fn folder(&self) -> Option<&AppliedFolder> {
         if let Ok(Installs::Manifests(folder)) = &self.installs { Some(folder) } else { None }
     }
 
@@ -240,7 +254,7 @@ impl Declared {
                 }
             }
         }
-        sources.iter().chain(&self.referred).map(|path| files::normal(path)).collect()
+        sources.iter().chain(&self.referred).map(|path| files::normalize_path(path)).collect()
     }
 
     /// Returns the files of the objects that the release refers to, and the files among its paths.
@@ -249,7 +263,7 @@ impl Declared {
     }
 
     /// Summarizes the release. `set` has the objects beside its declaration.
-    pub(in crate::manifest) fn listed(&self, set: &[Object]) -> Listed {
+    pub(in crate::manifest) fn summary(&self, set: &[Object]) -> ReleaseSummary {
         let is_folder = self.folder().is_some();
         let mut files = Vec::new();
         let mut folders = Vec::new();
@@ -262,7 +276,7 @@ impl Declared {
         }
         files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
 
-        Listed {
+        ReleaseSummary {
             name: self.name.clone(),
             subject: self.subject(),
             owner: self.owner.clone(),
@@ -282,8 +296,8 @@ impl Declared {
             Ok(Installs::Chart(release)) => {
                 // The fingerprint covers the values that are written within an object.
                 let mut values = release.values.clone();
-                values.retain(|values| !matches!(values, Values::Inline(_)));
-                let without_inline = Release { values, ..Release::of(release.source.clone()) };
+                values.retain(|values| !matches!(values, ValuesSource::Inline(_)));
+                let without_inline = Release { values, ..Release::new(release.source.clone()) };
                 without_inline.paths(&self.root).collect()
             }
             Ok(Installs::Manifests(_)) => self.paths(),
@@ -326,20 +340,20 @@ impl Declared {
 }
 
 /// Returns a release's name, namespace, chart and values as one text for its fingerprint.
-fn release_text(release: &Release, root: &Root) -> String {
+fn release_text(release: &Release, root: &BaseFolder) -> String {
     let mut text = format!("{:?}", (&release.name, &release.namespace, &release.source));
     for values in &release.values {
         match values {
-            Values::Inline(object) => {
+            ValuesSource::Inline(object) => {
                 let mut json = object.json.clone();
                 json.sort_all_objects();
                 text.push_str(&json.to_string());
             }
-            Values::File(file) => {
-                let content = meaning(&file.under(root)).unwrap_or_default();
+            ValuesSource::File(file) => {
+                let content = significant_content(&file.under(root)).unwrap_or_default();
                 text.push_str(&String::from_utf8_lossy(&content));
             }
-            Values::OfChart(_) => {}
+            ValuesSource::InChart(_) => {}
         }
     }
     text.extend(release.set.iter().map(|set| set.text.as_str()));
@@ -348,7 +362,7 @@ fn release_text(release: &Release, root: &Root) -> String {
 
 fn is_remote_redis_chart(installs: &Installs) -> bool {
     match installs {
-        Installs::Chart(Release { source: Source::Remote(remote), .. }) => {
+        Installs::Chart(Release { source: ChartSource::Remote(remote), .. }) => {
             mentions_redis(&remote.name)
         }
         _ => false,
@@ -379,7 +393,9 @@ fn named_folders(
     let root = trust.root();
     path_fields
         .iter()
-        .filter_map(|field| repository::path(&object.place.file, object.str_at(field)?, root))
+        .filter_map(|field| {
+            repository::resolve_path(&object.place.file, object.str_at(field)?, root)
+        })
         .filter(|path| trust.is_inside(path) && !argo::means_another_root(spec, path, root))
         .collect()
 }
@@ -404,7 +420,7 @@ fn guess_values_files(from: &Path, declaration: &Value, trust: &Trust) -> Vec<Pa
         .flat_map(|text| text.split([' ', '\n', '"', '\'', '[', ']', ',']))
         .filter_map(values_path_in)
         .filter(|name| !name.trim_matches(['.', '/']).is_empty())
-        .filter_map(|name| repository::path(from, name, trust.root()))
+        .filter_map(|name| repository::resolve_path(from, name, trust.root()))
         .filter(|path| trust.is_inside(path))
         .collect()
 }

@@ -6,7 +6,7 @@ use crate::{
     manifest::{
         LoadOptions,
         object::json::text,
-        render::{hosts, hosts::Failure, program},
+        render::{hosts, hosts::RequestFailure, program},
     },
 };
 use serde_json::Value;
@@ -27,7 +27,7 @@ static REPOSITORIES: LazyLock<Vec<Value>> = LazyLock::new(|| {
 });
 
 /// Whether `helm repo list` has a repository with this name.
-pub(super) fn knows(repository: &str) -> bool {
+pub(super) fn is_known_repository(repository: &str) -> bool {
     REPOSITORIES.iter().any(|known| known["name"] == repository)
 }
 
@@ -71,7 +71,7 @@ impl Remote {
         };
         fs::create_dir_all(cache).map_err(unwritable)?;
         let scratch = tempfile::tempdir_in(cache).map_err(unwritable)?;
-        hosts::ask_with_helm(url, self.pull(url, scratch.path(), trust))
+        hosts::helm_request_if_reachable(url, self.pull(url, scratch.path(), trust))
             .await
             .map_err(|failure| pull_error(failure, &chart, url))?;
 
@@ -174,10 +174,10 @@ fn path_flag(flag: &str, path: &Path) -> OsString {
 }
 
 /// Returns the message for a failed pull, without the login that `url` may have.
-fn pull_error(failure: Failure, chart: &str, url: &str) -> String {
+fn pull_error(failure: RequestFailure, chart: &str, url: &str) -> String {
     match failure {
-        Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
-        Failure::Refused(message) => {
+        RequestFailure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
+        RequestFailure::Refused(message) => {
             let message = Redactor::default().quoted(&message.replace(url, &without_login(url)));
             format!(
                 "Helm cannot pull {chart}: {message}; check the address, the version and your login"

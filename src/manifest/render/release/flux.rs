@@ -4,14 +4,15 @@
 //! The errors here are messages that say why a declaration cannot be rendered.
 
 use super::{
-    Declared, Folder, Installs, Release, Remote, Source, Tool, repository, source_ignore,
-    values::{self, RENDER_IT, Set, Values},
+    AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
+    repository, source_ignore,
+    values::{self, RENDER_IT, SetValue, ValuesSource},
     variables::Variables,
 };
 use crate::{
     base::{
         products::mentions_redis,
-        redact::names::{Kind, holds},
+        redact::names::{SecretKind, holds},
         trust::Trust,
     },
     manifest::{
@@ -21,7 +22,7 @@ use crate::{
             json::{list, text},
             pointer,
         },
-        render::{overlay::Overlay, secrets::STAND_IN_PASSWORD},
+        render::{overlay::KustomizeOverlay, secrets::STAND_IN_PASSWORD},
     },
 };
 use serde_json::Value;
@@ -29,7 +30,11 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 /// Reads a `HelmRelease`. The objects that it refers to are searched in `set`, and then in the
 /// repository.
-pub(super) fn read(helm_release: &Object, set: &[Object], options: &LoadOptions) -> Declared {
+pub(super) fn read(
+    helm_release: &Object,
+    set: &[Object],
+    options: &LoadOptions,
+) -> ReleaseDeclaration {
     let mut reader = HelmReleaseReader { helm_release, set, referred: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
 
@@ -44,7 +49,7 @@ pub(super) fn read_kustomization(
     kustomization: &Object,
     sets: &[&[Object]],
     options: &LoadOptions,
-) -> Option<Declared> {
+) -> Option<ReleaseDeclaration> {
     if kustomization.at("/spec/path").is_none() && kustomization.at("/spec/sourceRef").is_none() {
         return None;
     }
@@ -69,8 +74,12 @@ pub(super) fn read_kustomization(
     Some(declared)
 }
 
-fn declare(object: &Object, installs: Result<Installs, String>, trust: &Trust) -> Declared {
-    Declared::new(object.kind(), object.name(), object, "/spec", installs, trust)
+fn declare(
+    object: &Object,
+    installs: Result<Installs, String>,
+    trust: &Trust,
+) -> ReleaseDeclaration {
+    ReleaseDeclaration::new(object.kind(), object.name(), object, "/spec", installs, trust)
 }
 
 /// Finds the object that a reference in `from` names. Its namespace defaults to that of `from`.
@@ -83,7 +92,7 @@ fn find_referred(
     let kind = text(reference, "/kind");
     let namespace = reference["namespace"].as_str().unwrap_or(from.namespace());
     let name = text(reference, "/name");
-    repository::object(sets, from, kind, namespace, name, options)
+    repository::find_object(sets, from, kind, namespace, name, options)
 }
 
 struct FluxKustomizationReader<'o> {
@@ -112,17 +121,17 @@ impl FluxKustomizationReader<'_> {
         let is_bootstrapped = kustomization.str_at("/spec/sourceRef/name") == Some("flux-system");
         let may_be_another_root = is_root && !is_bootstrapped;
 
-        if let Some(path) = repository::path(&kustomization.place.file, name, trust.root())
+        if let Some(path) = repository::resolve_path(&kustomization.place.file, name, trust.root())
             && (!may_be_another_root || files::kustomization_in(&path, trust.root()).is_some())
         {
-            return values::admitted(path, trust);
+            return values::checked_path(path, trust);
         }
         Err(format!(
             "its path `{name}` is not in this repository; correct it, or test it where it is"
         ))
     }
 
-    fn folder(&mut self, path: PathBuf) -> Result<Folder, String> {
+    fn folder(&mut self, path: PathBuf) -> Result<AppliedFolder, String> {
         let kustomization = self.kustomization;
         let spec = &kustomization.json["spec"];
 
@@ -135,11 +144,11 @@ impl FluxKustomizationReader<'_> {
         }
 
         let variables = self.variables(spec);
-        let mut folder = Folder {
+        let mut folder = AppliedFolder {
             path,
             namespace: spec["targetNamespace"].as_str().map(str::to_owned),
-            tool: Tool::Flux,
-            overlay: Overlay::of_flux(kustomization, "/spec"),
+            tool: GitOpsTool::Flux,
+            overlay: KustomizeOverlay::from_flux(kustomization, "/spec"),
             variables,
             trust: self.options.trust.clone(),
         };
@@ -207,7 +216,7 @@ impl HelmReleaseReader<'_> {
             }
             Some(reference) => {
                 let oci_repository = self.require(reference)?;
-                Release::of(Source::Remote(oci_chart(&oci_repository)))
+                Release::new(ChartSource::Remote(oci_chart(&oci_repository)))
             }
             None => self.chart(&object.json["spec"]["chart"]["spec"])?,
         };
@@ -228,7 +237,7 @@ impl HelmReleaseReader<'_> {
 
         release.post_renderers = object
             .items_at("/spec/postRenderers")
-            .map(|(at, _)| Overlay::of_flux(object, &format!("{at}/kustomize")))
+            .map(|(at, _)| KustomizeOverlay::from_flux(object, &format!("{at}/kustomize")))
             .filter(|overlay| !overlay.is_empty())
             .collect();
         Ok(release)
@@ -265,9 +274,15 @@ impl HelmReleaseReader<'_> {
                     version: spec["version"].as_str().unwrap_or_default().into(),
                     plain_http: helm_repository.json["spec"]["insecure"] == true,
                 };
-                let values =
-                    values_files.into_iter().map(|file| Values::OfChart(file.into())).collect();
-                Ok(Release { values, replaces_defaults, ..Release::of(Source::Remote(remote)) })
+                let values = values_files
+                    .into_iter()
+                    .map(|file| ValuesSource::InChart(file.into()))
+                    .collect();
+                Ok(Release {
+                    values,
+                    replaces_defaults,
+                    ..Release::new(ChartSource::Remote(remote))
+                })
             }
             Some("GitRepository") => {
                 if let Some(git_repository) = self.find(reference)? {
@@ -275,10 +290,10 @@ impl HelmReleaseReader<'_> {
                 }
                 let mut values = Vec::new();
                 for file in values_files {
-                    values.push(Values::File(self.path_in_tree(file)?));
+                    values.push(ValuesSource::File(self.path_in_tree(file)?));
                 }
-                let source = Source::Local(self.path_in_tree(name)?);
-                Ok(Release { values, replaces_defaults, ..Release::of(source) })
+                let source = ChartSource::Local(self.path_in_tree(name)?);
+                Ok(Release { values, replaces_defaults, ..Release::new(source) })
             }
             _ => Err(format!(
                 "its chart has no HelmRepository, OCIRepository or GitRepository as its source; \
@@ -289,11 +304,12 @@ impl HelmReleaseReader<'_> {
 
     /// Finds a path that is relative to the root of the repository.
     fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
-        let path = repository::path(&self.helm_release.place.file, name, self.options.root())
-            .ok_or_else(|| {
-                format!("{name} is not in this repository; test the chart where it is")
-            })?;
-        values::admitted(path, &self.options.trust)
+        let path =
+            repository::resolve_path(&self.helm_release.place.file, name, self.options.root())
+                .ok_or_else(|| {
+                    format!("{name} is not in this repository; test the chart where it is")
+                })?;
+        values::checked_path(path, &self.options.trust)
     }
 
     /// Adds the values that one entry of `valuesFrom` gives to a release.
@@ -309,14 +325,14 @@ impl HelmReleaseReader<'_> {
             (Some(entry), None) => release.values.push(entry.into_values()?),
             // Any password does for a test.
             (None, Some(target_path)) if is_password_path(target_path) => {
-                release.set.push(Set {
+                release.set.push(SetValue {
                     text: format!("{target_path}={STAND_IN_PASSWORD}"),
                     is_string: true,
                     place: None,
                 });
             }
             (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
-                release.may_get_more = true;
+                release.lacks_values_source = true;
             }
             (None, _) => return Err(missing_message(reference)),
         }
@@ -353,16 +369,16 @@ impl ValuesEntry {
     }
 
     /// Parses the content as a values file.
-    fn into_values(self) -> Result<Values, String> {
+    fn into_values(self) -> Result<ValuesSource, String> {
         let parsed = values::parse(&self.content, &self.place)?;
         // Decoded values have no lines of their own in the file.
         let object = if self.is_encoded { Object::made(parsed.json, self.place) } else { parsed };
-        Ok(Values::Inline(object))
+        Ok(ValuesSource::Inline(object))
     }
 
     /// Turns the content into a `--set` argument. A literal or quoted content is a string, whatever
     /// it looks like.
-    fn into_set(self, target_path: &str, is_literal: bool) -> Set {
+    fn into_set(self, target_path: &str, is_literal: bool) -> SetValue {
         const QUOTES: [char; 2] = ['"', '\''];
         let content = self.content;
         let is_quoted =
@@ -375,7 +391,7 @@ impl ValuesEntry {
         } else {
             content
         };
-        Set {
+        SetValue {
             text: format!("{target_path}={value}"),
             is_string: is_literal || is_quoted,
             place: Some(self.place),
@@ -398,7 +414,7 @@ fn escape_for_set(value: &str) -> String {
 /// Whether the last key of a path such as `auth.password` names a password.
 fn is_password_path(target_path: &str) -> bool {
     let last_key = target_path.rsplit('.').next().unwrap_or_default();
-    holds(last_key, &[Kind::Password])
+    holds(last_key, &[SecretKind::Password])
 }
 
 fn missing_message(reference: &Value) -> String {
@@ -419,5 +435,5 @@ fn oci_chart(oci_repository: &Object) -> Remote {
         Some("latest") | None => "",
         Some(version) => version,
     };
-    Remote { plain_http: spec["insecure"] == true, ..Remote::at(&reference, version) }
+    Remote { plain_http: spec["insecure"] == true, ..Remote::from_reference(&reference, version) }
 }

@@ -1,12 +1,12 @@
 //! Describes a folder of manifests that Flux or Argo CD applies: which of its files count, and how
 //! the declaration changes their objects.
 
-use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
+use super::{render::set_default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
     base::{
         glob::Glob,
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -16,11 +16,11 @@ use crate::{
             json::{list, text},
             pointer,
         },
-        redis::concern::is_of_tools,
+        redis::concern::is_tool_file,
         render::{
             kustomization::Kustomization,
-            overlay::Overlay,
-            plan::{Plan, may_lead_to_redis},
+            overlay::KustomizeOverlay,
+            plan::{RenderPlan, may_lead_to_redis},
         },
     },
 };
@@ -32,26 +32,26 @@ use std::{
 
 /// A folder as a Flux Kustomization or an Argo CD Application declares it.
 #[derive(Clone, Debug)]
-pub(in crate::manifest) struct Folder {
+pub(in crate::manifest) struct AppliedFolder {
     pub(in crate::manifest) path: PathBuf,
     /// The target namespace. Flux moves all objects there, Argo CD those without a namespace.
     pub(in crate::manifest) namespace: Option<String>,
-    pub(in crate::manifest) tool: Tool,
+    pub(in crate::manifest) tool: GitOpsTool,
     /// The kustomize fields that the declaration adds.
-    pub(in crate::manifest) overlay: Overlay,
+    pub(in crate::manifest) overlay: KustomizeOverlay,
     /// The variables that Flux substitutes after the build.
     pub(in crate::manifest) variables: Variables,
     pub(in crate::manifest) trust: Trust,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::manifest) enum Tool {
+pub(in crate::manifest) enum GitOpsTool {
     Flux,
     /// Holds the source's field `directory`, which selects the files of a plain folder.
     ArgoCd(Value),
 }
 
-impl Folder {
+impl AppliedFolder {
     /// Whether the declaration may change more of the objects than their namespace.
     pub(in crate::manifest) fn changes_objects(&self) -> bool {
         !self.overlay.is_empty() || !self.variables.is_empty()
@@ -70,7 +70,7 @@ impl Folder {
             return true;
         }
         // Flux lets a kustomization read files outside its folder.
-        self.tool == Tool::Flux && self.has_text(|text| text.contains("../"))
+        self.tool == GitOpsTool::Flux && self.has_text(|text| text.contains("../"))
     }
 
     /// Returns a text that is equal for declarations that make the same objects of the same files.
@@ -83,7 +83,7 @@ impl Folder {
     pub(in crate::manifest) fn components(&self) -> impl Iterator<Item = PathBuf> {
         list(&self.overlay.0.json, "/components")
             .iter()
-            .map(|entry| files::normal(&self.path.join(text(entry, ""))))
+            .map(|entry| files::normalize_path(&self.path.join(text(entry, ""))))
     }
 
     /// Removes the components that do not exist, as `ignoreMissingComponents` asks.
@@ -98,41 +98,45 @@ impl Folder {
     ///
     /// If the folder has no kustomization, Flux takes the YAML files at any depth, and builds each
     /// subfolder that has one. It renders no chart.
-    pub(in crate::manifest) fn plan(&self) -> Result<Plan, ManifestError> {
+    pub(in crate::manifest) fn plan(&self) -> Result<RenderPlan, ManifestError> {
         let root = self.trust.root();
         let path = Path::new(".").join(&self.path);
         if files::kustomization_in(&path, root).is_some() {
-            return Ok(Plan { kustomizations: vec![path], ..Plan::default() });
+            return Ok(RenderPlan { kustomizations: vec![path], ..RenderPlan::default() });
         }
         if path.under(root).is_file() {
-            return Ok(Plan { files: vec![path], ..Plan::default() });
+            return Ok(RenderPlan { files: vec![path], ..RenderPlan::default() });
         }
 
         let filters = FileFilters::for_tool(&self.tool);
-        let mut tree = files::walk_into(&path, root, |entry, is_folder| {
+        let mut tree = files::walk_filtered(&path, root, |entry, is_folder| {
             let is_wanted = is_folder || self.applies_file(entry, &filters);
             is_wanted && !is_excluded_from_walk(entry, root)
         })?;
 
         match self.tool {
-            Tool::Flux => {
+            GitOpsTool::Flux => {
                 let mut source_ignore = SourceIgnore::default();
                 tree.kustomizations.retain(|folder| {
                     !is_component(folder, root) && !source_ignore.ignores(folder, root)
                 });
                 tree.files.retain(|file| !source_ignore.ignores(file, root));
             }
-            Tool::ArgoCd(_) => tree.kustomizations.clear(),
+            GitOpsTool::ArgoCd(_) => tree.kustomizations.clear(),
         }
-        Ok(Plan { kustomizations: tree.kustomizations, files: tree.files, ..Plan::default() })
+        Ok(RenderPlan {
+            kustomizations: tree.kustomizations,
+            files: tree.files,
+            ..RenderPlan::default()
+        })
     }
 
     /// Whether the tool applies a file of a folder that has no kustomization.
     fn applies_file(&self, file: &Path, filters: &FileFilters) -> bool {
-        let Tool::ArgoCd(directory) = &self.tool else {
+        let GitOpsTool::ArgoCd(directory) = &self.tool else {
             return file.extension().is_some_and(|end| end == "yaml" || end == "yml");
         };
-        let file = files::normal(file);
+        let file = files::normalize_path(file);
         let relative = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
         let is_reached = directory["recurse"] == true || !relative.contains('/');
         is_reached && filters.admit(&relative)
@@ -142,9 +146,9 @@ impl Folder {
     /// folder's own, or else a generated one that lists the plan.
     ///
     /// `None` without an overlay, or if the folder's own is not YAML, which kustomize then reports.
-    pub(in crate::manifest) fn edited(
+    pub(in crate::manifest) fn edited_kustomization(
         &self,
-        plan: &Plan,
+        plan: &RenderPlan,
     ) -> Result<Option<Kustomization>, ManifestError> {
         if self.overlay.is_empty() {
             return Ok(None);
@@ -159,8 +163,8 @@ impl Folder {
             self.generate_kustomization(folder, plan)
         };
 
-        self.overlay.edit(&mut kustomization);
-        if self.tool == Tool::Flux
+        self.overlay.apply_to(&mut kustomization);
+        if self.tool == GitOpsTool::Flux
             && let Some(namespace) = self.namespace.as_deref()
         {
             let object = &mut kustomization.object;
@@ -171,7 +175,7 @@ impl Folder {
     }
 
     /// Makes a kustomization whose resources are the manifests and kustomizations of a plan.
-    fn generate_kustomization(&self, folder: PathBuf, plan: &Plan) -> Kustomization {
+    fn generate_kustomization(&self, folder: PathBuf, plan: &RenderPlan) -> Kustomization {
         let root = self.trust.root();
         let manifests = plan.files.iter().filter(|file| may_be_manifest(file, root));
         let resources: Vec<String> = manifests
@@ -198,7 +202,7 @@ impl Folder {
         }
         paths.retain(|path| path.under(root).is_file());
 
-        paths.extend(plan.files.iter().map(|file| files::normal(file)));
+        paths.extend(plan.files.iter().map(|file| files::normalize_path(file)));
         paths
     }
 
@@ -225,13 +229,15 @@ impl Folder {
     }
 
     fn uses_redis_variable(&self) -> bool {
-        self.variables.that_name_redis().any(|name| self.has_text(|text| text.contains(name)))
+        self.variables
+            .names_with_redis_value()
+            .any(|name| self.has_text(|text| text.contains(name)))
     }
 
     /// Puts the folder's objects into the target namespace, if the declaration has one.
-    pub(in crate::manifest) fn adopt(&self, objects: &mut [Object]) {
+    pub(in crate::manifest) fn apply_namespace(&self, objects: &mut [Object]) {
         let Some(namespace) = self.namespace.as_deref() else { return };
-        if self.tool == Tool::Flux {
+        if self.tool == GitOpsTool::Flux {
             for object in objects.iter_mut() {
                 pointer::remove(&mut object.json, "/metadata/namespace");
                 if object.api_version() == "v1" && object.kind() == "Namespace" {
@@ -239,7 +245,7 @@ impl Folder {
                 }
             }
         }
-        default_namespace(objects, namespace);
+        set_default_namespace(objects, namespace);
     }
 }
 
@@ -251,8 +257,8 @@ struct FileFilters {
 }
 
 impl FileFilters {
-    fn for_tool(tool: &Tool) -> Self {
-        let Tool::ArgoCd(directory) = tool else { return Self::default() };
+    fn for_tool(tool: &GitOpsTool) -> Self {
+        let GitOpsTool::ArgoCd(directory) = tool else { return Self::default() };
         let glob = |field: &str| {
             directory[field].as_str().filter(|pattern| !pattern.is_empty()).map(Glob::argo)
         };
@@ -268,8 +274,8 @@ impl FileFilters {
 
 /// Whether a file or folder belongs to development tools, or lies directly in a kustomization or a
 /// chart.
-fn is_excluded_from_walk(entry: &Path, root: &Root) -> bool {
-    if is_of_tools(&entry.file_name().unwrap_or_default().to_string_lossy()) {
+fn is_excluded_from_walk(entry: &Path, root: &BaseFolder) -> bool {
+    if is_tool_file(&entry.file_name().unwrap_or_default().to_string_lossy()) {
         return true;
     }
     let Some(parent) = entry.parent() else { return false };
@@ -277,12 +283,12 @@ fn is_excluded_from_walk(entry: &Path, root: &Root) -> bool {
         || parent.join("Chart.yaml").under(root).is_file()
 }
 
-fn is_component(folder: &Path, root: &Root) -> bool {
+fn is_component(folder: &Path, root: &BaseFolder) -> bool {
     let Ok(Some(kustomization)) = Kustomization::read(folder, root) else { return false };
     kustomization.object.kind() == "Component"
 }
 
 /// Whether a file has an `apiVersion`, or cannot be read.
-fn may_be_manifest(file: &Path, root: &Root) -> bool {
+fn may_be_manifest(file: &Path, root: &BaseFolder) -> bool {
     files::read_text(file, root).ok().is_none_or(|text| text.contains("apiVersion"))
 }

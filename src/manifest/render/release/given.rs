@@ -2,7 +2,7 @@
 //!
 //! A key may have any name, so only the rendered chart shows whether its value is a secret.
 
-use super::values::Set;
+use super::values::SetValue;
 use crate::{
     base::redact::{REDACTED, Redactor, is_switch, looks_random, names},
     manifest::Object,
@@ -16,30 +16,32 @@ pub(crate) struct GivenSecrets(Arc<OnceLock<Redactor>>);
 
 impl GivenSecrets {
     /// Records which values from the command line a chart uses as secrets.
-    pub(super) fn learn(&self, set_values: &[Set], rendered: &[Object]) {
-        if !set_values.iter().any(Set::is_from_command_line) {
+    pub(super) fn learn(&self, set_values: &[SetValue], rendered: &[Object]) {
+        if !set_values.iter().any(SetValue::is_from_command_line) {
             return;
         }
 
         let redactor = self.0.get_or_init(Redactor::default);
         redactor.objects(rendered.iter().map(|object| &object.json));
         for set in set_values {
-            set.teach_secrets(redactor);
+            set.register_secrets(redactor);
         }
     }
 
     /// Returns an argument of `--set` without its secrets. Until a chart is rendered, every value
     /// except a switch counts as a secret.
     pub(crate) fn redacted(&self, argument: &str) -> String {
-        let pairs: Vec<String> =
-            Set::of_argument(argument).iter().map(|set| set.redacted(self.0.get())).collect();
+        let pairs: Vec<String> = SetValue::parse_argument(argument)
+            .iter()
+            .map(|set| set.redacted(self.0.get()))
+            .collect();
         pairs.join(",")
     }
 }
 
-impl Set {
+impl SetValue {
     /// Splits an argument of `--set`, such as `a=1,b={2,3}`, into its `key=value` pairs.
-    pub(super) fn of_argument(argument: &str) -> Vec<Self> {
+    pub(super) fn parse_argument(argument: &str) -> Vec<Self> {
         let mut pairs: Vec<Self> = Vec::new();
         for part in split_at_unescaped_commas(argument) {
             match pairs.last_mut() {
@@ -52,7 +54,7 @@ impl Set {
 
     /// Whether the text after the next comma still belongs to this value.
     fn is_continued_by(&self, part: &str) -> bool {
-        let (_, value) = self.pair();
+        let (_, value) = self.key_and_value();
         let is_open_list = value.starts_with('{') && !value.contains('}');
         // Helm refuses a part without `=`. It may be the rest of a password.
         let lacks_key = !part.is_empty() && !part.contains('=');
@@ -65,7 +67,7 @@ impl Set {
 
     /// Returns the value, or the items of a list, as Helm reads them. Switches are left out.
     fn items(&self) -> impl Iterator<Item = String> {
-        let (_, value) = self.pair();
+        let (_, value) = self.key_and_value();
         let list = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
         split_at_unescaped_commas(list.unwrap_or(value))
             .map(unescape)
@@ -73,8 +75,8 @@ impl Set {
     }
 
     /// Registers the value with a redactor if its key names a credential or if it looks random.
-    pub(super) fn teach_secrets(&self, redactor: &Redactor) {
-        let (key, _) = self.pair();
+    pub(super) fn register_secrets(&self, redactor: &Redactor) {
+        let (key, _) = self.key_and_value();
         let field = key.rsplit('.').next().unwrap_or_default();
         let is_credential = names::holds(field, names::CREDENTIALS);
         // Tags and digests look random too.
@@ -92,7 +94,7 @@ impl Set {
     /// Returns `key=value`, with the value hidden if it may be a secret. `chart_secrets` is `None`
     /// until a chart is rendered.
     fn redacted(&self, chart_secrets: Option<&Redactor>) -> String {
-        let (key, _) = self.pair();
+        let (key, _) = self.key_and_value();
         let has_secret_key = key_suggests_secret(key);
         let has_secret =
             self.items().any(|item| has_secret_key || self.may_be_among(chart_secrets, &item));
@@ -101,7 +103,9 @@ impl Set {
 
     /// Whether an item of this value may be one of the secrets of the rendered charts.
     fn may_be_among(&self, chart_secrets: Option<&Redactor>, item: &str) -> bool {
-        chart_secrets.is_none_or(|redactor| redactor.finds(item) || redactor.finds(&self.text))
+        chart_secrets.is_none_or(|redactor| {
+            redactor.contains_secret(item) || redactor.contains_secret(&self.text)
+        })
     }
 }
 
@@ -138,10 +142,10 @@ mod tests {
     use serde_json::json;
 
     fn redacted(argument: &str, rendered: Option<&Redactor>) -> String {
-        let all = Set::of_argument(argument);
+        let all = SetValue::parse_argument(argument);
         rendered
             .into_iter()
-            .for_each(|redactor| all.iter().for_each(|set| set.teach_secrets(redactor)));
+            .for_each(|redactor| all.iter().for_each(|set| set.register_secrets(redactor)));
         all.iter().map(|set| set.redacted(rendered)).collect::<Vec<_>>().join(",")
     }
 
@@ -174,7 +178,7 @@ mod tests {
     fn only_the_secrets_of_an_argument_are_hidden(#[case] argument: &str, #[case] secret: &str) {
         let rendered = json!({"args": ["--requirepass", "opensesame", "--masterauth", "changeme"], "password": "open,sesame=1"});
         assert_eq!(
-            redacted(&argument.replace('§', secret), Some(&Redactor::of([&rendered]))),
+            redacted(&argument.replace('§', secret), Some(&Redactor::from_objects([&rendered]))),
             argument.replace('§', REDACTED)
         );
     }

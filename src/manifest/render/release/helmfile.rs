@@ -4,13 +4,13 @@
 //! returned with the reason why it cannot be rendered.
 
 use super::{
-    Declared, Installs, Release, Remote, Source,
-    values::{self, Set, Values},
+    ChartSource, Installs, Release, ReleaseDeclaration, Remote,
+    values::{self, SetValue, ValuesSource},
 };
 use crate::{
     base::{
         products::mentions_redis,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -54,7 +54,11 @@ pub(in crate::manifest) fn is_helmfile(file: &Path) -> bool {
 
 /// Returns the helmfiles among the files of a folder. It adds `helmfile.yaml.gotmpl`, which the
 /// search for manifests skips.
-pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf], root: &Root) -> Vec<PathBuf> {
+pub(in crate::manifest) fn files_in(
+    folder: &Path,
+    files: &[PathBuf],
+    root: &BaseFolder,
+) -> Vec<PathBuf> {
     let mut helmfiles: Vec<PathBuf> =
         files.iter().filter(|file| is_helmfile(file)).cloned().collect();
 
@@ -66,9 +70,9 @@ pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf], root: &Roo
 }
 
 /// Returns the releases of a helmfile, except those with `installed: false`.
-pub(super) fn read(file: &Path, trust: &Trust) -> Vec<Declared> {
+pub(super) fn read(file: &Path, trust: &Trust) -> Vec<ReleaseDeclaration> {
     let content = files::read_text(file, trust.root()).unwrap_or_default();
-    let place = Place::of_file(files::normal(file));
+    let place = Place::of_file(files::normalize_path(file));
     let documents = yaml::documents(&content, &Arc::clone(&place.file));
     if content.contains("{{") || documents.is_empty() {
         return vec![unreadable_helmfile(&content, place, trust)];
@@ -86,19 +90,20 @@ pub(super) fn read(file: &Path, trust: &Trust) -> Vec<Declared> {
             let name = text(entry, "/name");
             let installs =
                 read_release(document, &at, entry, &repositories, trust).map(Installs::Chart);
-            releases.push(Declared::new("release", name, document, &at, installs, trust));
+            releases.push(ReleaseDeclaration::new("release", name, document, &at, installs, trust));
         }
     }
     releases
 }
 
 /// Returns one declaration that stands for a whole helmfile whose releases cannot be read.
-fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> Declared {
+fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> ReleaseDeclaration {
     let name = place.to_string();
     let whole_file = Object::made(content.into(), place);
     let reason = format!("it is a template or no valid YAML; {REMEDY}");
 
-    let mut declared = Declared::new("helmfile", &name, &whole_file, "", Err(reason), trust);
+    let mut declared =
+        ReleaseDeclaration::new("helmfile", &name, &whole_file, "", Err(reason), trust);
     declared.suggests_redis = mentions_redis(content);
     declared
 }
@@ -126,8 +131,8 @@ fn read_release(
         name: entry["name"].as_str().map(str::to_owned),
         namespace: entry["namespace"].as_str().map(str::to_owned),
         values,
-        set: set_entries.map(|(entry_at, _)| Set::of_entry(document, &entry_at)).collect(),
-        ..Release::of(source)
+        set: set_entries.map(|(entry_at, _)| SetValue::from_entry(document, &entry_at)).collect(),
+        ..Release::new(source)
     })
 }
 
@@ -136,33 +141,33 @@ fn chart_source(
     entry: &Value,
     repositories: &[&Value],
     trust: &Trust,
-) -> Result<Source, String> {
+) -> Result<ChartSource, String> {
     let chart = text(entry, "/chart");
     let is_local = chart.starts_with(['.', '/'])
         || document.place.file.with_file_name(chart).under(trust.root()).exists();
     if is_local {
-        return Ok(Source::Local(path_beside(document, chart, trust)?));
+        return Ok(ChartSource::Local(path_beside(document, chart, trust)?));
     }
 
-    let mut remote = Remote::at(chart, text(entry, "/version"));
+    let mut remote = Remote::from_reference(chart, text(entry, "/version"));
     let listed = repositories.iter().find(|repository| repository["name"] == remote.repository);
     if let Some(repository) = listed {
         let scheme = if repository["oci"] == true { "oci://" } else { "" };
         let url = text(repository, "/url").replace("oci://", "");
         remote.repository = format!("{scheme}{url}");
     }
-    Ok(Source::Remote(remote))
+    Ok(ChartSource::Remote(remote))
 }
 
 /// Reads the `values` of the release at `at`. Each item is the name of a file or a map of values.
-fn read_values(document: &Object, at: &str, trust: &Trust) -> Result<Vec<Values>, String> {
+fn read_values(document: &Object, at: &str, trust: &Trust) -> Result<Vec<ValuesSource>, String> {
     let mut sources = Vec::new();
     for (item_at, item) in document.items_at(&format!("{at}/values")) {
         match item.as_str() {
             Some(file) if file.ends_with(".gotmpl") => {
                 return Err(format!("{file} is a template; {REMEDY}"));
             }
-            Some(file) => sources.push(Values::File(path_beside(document, file, trust)?)),
+            Some(file) => sources.push(ValuesSource::File(path_beside(document, file, trust)?)),
             None => sources.extend(values::inline(document, &item_at)?),
         }
     }
@@ -171,5 +176,5 @@ fn read_values(document: &Object, at: &str, trust: &Trust) -> Result<Vec<Values>
 
 /// Resolves a path that is relative to the helmfile. Fails if the run may not read it.
 fn path_beside(document: &Object, name: &str, trust: &Trust) -> Result<PathBuf, String> {
-    values::admitted(files::normal(&document.place.file.with_file_name(name)), trust)
+    values::checked_path(files::normalize_path(&document.place.file.with_file_name(name)), trust)
 }

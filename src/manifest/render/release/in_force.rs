@@ -5,11 +5,11 @@
 
 use super::{
     Releases,
-    install::Installed,
-    values::{self, Change, Set, overlay},
+    install::InstalledRelease,
+    values::{self, SetValue, ValueChange, overlay},
 };
 use crate::{
-    base::root::{Root, Under as _},
+    base::root::{BaseFolder, Under as _},
     manifest::{
         Edit, ManifestSet, Object, ObjectKey, Place,
         object::{files, pointer},
@@ -23,21 +23,21 @@ const MAX_AMBIGUOUS_LENGTH: usize = 4;
 
 /// The values of the release that renders one object: the chart's defaults, overridden by the
 /// user's files and flags.
-pub(crate) struct InForce<'r> {
-    pub(super) installed: &'r Installed,
+pub(crate) struct EffectiveValues<'r> {
+    pub(super) installed: &'r InstalledRelease,
     /// The objects of the release, before kustomize changes them.
-    pub(crate) set: ManifestSet,
+    pub(crate) objects: ManifestSet,
     /// The key of that one object in `set`.
     pub(crate) key: ObjectKey,
     /// Each value and each map, by its JSON pointer. A map is stored without its content.
-    pub(crate) entries: BTreeMap<String, Entry>,
+    pub(crate) entries: BTreeMap<String, ValueEntry>,
 }
 
 /// One effective value, and where it is set.
-pub(crate) struct Entry {
+pub(crate) struct ValueEntry {
     pub(crate) value: Value,
     /// Whether the user's files or flags set it. Otherwise it is a default of the chart.
-    pub(crate) is_own: bool,
+    pub(crate) is_set_by_user: bool,
     place: Place,
 }
 
@@ -54,7 +54,7 @@ impl Releases {
     }
 
     /// Returns the values of the release that rendered an applied object. `None` if no chart did.
-    pub(crate) fn values_for(&self, applied: &Object) -> Option<InForce<'_>> {
+    pub(crate) fn values_for(&self, applied: &Object) -> Option<EffectiveValues<'_>> {
         let mut origins = Vec::new();
         for installed in &self.installed {
             for object in &installed.objects {
@@ -69,9 +69,9 @@ impl Releases {
         })?;
 
         let mut set = ManifestSet { objects: installed.objects.clone(), remarks: Vec::new() };
-        set.settle();
+        set.finalize();
         let key = set.of_kind(origin.kind()).find(|settled| settled.name() == origin.name())?.key();
-        Some(InForce { installed, set, key, entries: installed.entries() })
+        Some(EffectiveValues { installed, objects: set, key, entries: installed.entries() })
     }
 }
 
@@ -83,9 +83,9 @@ fn may_be_origin(rendered: &Object, applied: &Object) -> bool {
     rendered.kind() == applied.kind() && (rendered.name() == applied.name() || is_renamed)
 }
 
-impl Installed {
+impl InstalledRelease {
     /// Returns the effective values by their JSON pointers. Later documents override earlier ones.
-    fn entries(&self) -> BTreeMap<String, Entry> {
+    fn entries(&self) -> BTreeMap<String, ValueEntry> {
         let mut entries = BTreeMap::new();
         for (prefix, defaults) in self.prepared.chart.defaults() {
             for (at, entry) in entries_in(&defaults) {
@@ -93,10 +93,11 @@ impl Installed {
             }
         }
 
-        let set_documents: Vec<Object> = self.prepared.set.iter().map(Set::document).collect();
+        let set_documents: Vec<Object> =
+            self.prepared.set.iter().map(SetValue::to_document).collect();
         for document in self.prepared.values.iter().chain(&set_documents) {
             for (at, entry) in entries_in(document) {
-                entries.insert(at, Entry { is_own: true, ..entry });
+                entries.insert(at, ValueEntry { is_set_by_user: true, ..entry });
             }
         }
         entries
@@ -104,7 +105,7 @@ impl Installed {
 }
 
 /// Returns each value and each map of a document with its JSON pointer, all marked as defaults.
-fn entries_in(document: &Object) -> Vec<(String, Entry)> {
+fn entries_in(document: &Object) -> Vec<(String, ValueEntry)> {
     let mut entries = Vec::new();
     let mut pending = vec![(String::new(), &document.json)];
     while let Some((at, value)) = pending.pop() {
@@ -117,13 +118,13 @@ fn entries_in(document: &Object) -> Vec<(String, Entry)> {
 
         let value = if value.is_object() { json!({}) } else { value.clone() };
         let place = document.place_of(&at);
-        entries.push((at, Entry { value, is_own: false, place }));
+        entries.push((at, ValueEntry { value, is_set_by_user: false, place }));
     }
     entries
 }
 
-impl InForce<'_> {
-    fn root(&self) -> &Root {
+impl EffectiveValues<'_> {
+    fn root(&self) -> &BaseFolder {
         self.installed.prepared.trust.root()
     }
 
@@ -158,7 +159,7 @@ impl InForce<'_> {
     }
 
     /// Returns the line that sets the first of the changed values, or else where to add them.
-    pub(crate) fn place(&self, changes: &[Change]) -> Option<Place> {
+    pub(crate) fn place(&self, changes: &[ValueChange]) -> Option<Place> {
         let (first_at, _) = changes.first()?;
         if let Some(entry) = self.entries.get(first_at)
             && self.is_editable(&entry.place)
@@ -171,7 +172,7 @@ impl InForce<'_> {
     /// Whether a value has text from a Flux variable or from an encoded Secret. A copy of the value
     /// would freeze that text, or publish it.
     pub(crate) fn is_indirect(&self, at: &str) -> bool {
-        let Some(Entry { value, place, is_own: true }) = self.entries.get(at) else {
+        let Some(ValueEntry { value, place, is_set_by_user: true }) = self.entries.get(at) else {
             return false;
         };
 
@@ -191,12 +192,12 @@ impl InForce<'_> {
     }
 
     /// Returns the `--set` or parameter that sets this value, and so wins over any values file.
-    fn overriding_parameter(&self, at: &str) -> Option<&Set> {
-        self.installed.prepared.set.iter().rfind(|set| set.document().at(at).is_some())
+    fn overriding_parameter(&self, at: &str) -> Option<&SetValue> {
+        self.installed.prepared.set.iter().rfind(|set| set.to_document().at(at).is_some())
     }
 
     /// Returns the changes as YAML, below a comment that says where to paste it.
-    pub(crate) fn to_paste(&self, changes: &[Change]) -> String {
+    pub(crate) fn yaml_to_paste(&self, changes: &[ValueChange]) -> String {
         let target = match self.target(changes) {
             Some(target) => target.describe(),
             None => "your values".to_owned(),
@@ -215,12 +216,12 @@ impl InForce<'_> {
                 ));
             }
         }
-        format!("{}\n{}\n", comments.join("\n"), Edit::yaml(&overlay(changes)))
+        format!("{}\n{}\n", comments.join("\n"), Edit::format_yaml(&overlay(changes)))
     }
 
     /// Returns the edits that write the changes to the user's files. `None` if one of the changes
     /// cannot be written there.
-    pub(crate) fn edits(&self, changes: &[Change]) -> Option<Vec<Edit>> {
+    pub(crate) fn edits(&self, changes: &[ValueChange]) -> Option<Vec<Edit>> {
         let mut edits = Vec::new();
         let mut to_merge = Vec::new();
         for (at, value) in changes {
@@ -240,7 +241,7 @@ impl InForce<'_> {
     /// Chooses the document that takes the changes. In order of preference, this is one of the
     /// user's documents of values, the declaration of the release, or the defaults of the user's
     /// own chart.
-    fn target(&self, changes: &[Change]) -> Option<ValuesTarget> {
+    fn target(&self, changes: &[ValueChange]) -> Option<ValuesTarget> {
         if let Some(document) = self.user_document_for(changes) {
             return Some(ValuesTarget { document: document.clone(), values_at: String::new() });
         }
@@ -261,7 +262,7 @@ impl InForce<'_> {
 
     /// Returns the user's last editable document that sets one of the changed values, or else the
     /// user's last editable document.
-    fn user_document_for(&self, changes: &[Change]) -> Option<&Object> {
+    fn user_document_for(&self, changes: &[ValueChange]) -> Option<&Object> {
         let documents = self.installed.prepared.values.iter();
         documents
             .filter(|document| self.is_editable(&document.place) && can_take_keys(document))
@@ -304,7 +305,7 @@ fn indentation(line: &str) -> Option<usize> {
 
 /// Returns the edit that gives a parameter a new value. `None` for a list or a map, and for a
 /// `--set` on the command line.
-fn parameter_edit(parameter: &Set, value: &Value) -> Option<Edit> {
+fn parameter_edit(parameter: &SetValue, value: &Value) -> Option<Edit> {
     if value.is_array() || value.is_object() {
         return None;
     }
@@ -336,7 +337,7 @@ struct MergeAnchor<'d> {
 impl ValuesTarget {
     /// Finds the object that names a chart at this location, and the field in which it takes
     /// values.
-    fn in_declaration(place: &Place, root: &Root) -> Option<Self> {
+    fn in_declaration(place: &Place, root: &BaseFolder) -> Option<Self> {
         let text = files::read_text(&place.file, root).ok()?;
         let documents = values::documents(&text, &Place::of_file(&*place.file)).ok()?;
 
@@ -362,10 +363,10 @@ impl ValuesTarget {
 
     /// Returns the edits that merge the changes into the document. Each change goes beside the
     /// deepest written key on its path, because patches spread a document over several files.
-    fn merge_edits(&self, changes: &[Change]) -> Vec<Edit> {
+    fn merge_edits(&self, changes: &[ValueChange]) -> Vec<Edit> {
         let top_keys = self.written_keys().filter(|key| is_top_level(key.at));
         let Some(first_key) = top_keys.min_by_key(|key| key.place.line) else {
-            let line = Edit::yaml(&overlay(changes));
+            let line = Edit::format_yaml(&overlay(changes));
             return vec![Edit::Append { place: self.document.place.clone(), line }];
         };
 

@@ -5,8 +5,8 @@
 //! have a Redis, and is left out with a remark otherwise.
 
 use super::{
-    ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared,
-    values::Searches, variables::Unresolved,
+    AppliedFolder, ChartOptions, Installs, OwnedObjects, Release, ReleaseDeclaration,
+    ReleaseSummary, render::PreparedRelease, values::ValueSearches, variables::UnresolvedVariables,
 };
 use crate::{
     base::{redact::Redactor, root::Under as _},
@@ -35,15 +35,15 @@ pub(crate) struct Releases {
     pub(crate) repaired: Vec<crate::manifest::BuildRepair>,
     /// Whether a kustomization built a part of the set.
     pub(crate) is_kustomized: bool,
-    pub(super) installed: Vec<Installed>,
+    pub(super) installed: Vec<InstalledRelease>,
     /// The releases and other things that may be a Redis and cannot run.
     pub(crate) untested: Vec<Untested>,
     /// The releases that cannot be rendered and mention no Redis.
     pub(crate) left_out: Vec<Untested>,
     /// All declared releases, including those that are not selected.
-    pub(crate) declared: BTreeSet<Listed>,
+    pub(crate) declared: BTreeSet<ReleaseSummary>,
     /// The objects that each declared release applies.
-    pub(crate) owned: Vec<Owned>,
+    pub(crate) owned: Vec<OwnedObjects>,
     /// The values and files that got a stand-in, each with the location that needs it. The keys do
     /// not change when folders move.
     pub(crate) stand_ins: BTreeMap<String, Place>,
@@ -54,36 +54,36 @@ pub(crate) struct Releases {
     /// The other files that declarations refer to.
     pub(in crate::manifest) referred: BTreeSet<PathBuf>,
     /// The folders that could not be read, each with the kind and name of its release.
-    pub(in crate::manifest) unread: Vec<(Folder, String)>,
+    pub(in crate::manifest) unread: Vec<(AppliedFolder, String)>,
     /// The declared folders that were not read because they name no Redis.
-    pub(in crate::manifest) skipped: Vec<Folder>,
+    pub(in crate::manifest) skipped: Vec<AppliedFolder>,
     /// The Flux variables that could not be substituted.
-    pub(in crate::manifest) unresolved: Unresolved,
+    pub(in crate::manifest) unresolved: UnresolvedVariables,
     /// The Secrets whose values Flux substitutes.
     secrets: Vec<serde_json::Value>,
 }
 
 /// A release that Helm has rendered.
 #[derive(Debug)]
-pub(super) struct Installed {
-    pub(super) prepared: Prepared,
+pub(super) struct InstalledRelease {
+    pub(super) prepared: PreparedRelease,
     pub(super) objects: Vec<Object>,
     /// The line that declares the release. `None` for a chart that no file declares.
     pub(super) place: Option<Place>,
-    pub(super) searches: Mutex<Searches>,
+    pub(super) searches: Mutex<ValueSearches>,
 }
 
-impl Installed {
+impl InstalledRelease {
     /// Loads the chart and the values of a release, and renders its objects.
     async fn render(
         release: &Release,
         place: Option<Place>,
         options: &LoadOptions,
     ) -> Result<(Self, ManifestSet), String> {
-        let mut prepared = Prepared::of(release, options).await?;
+        let mut prepared = PreparedRelease::load(release, options).await?;
         let set = prepared.install().await?;
 
-        if let Some(file) = prepared.left_out.first()
+        if let Some(file) = prepared.ignored_files.first()
             && prepared.may_run_redis()
             && !has_server(&set)
         {
@@ -108,8 +108,9 @@ impl Installed {
         }
 
         // A declaration has all the values that its tool will use.
-        let has_all_values =
-            self.place.is_some() && !release.may_get_more && self.prepared.left_out.is_empty();
+        let has_all_values = self.place.is_some()
+            && !release.lacks_values_source
+            && self.prepared.ignored_files.is_empty();
         let remedy = if has_all_values {
             "add it to the values of the release"
         } else if self.prepared.has_no_values() {
@@ -130,7 +131,7 @@ impl Installed {
     fn stand_in_keys(&self, release: &Release) -> Vec<String> {
         // A `--set` of a release that has no location stands in for a password.
         let passwords = release.set.iter().filter(|set| set.place.is_none());
-        let password_keys = passwords.map(|set| set.pair().0.to_owned());
+        let password_keys = passwords.map(|set| set.key_and_value().0.to_owned());
         password_keys.chain(self.prepared.stand_ins.keys()).collect()
     }
 
@@ -170,7 +171,7 @@ impl Installed {
     }
 }
 
-impl Declared {
+impl ReleaseDeclaration {
     /// Whether the command line selects this release. `is_within_selected` means that it is nested
     /// in a release that `--release` names.
     pub(in crate::manifest) fn is_selected(
@@ -186,7 +187,7 @@ impl Declared {
 impl Releases {
     /// Returns the files of the folders that are applied but were not read.
     pub(crate) fn skipped_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.skipped.iter().flat_map(Folder::files)
+        self.skipped.iter().flat_map(AppliedFolder::files)
     }
 
     /// Returns the Flux variables that have neither a value nor a default, each with the line that
@@ -200,7 +201,7 @@ impl Releases {
     /// Returns the reason if the release must count as untested, even though its Redis is judged.
     fn add(
         &mut self,
-        installed: Installed,
+        installed: InstalledRelease,
         release: &Release,
         set: &mut ManifestSet,
     ) -> Option<String> {
@@ -229,7 +230,7 @@ impl Releases {
             ));
         }
 
-        for file in &prepared.left_out {
+        for file in &prepared.ignored_files {
             remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
             self.referred.extend(ignore::gitignores(file, prepared.trust.root()));
             let name = file.file_name().unwrap_or_default().display();
@@ -251,7 +252,7 @@ impl Releases {
         release: &Release,
         options: &LoadOptions,
     ) -> Result<ManifestSet, String> {
-        let (installed, mut set) = Installed::render(release, None, options).await?;
+        let (installed, mut set) = InstalledRelease::render(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
 
         if let Some(reason) = self.add(installed, release, &mut set)
@@ -287,7 +288,7 @@ impl Releases {
     /// Substitutes the Flux variables of a folder in its objects.
     pub(in crate::manifest) fn substitute(
         &mut self,
-        folder: &Folder,
+        folder: &AppliedFolder,
         objects: &mut [Object],
     ) -> Result<(), ManifestError> {
         self.secrets.extend_from_slice(&folder.variables.secrets);
@@ -316,29 +317,29 @@ impl Releases {
         self.installed[known..]
             .iter()
             .filter(|installed| installed.objects.iter().any(is_wanted))
-            .map(Installed::objects_located_in_checkout)
+            .map(InstalledRelease::objects_located_in_checkout)
             .collect()
     }
 
     /// Registers the passwords among the values with a redactor.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
+    pub(crate) fn register_secrets(&self, redactor: &Redactor) {
         redactor.objects(&self.secrets);
-        for Installed { prepared, .. } in &self.installed {
+        for InstalledRelease { prepared, .. } in &self.installed {
             redactor.objects(&prepared.all_values());
             for set in &prepared.set {
-                set.teach_secrets(redactor);
+                set.register_secrets(redactor);
             }
         }
     }
 
     /// Returns the user's values of each chart as texts. The flag is true for a `--set-string`.
     pub(crate) fn values(&self) -> Vec<Vec<(String, bool)>> {
-        self.installed.iter().map(Installed::value_texts).collect()
+        self.installed.iter().map(InstalledRelease::value_texts).collect()
     }
 
     /// Returns the lines of the user's values and of the declarations. Findings point to these.
     pub(crate) fn places_of_values(&self) -> impl Iterator<Item = &Place> {
-        self.installed.iter().flat_map(Installed::value_places)
+        self.installed.iter().flat_map(InstalledRelease::value_places)
     }
 
     /// Returns the locations at which values files have a second YAML document.
@@ -350,7 +351,7 @@ impl Releases {
     /// objects of the set that has the declarations.
     pub(in crate::manifest) async fn install_declared(
         &mut self,
-        declarations: &[&Declared],
+        declarations: &[&ReleaseDeclaration],
         beside: &[Object],
         target: &mut ManifestSet,
         options: &LoadOptions,
@@ -379,8 +380,8 @@ impl Releases {
     /// Stores a declared chart that was rendered, and adds its objects to `target`.
     fn add_declared(
         &mut self,
-        declared: &Declared,
-        installed: Installed,
+        declared: &ReleaseDeclaration,
+        installed: InstalledRelease,
         mut set: ManifestSet,
         beside: &[Object],
         target: &mut ManifestSet,
@@ -394,15 +395,15 @@ impl Releases {
             }
         }
 
-        self.owned.extend(declared.owned(&set.objects, &[]));
+        self.owned.extend(declared.owned_objects(&set.objects, &[]));
         target.append(set);
     }
 
     /// Records a release whose folder cannot be read or built.
     pub(in crate::manifest) fn leave_out_folder(
         &mut self,
-        declared: &Declared,
-        folder: &Folder,
+        declared: &ReleaseDeclaration,
+        folder: &AppliedFolder,
         beside: &[Object],
         reason: &str,
         set: &mut ManifestSet,
@@ -421,12 +422,12 @@ impl Releases {
     /// a remark.
     pub(in crate::manifest) fn leave_out(
         &mut self,
-        declared: &Declared,
+        declared: &ReleaseDeclaration,
         beside: &[Object],
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        let folder_files = declared.folder().into_iter().flat_map(Folder::files);
+        let folder_files = declared.folder().into_iter().flat_map(AppliedFolder::files);
         let mut paths = declared.paths().into_iter().chain(folder_files);
         let may_have_redis = declared.suggests_redis
             || reason.contains(CLASH)
@@ -441,7 +442,7 @@ impl Releases {
 
     fn leave_out_without_redis(
         &mut self,
-        declared: &Declared,
+        declared: &ReleaseDeclaration,
         beside: &[Object],
         reason: &str,
         set: &mut ManifestSet,
@@ -479,12 +480,12 @@ impl Releases {
 
 /// Renders the chart of a declaration. `None` if it declares a folder of manifests instead.
 async fn render_declared(
-    declared: &Declared,
+    declared: &ReleaseDeclaration,
     options: &LoadOptions,
-) -> Option<Result<(Installed, ManifestSet), String>> {
+) -> Option<Result<(InstalledRelease, ManifestSet), String>> {
     match &declared.installs {
         Ok(Installs::Chart(release)) => {
-            Some(Installed::render(release, Some(declared.place.clone()), options).await)
+            Some(InstalledRelease::render(release, Some(declared.place.clone()), options).await)
         }
         Ok(Installs::Manifests(..)) => None,
         Err(reason) => Some(Err(reason.clone())),
@@ -492,12 +493,12 @@ async fn render_declared(
 }
 
 /// Whether it is clear without rendering that a declared chart runs no Redis.
-fn runs_no_redis(declared: &Declared, options: &LoadOptions) -> bool {
+fn runs_no_redis(declared: &ReleaseDeclaration, options: &LoadOptions) -> bool {
     let Ok(Installs::Chart(release)) = &declared.installs else { return false };
     release.runs_no_redis(&declared.name, &options.charts, options.root())
 }
 
-fn untested_release(declared: &Declared, beside: &[Object], reason: &str) -> Untested {
+fn untested_release(declared: &ReleaseDeclaration, beside: &[Object], reason: &str) -> Untested {
     Untested {
         needs_operator: false,
         subject: declared.subject(),

@@ -3,8 +3,8 @@
 //! They are rendered here and not by kustomize, which would pull the charts into the user's folder.
 
 use super::{
-    Declared, Installs, Release, Remote, Source,
-    values::{self, RENDER_IT, Values},
+    ChartSource, Installs, Release, ReleaseDeclaration, Remote,
+    values::{self, RENDER_IT, ValuesSource},
 };
 use crate::{
     base::trust::Trust,
@@ -20,13 +20,16 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 /// Returns one declaration for each entry of `helmCharts`.
-pub(in crate::manifest) fn read(kustomization: &Kustomization, trust: &Trust) -> Vec<Declared> {
+pub(in crate::manifest) fn read(
+    kustomization: &Kustomization,
+    trust: &Trust,
+) -> Vec<ReleaseDeclaration> {
     let object = &kustomization.object;
     let mut charts = Vec::new();
     for (at, entry) in object.items_at("/helmCharts") {
         let name = entry["releaseName"].as_str().unwrap_or(text(entry, "/name"));
         let installs = read_release(kustomization, &at, entry, trust).map(Installs::Chart);
-        charts.push(Declared::new("chart", name, object, &at, installs, trust));
+        charts.push(ReleaseDeclaration::new("chart", name, object, &at, installs, trust));
     }
     charts
 }
@@ -41,12 +44,13 @@ fn read_release(
     let Kustomization { folder, object, .. } = kustomization;
     let chart = text(entry, "/name");
     let source = match entry["repo"].as_str() {
-        Some(repository) => {
-            Source::Remote(Remote::at(&format!("{repository}/{chart}"), text(entry, "/version")))
-        }
+        Some(repository) => ChartSource::Remote(Remote::from_reference(
+            &format!("{repository}/{chart}"),
+            text(entry, "/version"),
+        )),
         None => {
             let home = object.str_at("/helmGlobals/chartHome").unwrap_or("charts");
-            Source::Local(path_in(folder, &format!("{home}/{chart}"), trust)?)
+            ChartSource::Local(path_in(folder, &format!("{home}/{chart}"), trust)?)
         }
     };
 
@@ -55,7 +59,7 @@ fn read_release(
         namespace: entry["namespace"].as_str().or(object.str_at("/namespace")).map(str::to_owned),
         values: read_values(kustomization, at, entry, trust)?,
         is_templated: true,
-        ..Release::of(source)
+        ..Release::new(source)
     })
 }
 
@@ -66,7 +70,7 @@ fn read_values(
     at: &str,
     entry: &Value,
     trust: &Trust,
-) -> Result<Vec<Values>, String> {
+) -> Result<Vec<ValuesSource>, String> {
     let Kustomization { folder, object, .. } = kustomization;
     let file = values_file(folder, &entry["valuesFile"], trust)?;
     let inline = values::inline(object, &format!("{at}/valuesInline"))?;
@@ -75,7 +79,7 @@ fn read_values(
     match text(entry, "/valuesMerge") {
         "merge" => {
             sources.extend(inline);
-            sources.push(file.unwrap_or_else(|| Values::OfChart("values.yaml".into())));
+            sources.push(file.unwrap_or_else(|| ValuesSource::InChart("values.yaml".into())));
         }
         "replace" if inline.is_some() => sources.extend(inline),
         _ => {
@@ -91,15 +95,19 @@ fn read_values(
 }
 
 /// Returns the values file that a field names. `None` if the field is not a string.
-fn values_file(folder: &Path, field: &Value, trust: &Trust) -> Result<Option<Values>, String> {
+fn values_file(
+    folder: &Path,
+    field: &Value,
+    trust: &Trust,
+) -> Result<Option<ValuesSource>, String> {
     let Some(name) = field.as_str() else { return Ok(None) };
     if name.contains("://") {
         return Err(format!("a values file is remote; {RENDER_IT}"));
     }
-    Ok(Some(Values::File(path_in(folder, name, trust)?)))
+    Ok(Some(ValuesSource::File(path_in(folder, name, trust)?)))
 }
 
 /// Resolves a path that is relative to a folder. Fails if the run may not read it.
 fn path_in(folder: &Path, name: &str, trust: &Trust) -> Result<PathBuf, String> {
-    values::admitted(files::normal(&folder.join(name)), trust)
+    values::checked_path(files::normalize_path(&folder.join(name)), trust)
 }

@@ -31,37 +31,37 @@ mod upgrade;
 mod values;
 mod variables;
 
-use super::overlay::Overlay;
-pub(in crate::manifest) use crate::manifest::redis::concern::may_declare;
+use super::overlay::KustomizeOverlay;
+pub(in crate::manifest) use crate::manifest::redis::concern::may_declare_release;
 use crate::{
     base::{
         products::{is_redis, mentions_redis},
         redact::Redactor,
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
     },
     manifest::{
         Place,
         object::{files, yaml},
-        redis::concern::below_redis,
+        redis::concern::nested_redis_values,
     },
 };
-pub(in crate::manifest) use declared::{Declared, Installs, LeadsToRedis, declarations};
-pub(crate) use declared::{Listed, is_policy};
-pub(in crate::manifest) use folder::{Folder, Tool};
+pub(in crate::manifest) use declared::{Installs, LeadsToRedis, ReleaseDeclaration, declarations};
+pub(crate) use declared::{ReleaseSummary, is_policy};
+pub(in crate::manifest) use folder::{AppliedFolder, GitOpsTool};
 pub(crate) use given::GivenSecrets;
 pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
-pub(crate) use in_force::InForce;
+pub(crate) use in_force::EffectiveValues;
 pub(crate) use install::Releases;
 pub(in crate::manifest) use kustomize::read as of_kustomization;
-pub(crate) use ownership::{Owned, Owner, Removal};
+pub(crate) use ownership::{ObjectRemoval, OwnedObjects, OwningRelease};
 pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
 use serde_json::{Value, json};
 pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
 pub(super) use stand_ins::MARKER;
 use std::path::{Path, PathBuf};
-pub(crate) use values::{Change, Proven, Searches};
-use values::{Set, Values};
+pub(crate) use values::{ProvenValues, ValueChange, ValueSearches};
+use values::{SetValue, ValuesSource};
 
 /// Subfolders of a chart with one values file per environment.
 const ENVIRONMENT_FOLDERS: [&str; 4] = ["values", "env", "envs", "environments"];
@@ -95,7 +95,7 @@ pub(crate) struct ChartOptions {
 impl ChartOptions {
     /// Registers the passwords in the `--values` files with a redactor. A file that cannot be read
     /// is skipped, because no chart got a value from it.
-    pub(crate) fn teach_secrets(&self, redactor: &Redactor, root: &Root) {
+    pub(crate) fn register_secrets(&self, redactor: &Redactor, root: &BaseFolder) {
         let values: Vec<_> = self.values.iter().filter_map(|file| read_yaml(file, root)).collect();
         redactor.objects(&values);
     }
@@ -111,11 +111,11 @@ pub(in crate::manifest) struct Release {
     /// Default: the chart's name.
     name: Option<String>,
     namespace: Option<String>,
-    source: Source,
+    source: ChartSource,
     /// Later ones override earlier ones.
-    values: Vec<Values>,
+    values: Vec<ValuesSource>,
     /// Single values in the syntax of `--set`. They override all `values`.
-    set: Vec<Set>,
+    set: Vec<SetValue>,
     /// Whether the first entries of `values` replace the chart's `values.yaml`.
     replaces_defaults: bool,
     /// Whether the deployment tool applies the output of `helm template`. An installation and an
@@ -124,13 +124,13 @@ pub(in crate::manifest) struct Release {
     /// Whether the deployment tool is configured to leave the Secrets in the cluster unchanged.
     keeps_secrets: bool,
     /// Whether the declaration names a source of values that is not in the checkout.
-    may_get_more: bool,
-    post_renderers: Vec<Overlay>,
+    lacks_values_source: bool,
+    post_renderers: Vec<KustomizeOverlay>,
 }
 
 /// The location of a chart.
 #[derive(Clone, Debug)]
-enum Source {
+enum ChartSource {
     /// A folder or an archive.
     Local(PathBuf),
     Remote(Remote),
@@ -150,7 +150,7 @@ struct Remote {
 
 impl Remote {
     /// Splits a reference such as `bitnami/redis`. Its last part is the name of the chart.
-    fn at(reference: &str, version: &str) -> Self {
+    fn from_reference(reference: &str, version: &str) -> Self {
         let (repository, name) = reference.rsplit_once('/').unwrap_or(("", reference));
         Self {
             repository: repository.into(),
@@ -163,7 +163,7 @@ impl Remote {
 
 /// Whether Helm would fetch a chart for a name that is not a path. This holds for a URL, and for
 /// `repo/chart` if a version is given or Helm knows the repository.
-pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> bool {
+pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &BaseFolder) -> bool {
     if ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) {
         return true;
     }
@@ -173,11 +173,11 @@ pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> 
     if !has_two_parts || Path::new(repository).under(root).exists() {
         return false;
     }
-    has_version || fetch::knows(repository)
+    has_version || fetch::is_known_repository(repository)
 }
 
 /// Whether the name or the folder of a file suggests that it holds values for a chart.
-pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
+pub(in crate::manifest) fn is_values_file(file: &Path, root: &BaseFolder) -> bool {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     has_word_values(&stem)
         || file.with_file_name("").ends_with("values")
@@ -186,7 +186,10 @@ pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
 
 /// Returns the folder of the chart for which a file has the values of one environment, such as
 /// `values-prod.yaml` or `envs/prod.yaml`. `None` for any other file.
-pub(in crate::manifest) fn chart_of_values<'f>(file: &'f Path, root: &Root) -> Option<&'f Path> {
+pub(in crate::manifest) fn chart_of_values<'f>(
+    file: &'f Path,
+    root: &BaseFolder,
+) -> Option<&'f Path> {
     if !files::is_manifest_name(file) {
         return None;
     }
@@ -214,13 +217,13 @@ fn has_word_values(file_stem: &str) -> bool {
 }
 
 /// `None` if the file cannot be read or is not YAML.
-fn read_yaml(file: &Path, root: &Root) -> Option<Value> {
+fn read_yaml(file: &Path, root: &BaseFolder) -> Option<Value> {
     let text = files::read_text(file, root).ok()?;
     yaml::embedded(&text)
 }
 
 impl Release {
-    fn of(source: Source) -> Self {
+    fn new(source: ChartSource) -> Self {
         Self {
             name: None,
             namespace: None,
@@ -230,35 +233,35 @@ impl Release {
             replaces_defaults: false,
             is_templated: false,
             keeps_secrets: false,
-            may_get_more: false,
+            lacks_values_source: false,
             post_renderers: Vec::new(),
         }
     }
 
     /// Creates the release of a chart that no file declares.
-    fn undeclared(source: Source, options: &ChartOptions) -> Self {
+    fn undeclared(source: ChartSource, options: &ChartOptions) -> Self {
         Self {
             name: options.name.clone(),
             namespace: options.namespace.clone(),
-            ..Self::of(source)
+            ..Self::new(source)
         }
     }
 
-    pub(in crate::manifest) fn of_folder(chart: &Path, options: &ChartOptions) -> Self {
-        Self::undeclared(Source::Local(chart.to_owned()), options)
+    pub(in crate::manifest) fn for_local_chart(chart: &Path, options: &ChartOptions) -> Self {
+        Self::undeclared(ChartSource::Local(chart.to_owned()), options)
     }
 
     /// Returns the folders of a chart and of its dependencies in the checkout.
-    pub(in crate::manifest) fn folders_of(chart: &Path, root: &Root) -> Vec<PathBuf> {
-        Self::of(Source::Local(chart.to_owned())).paths(root).collect()
+    pub(in crate::manifest) fn chart_folders(chart: &Path, root: &BaseFolder) -> Vec<PathBuf> {
+        Self::new(ChartSource::Local(chart.to_owned())).paths(root).collect()
     }
 
     /// Returns the release that a path stands for by itself: a chart with the values of one
     /// environment, an archive, or a remote chart. `None` for any other path.
-    pub(in crate::manifest) fn named(
+    pub(in crate::manifest) fn from_path(
         path: &Path,
         options: &ChartOptions,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Option<Self> {
         let name = path.to_str()?;
         let on_disk = path.under(root);
@@ -267,47 +270,49 @@ impl Release {
             && on_disk.is_file()
         {
             return Some(Self {
-                values: vec![Values::File(path.to_owned())],
-                ..Self::of_folder(chart, options)
+                values: vec![ValuesSource::File(path.to_owned())],
+                ..Self::for_local_chart(chart, options)
             });
         }
 
         if on_disk.is_file() && [".tgz", ".tar.gz"].iter().any(|suffix| name.ends_with(suffix)) {
-            return Some(Self::of_folder(path, options));
+            return Some(Self::for_local_chart(path, options));
         }
 
         let version = options.version.as_deref();
         if on_disk.exists() || !is_chart_reference(name, version.is_some(), root) {
             return None;
         }
-        let remote = Remote::at(name, version.unwrap_or_default());
-        Some(Self::undeclared(Source::Remote(remote), options))
+        let remote = Remote::from_reference(name, version.unwrap_or_default());
+        Some(Self::undeclared(ChartSource::Remote(remote), options))
     }
 
     /// Returns the paths of the chart, if it is in the checkout, and of the files with its values.
-    pub(in crate::manifest) fn paths(&self, root: &Root) -> impl Iterator<Item = PathBuf> {
+    pub(in crate::manifest) fn paths(&self, root: &BaseFolder) -> impl Iterator<Item = PathBuf> {
         let chart_folders = match &self.source {
-            Source::Local(path) => chart::folders(path, root),
-            Source::Remote(_) => Vec::new(),
+            ChartSource::Local(path) => chart::folders(path, root),
+            ChartSource::Remote(_) => Vec::new(),
         };
         let values_files = self.values.iter().filter_map(|values| self.file_with(values));
-        chart_folders.into_iter().chain(values_files).map(|path| files::normal(&path))
+        chart_folders.into_iter().chain(values_files).map(|path| files::normalize_path(&path))
     }
 
     /// Returns the file in which these values are written. `None` if it is in a remote chart.
-    fn file_with(&self, values: &Values) -> Option<PathBuf> {
+    fn file_with(&self, values: &ValuesSource) -> Option<PathBuf> {
         match (values, &self.source) {
-            (Values::File(file), _) => Some(file.clone()),
-            (Values::Inline(object), _) => Some(object.place.file.to_path_buf()),
-            (Values::OfChart(file), Source::Local(chart)) => Some(chart.join(file)),
-            (Values::OfChart(_), Source::Remote(_)) => None,
+            (ValuesSource::File(file), _) => Some(file.clone()),
+            (ValuesSource::Inline(object), _) => Some(object.place.file.to_path_buf()),
+            (ValuesSource::InChart(file), ChartSource::Local(chart)) => Some(chart.join(file)),
+            (ValuesSource::InChart(_), ChartSource::Remote(_)) => None,
         }
     }
 
     /// Whether it is clear without the chart that a remote chart runs no Redis: it installs an
     /// operator, or the user's values turn each Redis off.
-    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &Root) -> bool {
-        let Source::Remote(Remote { name: chart_name, .. }) = &self.source else { return false };
+    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &BaseFolder) -> bool {
+        let ChartSource::Remote(Remote { name: chart_name, .. }) = &self.source else {
+            return false;
+        };
         let Some(mut user_values) = self.read_user_values(options, root) else { return false };
 
         if mentions_redis(chart_name) && chart_name.ends_with("-operator") {
@@ -318,51 +323,54 @@ impl Release {
         let has_redis_key = values::leaves(&user_values)
             .keys()
             .any(|at| at.to_lowercase().split('/').any(is_redis));
-        values::without_absent_redis(&mut user_values);
+        values::remove_absent_redis(&mut user_values);
 
         let image = user_values["image"].to_string();
         let names = [chart_name.as_str(), declared_as, image.as_str()];
         let is_named_for_redis = names.into_iter().any(mentions_redis);
-        has_redis_key && !is_named_for_redis && below_redis(&user_values).is_empty()
+        has_redis_key && !is_named_for_redis && nested_redis_values(&user_values).is_empty()
     }
 
     /// Merges the values of the release and of the command line, without loading the chart. `None`
     /// if a values file cannot be read or is inside the chart.
-    fn read_user_values(&self, options: &ChartOptions, root: &Root) -> Option<Value> {
-        let from_command_line = options.values.iter().cloned().map(Values::File);
+    fn read_user_values(&self, options: &ChartOptions, root: &BaseFolder) -> Option<Value> {
+        let from_command_line = options.values.iter().cloned().map(ValuesSource::File);
         let mut user_values = json!({});
         for source in self.values.iter().cloned().chain(from_command_line) {
             match source {
-                Values::Inline(object) => values::lay_over(&mut user_values, [&object]),
-                Values::File(file) => {
+                ValuesSource::Inline(object) => {
+                    values::merge_documents(&mut user_values, [&object])
+                }
+                ValuesSource::File(file) => {
                     let text = files::read_text(&file, root).ok()?;
                     let documents = values::documents(&text, &Place::default()).ok()?;
-                    values::lay_over(&mut user_values, &documents);
+                    values::merge_documents(&mut user_values, &documents);
                 }
-                Values::OfChart(_) => return None,
+                ValuesSource::InChart(_) => return None,
             }
         }
 
-        let set_documents: Vec<_> = self.all_set(options).iter().map(Set::document).collect();
-        values::lay_over(&mut user_values, &set_documents);
+        let set_documents: Vec<_> =
+            self.all_set_values(options).iter().map(SetValue::to_document).collect();
+        values::merge_documents(&mut user_values, &set_documents);
         Some(user_values)
     }
 
     /// Returns the `--set` values of the release, followed by those of the command line.
-    fn all_set(&self, options: &ChartOptions) -> Vec<Set> {
+    fn all_set_values(&self, options: &ChartOptions) -> Vec<SetValue> {
         let mut set_values = self.set.clone();
         for argument in &options.set {
-            set_values.extend(Set::of_argument(argument));
+            set_values.extend(SetValue::parse_argument(argument));
         }
         set_values
     }
 
     /// Returns the location to show in an error about an undeclared chart.
-    pub(in crate::manifest) fn place(&self, root: &Root) -> Place {
+    pub(in crate::manifest) fn place(&self, root: &BaseFolder) -> Place {
         Place::of_file(match &self.source {
-            Source::Local(path) if path.under(root).is_file() => files::normal(path),
-            Source::Local(path) => files::normal(&path.join("Chart.yaml")),
-            Source::Remote(remote) => remote.name.clone().into(),
+            ChartSource::Local(path) if path.under(root).is_file() => files::normalize_path(path),
+            ChartSource::Local(path) => files::normalize_path(&path.join("Chart.yaml")),
+            ChartSource::Remote(remote) => remote.name.clone().into(),
         })
     }
 }

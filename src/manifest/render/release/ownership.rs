@@ -4,9 +4,9 @@
 //! an object when its release is uninstalled, or when the release no longer has it (pruning). Each
 //! tool has annotations that protect an object from this.
 
-use super::{Declared, Installs, Release, Source};
+use super::{ChartSource, Installs, Release, ReleaseDeclaration};
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     manifest::{
         Object, ObjectKey,
         object::{files, json::list, yaml},
@@ -22,7 +22,7 @@ const FLUX_WITH_IN_PLACE_UPDATE: &str =
 
 /// A declared release, with every setting that decides whether its tool deletes its objects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Owner {
+pub(crate) struct OwningRelease {
     /// The key of the declaration. Its namespace is empty if the declaration names none.
     pub(crate) key: ObjectKey,
     /// The cluster into which it installs; empty for the cluster that has the declaration.
@@ -54,32 +54,36 @@ struct TargetSetting {
 
 /// The objects that a release applies itself. Those of its nested releases are not included.
 #[derive(Clone, Debug)]
-pub(crate) struct Owned {
-    pub(crate) owner: Owner,
+pub(crate) struct OwnedObjects {
+    pub(crate) owner: OwningRelease,
     keys: BTreeSet<ObjectKey>,
 }
 
 /// The deletion of an object from the cluster by a change, and the reason for it.
 #[derive(Clone, Debug)]
-pub(crate) struct Removal {
+pub(crate) struct ObjectRemoval {
     pub(crate) why: String,
     /// The versions of the tool that keep the object. `None` if all versions delete it.
-    pub(crate) unless: Option<&'static str>,
+    pub(crate) kept_by_versions: Option<&'static str>,
     /// The annotation that would keep the object. `None` if no file shows which tool applies it.
-    pub(crate) mark: Option<&'static str>,
+    pub(crate) keep_annotation: Option<&'static str>,
     /// Whether the object is deleted however the manifests are applied.
     pub(crate) is_certain: bool,
 }
 
-impl Removal {
+impl ObjectRemoval {
     /// Describes the removal of this object, as a part of a sentence.
-    pub(crate) fn of(&self, key: &ObjectKey) -> String {
-        let verb = if self.is_certain && self.unless.is_none() { "deletes" } else { "may delete" };
+    pub(crate) fn describe(&self, key: &ObjectKey) -> String {
+        let verb = if self.is_certain && self.kept_by_versions.is_none() {
+            "deletes"
+        } else {
+            "may delete"
+        };
         format!("the change {verb} {key}, because {}", self.why)
     }
 
     fn because(why: String) -> Self {
-        Self { why, unless: None, mark: None, is_certain: true }
+        Self { why, kept_by_versions: None, keep_annotation: None, is_certain: true }
     }
 }
 
@@ -131,15 +135,15 @@ impl Deployer {
     /// is protected already.
     fn unless_protected(
         self,
-        removal: Removal,
+        removal: ObjectRemoval,
         object: &Object,
         scope: RemovalScope,
-    ) -> Option<Removal> {
+    ) -> Option<ObjectRemoval> {
         let protections = self.protections(scope);
         if protections.iter().any(|protection| self.has_protection(object, protection)) {
             return None;
         }
-        Some(Removal { mark: protections.first().copied(), ..removal })
+        Some(ObjectRemoval { keep_annotation: protections.first().copied(), ..removal })
     }
 
     /// Whether an object has a protection, which is written as `key: value`. Only Flux also reads
@@ -158,15 +162,15 @@ impl Deployer {
     }
 }
 
-impl Owner {
+impl OwningRelease {
     /// Reads the settings of a declaration. Its `kind` is that of a Flux or Argo CD object,
     /// `release` for helmfile, or `chart` for kustomize.
-    pub(super) fn of(
+    pub(super) fn from_declaration(
         kind: &str,
         name: &str,
         declaration: &Object,
         installs: Option<&Installs>,
-        root: &Root,
+        root: &BaseFolder,
     ) -> Self {
         let spec = &declaration.json["spec"];
         let target = match installs {
@@ -198,7 +202,7 @@ impl Owner {
     }
 
     /// Whether both are the same declaration. One without a namespace may be in any namespace.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_declaration(&self, other: &Self) -> bool {
         self.key.kind == other.key.kind
             && self.key.name == other.key.name
             && may_be_equal(&self.key.namespace, &other.key.namespace)
@@ -209,15 +213,15 @@ impl Owner {
     /// * `successor` is the same release after the change; `None` if it is renamed or removed.
     /// * `is_dropped` means that the release no longer has the object.
     /// * `declaration_removal` is why the parent release deletes the declaration, if it does.
-    pub(crate) fn deletes(
+    pub(crate) fn removal_of_object(
         &self,
         object: &Object,
         successor: Option<&Self>,
         is_dropped: bool,
-        declaration_removal: Option<Removal>,
-    ) -> Option<Removal> {
+        declaration_removal: Option<ObjectRemoval>,
+    ) -> Option<ObjectRemoval> {
         let tool = self.tool?;
-        let mut removals: Vec<Removal> = Vec::new();
+        let mut removals: Vec<ObjectRemoval> = Vec::new();
 
         if let Some(removal) = self.cascading_deletion(successor, declaration_removal) {
             removals.extend(tool.unless_protected(removal, object, RemovalScope::Release));
@@ -232,15 +236,15 @@ impl Owner {
         }
 
         // Prefer a removal that does not depend on the version of the tool.
-        removals.into_iter().min_by_key(|removal| removal.unless.is_some())
+        removals.into_iter().min_by_key(|removal| removal.kept_by_versions.is_some())
     }
 
     /// Returns the removal that follows if the declaration itself is deleted.
     fn cascading_deletion(
         &self,
         successor: Option<&Self>,
-        declaration_removal: Option<Removal>,
-    ) -> Option<Removal> {
+        declaration_removal: Option<ObjectRemoval>,
+    ) -> Option<ObjectRemoval> {
         if !self.cascades {
             return None;
         }
@@ -248,14 +252,14 @@ impl Owner {
         let removal = match declaration_removal {
             Some(removal) => removal,
             None if successor.is_some() => return None,
-            None => Removal::because(format!("{self} is renamed or removed")),
+            None => ObjectRemoval::because(format!("{self} is renamed or removed")),
         };
         Some(self.note_sync_option(removal, "Delete=false"))
     }
 
     /// Returns the removal of an object that the release no longer has. `None` if the release
     /// prunes neither before nor after the change.
-    fn pruning(&self, successor: &Self, object: &Object) -> Option<Removal> {
+    fn pruning(&self, successor: &Self, object: &Object) -> Option<ObjectRemoval> {
         if !self.prunes && !successor.prunes {
             return None;
         }
@@ -263,36 +267,38 @@ impl Owner {
         let is_certain = self.is_automated || successor.is_automated;
         let caveat = if is_certain { "" } else { ", and a manual sync may prune it" };
         let why = format!("{self} no longer applies {}{caveat}", object.name());
-        let removal = Removal { is_certain, ..Removal::because(why) };
+        let removal = ObjectRemoval { is_certain, ..ObjectRemoval::because(why) };
         Some(self.note_sync_option(removal, "Prune=false"))
     }
 
     /// Notes that a newer Argo CD keeps the object, if the Application has this sync option.
-    fn note_sync_option(&self, mut removal: Removal, option: &str) -> Removal {
-        if removal.unless.is_none() && self.sync_options.iter().any(|own| own == option) {
-            removal.unless = Some(ARGO_WITH_SYNC_OPTIONS);
+    fn note_sync_option(&self, mut removal: ObjectRemoval, option: &str) -> ObjectRemoval {
+        if removal.kept_by_versions.is_none() && self.sync_options.iter().any(|own| own == option) {
+            removal.kept_by_versions = Some(ARGO_WITH_SYNC_OPTIONS);
         }
         removal
     }
 
     /// Returns the removal that follows if Flux uninstalls the release to install it again.
-    fn reinstallation(&self, successor: &Self) -> Option<Removal> {
+    fn reinstallation(&self, successor: &Self) -> Option<ObjectRemoval> {
         let mut settings = self.target.iter().zip(&successor.target);
         let (changed, _) = settings.find(|(old, new)| !may_be_equal(&old.value, &new.value))?;
 
         let is_chart_name = changed.name == CHART_NAME;
         let flux = if is_chart_name { "Flux 2.2 or later" } else { "Flux" };
-        let mut removal =
-            Removal::because(format!("{flux} uninstalls {self} when its {} changes", changed.name));
+        let mut removal = ObjectRemoval::because(format!(
+            "{flux} uninstalls {self} when its {} changes",
+            changed.name
+        ));
         if is_chart_name && successor.takes_new_chart_name {
-            removal.unless = Some(FLUX_WITH_IN_PLACE_UPDATE);
+            removal.kept_by_versions = Some(FLUX_WITH_IN_PLACE_UPDATE);
         }
         Some(removal)
     }
 }
 
 /// Shows the kind and the name, such as `HelmRelease redis`.
-impl fmt::Display for Owner {
+impl fmt::Display for OwningRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.key.kind, self.key.name)
     }
@@ -322,7 +328,11 @@ fn deletion_cascades(kind: &str, declaration: &Object) -> bool {
     }
 }
 
-fn target_settings(helm_release: &Object, release: &Release, root: &Root) -> Vec<TargetSetting> {
+fn target_settings(
+    helm_release: &Object,
+    release: &Release,
+    root: &BaseFolder,
+) -> Vec<TargetSetting> {
     let storage_namespace = match helm_release.json["spec"]["storageNamespace"].as_str() {
         Some(namespace) if namespace != helm_release.namespace() => namespace,
         _ => "its own",
@@ -337,11 +347,11 @@ fn target_settings(helm_release: &Object, release: &Release, root: &Root) -> Vec
     settings.into_iter().map(|(name, value)| TargetSetting { name, value }).collect()
 }
 
-fn chart_name(release: &Release, root: &Root) -> Option<String> {
+fn chart_name(release: &Release, root: &BaseFolder) -> Option<String> {
     match &release.source {
         // An OCI reference may end with `@` and a digest.
-        Source::Remote(remote) => remote.name.split('@').next().map(str::to_owned),
-        Source::Local(folder) => {
+        ChartSource::Remote(remote) => remote.name.split('@').next().map(str::to_owned),
+        ChartSource::Local(folder) => {
             let text = files::read_text(&folder.join("Chart.yaml"), root).ok()?;
             let metadata = yaml::embedded(&text)?;
             metadata["name"].as_str().map(str::to_owned)
@@ -373,7 +383,7 @@ fn target_cluster(declaration: &Object) -> String {
         .to_owned()
 }
 
-impl Owned {
+impl OwnedObjects {
     /// Whether the release applies this object. A release without a namespace may install in any.
     pub(crate) fn has(&self, key: &ObjectKey) -> bool {
         self.keys.contains(key) || self.keys.contains(&without_namespace(key))
@@ -390,24 +400,24 @@ impl Object {
     ///
     /// Helm applies the objects of a chart. For other objects the tool is unknown, so a protection
     /// against either Flux or Argo CD counts.
-    pub(crate) fn removal_without_owner(&self) -> Option<Removal> {
+    pub(crate) fn removal_without_owner(&self) -> Option<ObjectRemoval> {
         if self.is_of_chart() {
             return self.pruning_by(Deployer::Helm, "Helm");
         }
 
         self.pruning_by(Deployer::Flux, "a pruning apply")?;
         let removal = self.pruning_by(Deployer::ArgoCd, "a pruning apply")?;
-        Some(Removal { mark: None, is_certain: false, ..removal })
+        Some(ObjectRemoval { keep_annotation: None, is_certain: false, ..removal })
     }
 
-    fn pruning_by(&self, tool: Deployer, tool_name: &str) -> Option<Removal> {
-        let removal = Removal::because(format!("{tool_name} deletes what leaves its files"));
+    fn pruning_by(&self, tool: Deployer, tool_name: &str) -> Option<ObjectRemoval> {
+        let removal = ObjectRemoval::because(format!("{tool_name} deletes what leaves its files"));
         tool.unless_protected(removal, self, RemovalScope::Object)
     }
 
     /// Returns why `old` is deleted and this version of the object is created in its place. `None`
     /// if the object is updated in place.
-    pub(crate) fn recreation(&self, old: &Self) -> Option<Removal> {
+    pub(crate) fn recreation(&self, old: &Self) -> Option<ObjectRemoval> {
         let why = if annotation_json(self, "helm.sh/hook").contains("upgrade") {
             "Helm creates a hook again at each upgrade"
         } else if is_force_replaced(self) && !is_force_replaced(old) {
@@ -415,7 +425,7 @@ impl Object {
         } else {
             return None;
         };
-        Some(Removal::because(why.into()))
+        Some(ObjectRemoval::because(why.into()))
     }
 
     /// Whether the object comes from the templates of a Helm chart.
@@ -433,10 +443,14 @@ fn is_force_replaced(object: &Object) -> bool {
     options.contains("Force=true") && options.contains("Replace=true")
 }
 
-impl Declared {
+impl ReleaseDeclaration {
     /// Returns those of the objects that this release applies itself, and not one of the `nested`
     /// releases in its folder. `None` for a chart that kustomize only renders.
-    pub(in crate::manifest) fn owned(&self, objects: &[Object], nested: &[Owned]) -> Option<Owned> {
+    pub(in crate::manifest) fn owned_objects(
+        &self,
+        objects: &[Object],
+        nested: &[OwnedObjects],
+    ) -> Option<OwnedObjects> {
         let applies_objects = self.owner.tool.is_some();
         if !applies_objects {
             return None;
@@ -450,7 +464,7 @@ impl Declared {
                 keys.insert(key);
             }
         }
-        Some(Owned { owner: self.owner.clone(), keys })
+        Some(OwnedObjects { owner: self.owner.clone(), keys })
     }
 }
 
@@ -458,7 +472,7 @@ impl Declared {
 mod tests {
     use super::{super::Remote, *};
     use crate::{
-        base::root::Root,
+        base::root::BaseFolder,
         manifest::{Place, embedded},
     };
     use rstest::rstest;
@@ -468,19 +482,21 @@ mod tests {
     }
 
     /// A declaration with these fields, of the chart that the field `chart` names.
-    fn owner(kind: &str, fields: &str) -> Owner {
+    fn owner(kind: &str, fields: &str) -> OwningRelease {
         let declaration = object(&format!(
             "{{metadata: {{namespace: a, finalizers: [resources-finalizer.argocd.argoproj.io]}}, \
              spec: {{{fields}}}}}"
         ));
-        let chart =
-            Source::Remote(Remote::at(declaration.str_at("/spec/chart").unwrap_or("kv"), ""));
-        Owner::of(
+        let chart = ChartSource::Remote(Remote::from_reference(
+            declaration.str_at("/spec/chart").unwrap_or("kv"),
+            "",
+        ));
+        OwningRelease::from_declaration(
             kind,
             "kv",
             &declaration,
-            Some(&Installs::Chart(Release::of(chart))),
-            Root::CURRENT,
+            Some(&Installs::Chart(Release::new(chart))),
+            BaseFolder::CURRENT,
         )
     }
 
@@ -582,14 +598,14 @@ mod tests {
         #[case] expected: &str,
     ) {
         let claim = object(&format!("metadata: {{name: data, annotations: {{{mark}}}}}"));
-        let removal = owner(kind, before).deletes(
+        let removal = owner(kind, before).removal_of_object(
             &claim,
             after.map(|fields| owner(kind, fields)).as_ref(),
             is_dropped,
             None,
         );
         let text = removal
-            .map(|one| one.unless.map_or(one.why, |version| format!("unless {version}")))
+            .map(|one| one.kept_by_versions.map_or(one.why, |version| format!("unless {version}")))
             .unwrap_or_default();
         assert!(text.contains(expected) && text.is_empty() == expected.is_empty(), "{text}");
     }

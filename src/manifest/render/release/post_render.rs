@@ -8,8 +8,8 @@ use crate::{
         ManifestError, ManifestSet, Object,
         object::pointer,
         render::{
-            kustomization::Kustomization, kustomize, kustomize::Build, overlay::Overlay,
-            quoted::Quoted,
+            kustomization::Kustomization, kustomize, kustomize::KustomizeBuild,
+            overlay::KustomizeOverlay, quoted::ErrorRedactor,
         },
     },
 };
@@ -24,7 +24,7 @@ use std::{
 /// The objects must not have their default namespace yet. Helm hooks are not patched, and keep
 /// their order.
 pub(super) async fn apply(
-    overlays: &[Overlay],
+    overlays: &[KustomizeOverlay],
     set: &mut ManifestSet,
     trust: &Trust,
 ) -> Result<(), String> {
@@ -43,7 +43,7 @@ fn is_hook(object: &Object) -> bool {
 
 /// Builds a kustomization that has only these objects and this overlay.
 async fn run_kustomize(
-    overlay: &Overlay,
+    overlay: &KustomizeOverlay,
     objects: Vec<Object>,
     trust: &Trust,
 ) -> Result<Vec<Object>, String> {
@@ -53,11 +53,12 @@ async fn run_kustomize(
         root: trust.root().clone(),
         object: Object::made(json!({}), overlay.0.place.clone()),
     };
-    overlay.edit(&mut kustomization);
+    overlay.apply_to(&mut kustomization);
     // A post-renderer of Flux has no `components`, and kustomize would fetch them.
     pointer::remove(&mut kustomization.object.json, "/components");
 
-    let build = Build { edited: Some(kustomization), ..Build::of(folder, trust) };
+    let build =
+        KustomizeBuild { edited: Some(kustomization), ..KustomizeBuild::new(folder, trust) };
     let rendered = ManifestSet { objects, remarks: Vec::new() };
     let charts = BTreeMap::from([(trust.root().real(folder), rendered)]);
     let built = match kustomize::render(&build, &charts).await {
@@ -81,5 +82,5 @@ async fn run_kustomize(
 fn redact_secrets(message: &str, charts: &BTreeMap<PathBuf, ManifestSet>) -> String {
     let objects = charts.values().flat_map(|set| &set.objects);
     let secrets = objects.filter(|object| object.kind() == "Secret");
-    Quoted::by_documents(secrets.map(|secret| &secret.json)).redacted(message)
+    ErrorRedactor::for_documents(secrets.map(|secret| &secret.json)).redacted(message)
 }

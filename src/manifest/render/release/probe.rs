@@ -4,16 +4,16 @@
 //! chart generates at random are therefore reset to those of the installation.
 
 use super::{
-    in_force::InForce,
-    values::{Change, Searches, overlay},
+    in_force::EffectiveValues,
+    values::{ValueChange, ValueSearches, overlay},
 };
 use crate::manifest::{Difference, ManifestSet};
 use tokio::sync::MutexGuard;
 
-impl<'r> InForce<'r> {
+impl<'r> EffectiveValues<'r> {
     /// Locks the results of earlier searches for values of this release. Scenarios that need the
     /// same result wait here for the scenario that is searching.
-    pub(crate) async fn searches(&self) -> MutexGuard<'r, Searches> {
+    pub(crate) async fn searches(&self) -> MutexGuard<'r, ValueSearches> {
         self.installed.searches.lock().await
     }
 
@@ -23,43 +23,43 @@ impl<'r> InForce<'r> {
     /// budget is used up.
     pub(crate) async fn render(
         &self,
-        changes: &[Change],
-        searches: &mut Searches,
+        changes: &[ValueChange],
+        searches: &mut ValueSearches,
     ) -> Option<ManifestSet> {
         let cache_key = overlay(changes).to_string();
         if !searches.rendered.contains_key(&cache_key) {
-            let rendered = self.render_again(changes, searches).await;
+            let rendered = self.render_uncached(changes, searches).await;
             searches.rendered.insert(cache_key.clone(), rendered);
         }
         searches.rendered[&cache_key].clone()
     }
 
     /// Like [`Self::render`], but without the cache.
-    pub(crate) async fn render_again(
+    pub(crate) async fn render_uncached(
         &self,
-        changes: &[Change],
-        searches: &mut Searches,
+        changes: &[ValueChange],
+        searches: &mut ValueSearches,
     ) -> Option<ManifestSet> {
         let mut changed = self.render_within_budget(changes, searches).await?;
         if searches.unchanged.is_none() {
             searches.unchanged = self.render_within_budget(&[], searches).await;
         }
 
-        reset_random_fields(&mut changed, &self.set, searches.unchanged.as_ref()?);
+        reset_random_fields(&mut changed, &self.objects, searches.unchanged.as_ref()?);
         Some(changed)
     }
 
     async fn render_within_budget(
         &self,
-        changes: &[Change],
-        searches: &mut Searches,
+        changes: &[ValueChange],
+        searches: &mut ValueSearches,
     ) -> Option<ManifestSet> {
         if !searches.budget.allows_step() {
             return None;
         }
 
-        let mut set = self.installed.prepared.with(changes).await.ok()?;
-        set.settle();
+        let mut set = self.installed.prepared.render_with_changes(changes).await.ok()?;
+        set.finalize();
         Some(set)
     }
 }

@@ -8,16 +8,16 @@ use super::{
     chart::Chart,
     fetch::helm,
     post_render, random,
-    revision::Revision,
-    stand_ins::{Search, StandIns},
-    values::{self, Change, Set, Values},
+    revision::ReleaseRevision,
+    stand_ins::{StandInSearch, ValueStandIns},
+    values::{self, SetValue, ValueChange, ValuesSource},
 };
 use crate::{
-    base::{products::mentions_redis, root::Root, trust::Trust},
+    base::{products::mentions_redis, root::BaseFolder, trust::Trust},
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place,
         object::{files, json::text, kinds, pointer},
-        render::{helm::Sources, ignore, overlay::Overlay, quoted::Quoted},
+        render::{helm::TemplateSources, ignore, overlay::KustomizeOverlay, quoted::ErrorRedactor},
     },
 };
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on
 
 /// A release whose chart and values have been read, so that it can be rendered.
 #[derive(Debug)]
-pub(super) struct Prepared {
+pub(super) struct PreparedRelease {
     pub(super) chart: Chart,
     name: String,
     namespace: Option<String>,
@@ -50,18 +50,18 @@ pub(super) struct Prepared {
     texts: Vec<String>,
     /// The locations at which values files have a second document.
     pub(super) second_documents: Vec<Place>,
-    pub(super) set: Vec<Set>,
+    pub(super) set: Vec<SetValue>,
     /// Stand-ins for the values that the chart requires and nothing sets.
-    pub(super) stand_ins: StandIns,
+    pub(super) stand_ins: ValueStandIns,
     /// The files of secret values that are missing because git ignores them.
-    pub(super) left_out: Vec<PathBuf>,
+    pub(super) ignored_files: Vec<PathBuf>,
     is_templated: bool,
     keeps_secrets: bool,
-    post_renderers: Vec<Overlay>,
+    post_renderers: Vec<KustomizeOverlay>,
     pub(super) trust: Trust,
 }
 
-/// The user's values while they are read. The fields end up in [`Prepared`].
+/// The user's values while they are read. The fields end up in [`PreparedRelease`].
 #[derive(Default)]
 struct UserValues {
     documents: Vec<Object>,
@@ -77,15 +77,15 @@ impl UserValues {
         let mut user_values = Self::default();
         for source in &release.values {
             match source {
-                Values::File(file) if is_ignored_secrets_file(file, root) => {
-                    user_values.left_out.push(files::normal(file));
+                ValuesSource::File(file) if is_ignored_secrets_file(file, root) => {
+                    user_values.left_out.push(files::normalize_path(file));
                 }
-                Values::File(file) => user_values.add_file(file, root)?,
-                Values::OfChart(name) => {
+                ValuesSource::File(file) => user_values.add_file(file, root)?,
+                ValuesSource::InChart(name) => {
                     let (place, text) = chart.required_file(name)?;
                     user_values.add_text(text, place)?;
                 }
-                Values::Inline(document) => user_values.add_inline(document),
+                ValuesSource::Inline(document) => user_values.add_inline(document),
             }
         }
 
@@ -95,14 +95,14 @@ impl UserValues {
         Ok(user_values)
     }
 
-    fn add_file(&mut self, file: &Path, root: &Root) -> Result<(), String> {
+    fn add_file(&mut self, file: &Path, root: &BaseFolder) -> Result<(), String> {
         let text = files::read_text(file, root).map_err(|error| error.to_string())?;
-        self.add_text(text, Place::of_file(files::normal(file)))
+        self.add_text(text, Place::of_file(files::normalize_path(file)))
     }
 
     fn add_text(&mut self, text: String, place: Place) -> Result<(), String> {
         let documents = values::documents(&text, &place)?;
-        self.texts.push(values::merged(&documents).unwrap_or(text));
+        self.texts.push(values::merge_into_one_text(&documents).unwrap_or(text));
         if let Some(second) = documents.get(1) {
             self.second_documents.push(second.place.clone());
         }
@@ -125,14 +125,14 @@ impl UserValues {
 }
 
 /// Whether a values file is named like one with secrets, and is missing because git ignores it.
-fn is_ignored_secrets_file(file: &Path, root: &Root) -> bool {
+fn is_ignored_secrets_file(file: &Path, root: &BaseFolder) -> bool {
     ignore::names_secrets(&file.to_string_lossy())
         && ignore::is_left_out(Path::new("."), file, root)
 }
 
-impl Prepared {
+impl PreparedRelease {
     /// Loads the chart of a release with its dependencies, and reads and checks its values.
-    pub(super) async fn of(release: &Release, options: &LoadOptions) -> Result<Self, String> {
+    pub(super) async fn load(release: &Release, options: &LoadOptions) -> Result<Self, String> {
         let mut chart = Chart::load(&release.source, options).await?;
         let UserValues { documents, texts, mut second_documents, left_out } =
             UserValues::read(release, &chart, options)?;
@@ -140,11 +140,11 @@ impl Prepared {
             chart.drop_defaults();
         }
 
-        let set = release.all_set(&options.charts);
+        let set = release.all_set_values(&options.charts);
         chart.pull_dependencies(&merge_user_values(&documents, &set), options).await?;
         second_documents.extend(chart.second_documents());
         for document in &documents {
-            values::check(document, |at| chart.has_switch(at))?;
+            values::check(document, |at| chart.has_boolean_default(at))?;
         }
 
         let name = match &release.name {
@@ -163,8 +163,8 @@ impl Prepared {
             texts,
             second_documents,
             set,
-            stand_ins: StandIns::default(),
-            left_out,
+            stand_ins: ValueStandIns::default(),
+            ignored_files: left_out,
             is_templated: release.is_templated,
             keeps_secrets: release.keeps_secrets,
             post_renderers: release.post_renderers.clone(),
@@ -182,7 +182,7 @@ impl Prepared {
         let defaults = self.chart.defaults().into_iter().map(|(_, document)| document);
         defaults
             .chain(self.values.iter().cloned())
-            .chain(self.set.iter().map(Set::document))
+            .chain(self.set.iter().map(SetValue::to_document))
             .map(|document| document.json)
             .collect()
     }
@@ -201,17 +201,17 @@ impl Prepared {
     /// located in its template.
     pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
         // An empty password is likely set by the file of secrets that is left out.
-        if !self.left_out.is_empty() {
+        if !self.ignored_files.is_empty() {
             let merged_values = self.merged_values();
             self.stand_ins.put_passwords(&merged_values);
         }
 
-        let output = match self.run_helm_unredacted(Revision::Install, &[]).await {
+        let output = match self.run_helm_unredacted(ReleaseRevision::Install, &[]).await {
             Ok(output) => output,
             Err(error) => Box::pin(self.find_stand_ins(error)).await?,
         };
 
-        let mut set = self.objects_from(&output, Revision::Install).await?;
+        let mut set = self.objects_from(&output, ReleaseRevision::Install).await?;
         for place in &self.second_documents {
             set.remark(place.clone(), SECOND_DOCUMENT);
         }
@@ -221,11 +221,11 @@ impl Prepared {
     /// Gives a stand-in to one value after the other until Helm renders the chart, and returns
     /// Helm's output. `first_error` is Helm's error before the search.
     async fn find_stand_ins(&mut self, first_error: String) -> Result<String, String> {
-        let mut search = Search::new(&self.chart, self.merged_values(), &self.trust);
+        let mut search = StandInSearch::new(&self.chart, self.merged_values(), &self.trust);
         let mut last_error = first_error.clone();
-        while let Some(stand_in) = search.next(&last_error) {
+        while let Some(stand_in) = search.next_stand_in(&last_error) {
             self.stand_ins.put(stand_in);
-            match self.run_helm_unredacted(Revision::Install, &[]).await {
+            match self.run_helm_unredacted(ReleaseRevision::Install, &[]).await {
                 Ok(output) => {
                     self.check_stand_ins(&output)?;
                     return Ok(output);
@@ -245,8 +245,10 @@ impl Prepared {
 
     /// Fails if a stand-in may decide what a Redis in Helm's output does.
     fn check_stand_ins(&self, output: &str) -> Result<(), String> {
-        let set = self.parse_and_locate(output, Revision::Install)?;
-        let Some(key) = self.stand_ins.deciding(set, &self.chart) else { return Ok(()) };
+        let set = self.parse_and_locate(output, ReleaseRevision::Install)?;
+        let Some(key) = self.stand_ins.key_that_affects_redis(set, &self.chart) else {
+            return Ok(());
+        };
 
         let problem = format!(
             "the chart {} needs the value {key}, which may decide what Redis does",
@@ -262,22 +264,25 @@ impl Prepared {
             return Ok(None);
         }
         if self.is_templated {
-            return self.render(Revision::Sync).await.map(Some);
+            return self.render(ReleaseRevision::Sync).await.map(Some);
         }
 
-        match self.render(Revision::Upgrade { live, is_upgrade: true }).await {
+        match self.render(ReleaseRevision::Upgrade { live, is_upgrade: true }).await {
             // Many charts refuse an upgrade unless they find a Secret, which may be in no file.
             Err(_) if self.mentions(&["lookup"]) => {
-                self.render(Revision::Upgrade { live, is_upgrade: false }).await.map(Some)
+                self.render(ReleaseRevision::Upgrade { live, is_upgrade: false }).await.map(Some)
             }
             rendered => rendered.map(Some),
         }
     }
 
     /// Renders an installation with these values changed.
-    pub(super) async fn with(&self, changes: &[Change]) -> Result<ManifestSet, String> {
-        let output = self.run_helm(Revision::Trial, changes).await?;
-        let set = self.parse(&output, Revision::Trial)?;
+    pub(super) async fn render_with_changes(
+        &self,
+        changes: &[ValueChange],
+    ) -> Result<ManifestSet, String> {
+        let output = self.run_helm(ReleaseRevision::Trial, changes).await?;
+        let set = self.parse(&output, ReleaseRevision::Trial)?;
         self.post_process(set).await
     }
 
@@ -290,7 +295,7 @@ impl Prepared {
         templates.any(|text| words.iter().any(|word| text.contains(word)))
     }
 
-    async fn render(&self, revision: Revision<'_>) -> Result<ManifestSet, String> {
+    async fn render(&self, revision: ReleaseRevision<'_>) -> Result<ManifestSet, String> {
         let output = self.run_helm(revision, &[]).await?;
         self.objects_from(&output, revision).await
     }
@@ -300,13 +305,14 @@ impl Prepared {
     async fn objects_from(
         &self,
         output: &str,
-        revision: Revision<'_>,
+        revision: ReleaseRevision<'_>,
     ) -> Result<ManifestSet, String> {
         let mut set = self.parse_and_locate(output, revision)?;
         if self.mentions(&RANDOM_WORDS) {
             let second_output = self.run_helm(revision, &[]).await?;
             let again = self.parse(&second_output, revision)?;
-            let gets_new_secrets = !matches!(revision, Revision::Install) && !self.keeps_secrets;
+            let gets_new_secrets =
+                !matches!(revision, ReleaseRevision::Install) && !self.keeps_secrets;
             random::stabilise(&mut set.objects, &again.objects, u8::from(gets_new_secrets));
         }
         self.post_process(set).await
@@ -317,13 +323,17 @@ impl Prepared {
         self.stand_ins.make_unknown(&mut set.objects);
         Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
         if let Some(namespace) = &self.namespace {
-            default_namespace(&mut set.objects, namespace);
+            set_default_namespace(&mut set.objects, namespace);
         }
         Ok(set)
     }
 
     /// Runs `helm template` and returns its output. The error can be shown to the user.
-    async fn run_helm(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
+    async fn run_helm(
+        &self,
+        revision: ReleaseRevision<'_>,
+        changes: &[ValueChange],
+    ) -> Result<String, String> {
         let result = self.run_helm_unredacted(revision, changes).await;
         result.map_err(|error| self.explain_helm_error(&error))
     }
@@ -331,8 +341,8 @@ impl Prepared {
     /// Runs `helm template` and returns its output. The error may contain secrets.
     async fn run_helm_unredacted(
         &self,
-        revision: Revision<'_>,
-        changes: &[Change],
+        revision: ReleaseRevision<'_>,
+        changes: &[ValueChange],
     ) -> Result<String, String> {
         let unwritable =
             |error: io::Error| format!("the temporary folder cannot be written: {error}");
@@ -345,8 +355,8 @@ impl Prepared {
     /// Returns the arguments of `helm template`, and writes the files that they name to `scratch`.
     fn helm_arguments(
         &self,
-        revision: Revision<'_>,
-        changes: &[Change],
+        revision: ReleaseRevision<'_>,
+        changes: &[ValueChange],
         scratch: &Path,
     ) -> io::Result<Vec<OsString>> {
         let chart_path = self.chart.lay_out(scratch, revision)?;
@@ -367,7 +377,7 @@ impl Prepared {
 
         for set in &self.set {
             // A `--set` would win over the file with the changes.
-            let is_changed = changes.iter().any(|(at, _)| set.document().at(at).is_some());
+            let is_changed = changes.iter().any(|(at, _)| set.to_document().at(at).is_some());
             if !is_changed {
                 let suffix = if set.is_string { "-string" } else { "" };
                 arguments.push(format!("--set{suffix}={}", set.text).into());
@@ -376,7 +386,7 @@ impl Prepared {
 
         let namespace = self.namespace.as_deref().unwrap_or("default");
         arguments.push(format!("--namespace={namespace}").into());
-        if matches!(revision, Revision::Upgrade { is_upgrade: true, .. }) {
+        if matches!(revision, ReleaseRevision::Upgrade { is_upgrade: true, .. }) {
             arguments.push("--is-upgrade".into());
         }
         Ok(arguments)
@@ -384,9 +394,9 @@ impl Prepared {
 
     /// Turns an error of Helm into a message for the user, without the secrets among the values.
     fn explain_helm_error(&self, error: &str) -> String {
-        let quoted = Quoted::by_documents(self.all_values().iter());
+        let quoted = ErrorRedactor::for_documents(self.all_values().iter());
         for set in &self.set {
-            set.teach_secrets(&quoted.redactor);
+            set.register_secrets(&quoted.redactor);
         }
         let error = quoted.redacted(error);
 
@@ -405,31 +415,31 @@ impl Prepared {
     fn parse_and_locate(
         &self,
         output: &str,
-        revision: Revision<'_>,
+        revision: ReleaseRevision<'_>,
     ) -> Result<ManifestSet, String> {
         let mut set = self.parse(output, revision)?;
-        let sources = Sources::of(output, |name| {
+        let sources = TemplateSources::new(output, |name| {
             self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml")))
         });
 
         for object in &mut set.objects {
-            sources.place(object);
+            sources.relocate(object);
         }
         for (place, _) in &mut set.remarks {
-            *place = sources.line(place.line);
+            *place = sources.locate_line(place.line);
         }
         Ok(set)
     }
 
     /// Parses Helm's output into the objects that this revision applies, in their order.
-    fn parse(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
+    fn parse(&self, output: &str, revision: ReleaseRevision<'_>) -> Result<ManifestSet, String> {
         let mut set = ManifestSet::default();
         set.read_in(output, Path::new("")).map_err(|error| self.explain_parse_error(&error))?;
 
         let hook_actions: &[&str] = match revision {
             _ if self.is_templated => &["install", "upgrade"],
-            Revision::Install | Revision::Trial => &["install"],
-            Revision::Sync | Revision::Upgrade { .. } => &["upgrade"],
+            ReleaseRevision::Install | ReleaseRevision::Trial => &["install"],
+            ReleaseRevision::Sync | ReleaseRevision::Upgrade { .. } => &["upgrade"],
         };
         set.objects.retain(|object| apply_order(object, hook_actions).is_some());
         set.objects.sort_by_key(|object| apply_order(object, hook_actions));
@@ -451,15 +461,15 @@ impl Prepared {
 }
 
 /// Merges the user's documents and `--set` values into one document.
-fn merge_user_values(documents: &[Object], set_values: &[Set]) -> Value {
-    let set_documents: Vec<Object> = set_values.iter().map(Set::document).collect();
+fn merge_user_values(documents: &[Object], set_values: &[SetValue]) -> Value {
+    let set_documents: Vec<Object> = set_values.iter().map(SetValue::to_document).collect();
     let mut merged = json!({});
-    values::lay_over(&mut merged, documents.iter().chain(&set_documents));
+    values::merge_documents(&mut merged, documents.iter().chain(&set_documents));
     merged
 }
 
 /// Puts the namespaced objects that have no namespace into this one.
-pub(super) fn default_namespace(objects: &mut [Object], namespace: &str) {
+pub(super) fn set_default_namespace(objects: &mut [Object], namespace: &str) {
     for object in objects {
         if object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()) {
             pointer::set(&mut object.json, "/metadata/namespace", namespace.into());

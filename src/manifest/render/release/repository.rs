@@ -5,7 +5,7 @@
 
 use crate::{
     base::{
-        root::{Root, Under as _},
+        root::{BaseFolder, Under as _},
         trust::Trust,
     },
     manifest::{
@@ -15,7 +15,7 @@ use crate::{
             json::{list, text},
             pointer, yaml,
         },
-        redis::concern::is_of_tools,
+        redis::concern::is_tool_file,
     },
 };
 use serde_json::json;
@@ -48,19 +48,23 @@ struct RepositoryKey {
 
 /// Returns the folders above a file, from its own up to the top of its repository. Outside a
 /// repository they go up to the root of the file system.
-pub(super) fn folders_above(file: &Path, root: &Root) -> Vec<PathBuf> {
+pub(super) fn folders_above(file: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     let depth = file.under(root).canonicalize().map_or(0, |real| real.components().count());
-    let own_folder = file.parent().map(files::normal);
+    let own_folder = file.parent().map(files::normalize_path);
     std::iter::successors(own_folder, |folder| parent_in_repository(folder, root))
         .take(depth.saturating_sub(1))
         .collect()
 }
 
-fn parent_in_repository(folder: &Path, root: &Root) -> Option<PathBuf> {
-    if is_repository_top(folder, root) { None } else { Some(files::normal(&folder.join(".."))) }
+fn parent_in_repository(folder: &Path, root: &BaseFolder) -> Option<PathBuf> {
+    if is_repository_top(folder, root) {
+        None
+    } else {
+        Some(files::normalize_path(&folder.join("..")))
+    }
 }
 
-fn is_repository_top(folder: &Path, root: &Root) -> bool {
+fn is_repository_top(folder: &Path, root: &BaseFolder) -> bool {
     folder.join(".git").under(root).exists()
 }
 
@@ -68,14 +72,14 @@ fn is_repository_top(folder: &Path, root: &Root) -> bool {
 ///
 /// It is tried from the top of the repository first, and then from each folder on the way to the
 /// file. Outside a repository, the folder of the file comes first.
-pub(super) fn path(from: &Path, name: &str, root: &Root) -> Option<PathBuf> {
+pub(super) fn resolve_path(from: &Path, name: &str, root: &BaseFolder) -> Option<PathBuf> {
     let mut folders = folders_above(from, root);
     if folders.last().is_some_and(|top| is_repository_top(top, root)) {
         folders.reverse();
     }
     folders
         .iter()
-        .map(|folder| files::normal(&folder.join(name.trim_start_matches('/'))))
+        .map(|folder| files::normalize_path(&folder.join(name.trim_start_matches('/'))))
         .find(|path| Path::new(".").join(path).under(root).exists())
 }
 
@@ -108,7 +112,7 @@ fn read_objects(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
             continue;
         }
 
-        for document in yaml::documents(&text, &Arc::new(files::normal(file))) {
+        for document in yaml::documents(&text, &Arc::new(files::normalize_path(file))) {
             objects.extend(generated_objects(&document, trust));
             if REFERABLE_KINDS.contains(&document.kind()) || document.at(SUBSTITUTE_FROM).is_some()
             {
@@ -187,7 +191,7 @@ fn strings_at<'o>(object: &'o Object, list_at: &str) -> Vec<&'o str> {
 /// Returns the text and the location of a file that a kustomization names. `None` if the file is
 /// outside the trusted folders or cannot be read.
 fn read_beside(kustomization: &Object, name: &str, trust: &Trust) -> Option<(String, Place)> {
-    let file = files::normal(&kustomization.place.file.with_file_name(name));
+    let file = files::normalize_path(&kustomization.place.file.with_file_name(name));
     if !trust.is_inside(&file) {
         return None;
     }
@@ -203,8 +207,8 @@ fn unquote(value: &str) -> &str {
 }
 
 /// Returns the manifest files below a folder, or the path itself if it cannot be walked.
-fn files_at(path: &Path, root: &Root) -> Vec<PathBuf> {
-    let tree = files::walk_into(&Path::new(".").join(path), root, |entry, is_folder| {
+fn files_at(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
+    let tree = files::walk_filtered(&Path::new(".").join(path), root, |entry, is_folder| {
         !is_folder || !is_tool_folder(entry)
     });
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
@@ -212,7 +216,7 @@ fn files_at(path: &Path, root: &Root) -> Vec<PathBuf> {
 
 fn is_tool_folder(folder: &Path) -> bool {
     let Some(name) = folder.file_name() else { return false };
-    is_of_tools(&name.to_string_lossy()) || name == "node_modules"
+    is_tool_file(&name.to_string_lossy()) || name == "node_modules"
 }
 
 /// Finds the object that `from` refers to. It is searched in the files of `--with`, then in each of
@@ -220,7 +224,7 @@ fn is_tool_folder(folder: &Path) -> bool {
 ///
 /// # Errors
 /// Several matching objects differ and are equally near to `from`.
-pub(super) fn object(
+pub(super) fn find_object(
     sets: &[&[Object]],
     from: &Object,
     kind: &str,
@@ -232,13 +236,13 @@ pub(super) fn object(
 
     let with_files: Vec<PathBuf> =
         options.charts.with.iter().flat_map(|path| files_at(path, options.root())).collect();
-    if let Some(object) = reference.nearest_in(&read_objects(&with_files, &options.trust))? {
-        return Ok(Some(object));
+    if let Some(find_object) = reference.nearest_in(&read_objects(&with_files, &options.trust))? {
+        return Ok(Some(find_object));
     }
 
     for objects in sets {
-        if let Some(object) = reference.nearest_in(objects)? {
-            return Ok(Some(object));
+        if let Some(find_object) = reference.nearest_in(objects)? {
+            return Ok(Some(find_object));
         }
     }
 

@@ -4,7 +4,7 @@
 //! `helm template` has no cluster and no earlier revision. So the calls of `now`, `randInt` and
 //! `lookup` are rewritten before Helm reads the templates.
 
-use super::calls::Calls;
+use super::calls::CallReplacements;
 use crate::manifest::{
     Object,
     object::{json, pointer},
@@ -25,7 +25,7 @@ const ADDED_TEMPLATE_DEPTH: usize = 24;
 
 /// The occasion for which a chart is rendered.
 #[derive(Clone, Copy)]
-pub(super) enum Revision<'o> {
+pub(super) enum ReleaseRevision<'o> {
     Install,
     /// An installation that tests advice, which must hold for any random number.
     Trial,
@@ -40,7 +40,7 @@ pub(super) enum Revision<'o> {
     },
 }
 
-impl Revision<'_> {
+impl ReleaseRevision<'_> {
     /// Rewrites the calls in a template or in a values file for this revision. `None` if the text
     /// stays the same.
     pub(super) fn rewrite(self, text: &str) -> Option<String> {
@@ -55,7 +55,7 @@ impl Revision<'_> {
         if rewritten == text { None } else { Some(rewritten) }
     }
 
-    fn replacements(self) -> Calls<'static> {
+    fn replacements(self) -> CallReplacements<'static> {
         let now = match self {
             Self::Install | Self::Trial => INSTALLED_AT,
             Self::Sync | Self::Upgrade { .. } => UPGRADED_AT,
@@ -71,12 +71,12 @@ impl Revision<'_> {
             Self::Upgrade { .. } => Some(" | include `redis-conformance.lookup` | fromJson "),
             Self::Install | Self::Trial | Self::Sync => None,
         };
-        Calls { now, rand_int, lookup }
+        CallReplacements { now, rand_int, lookup }
     }
 
     /// Returns the path and the text of a template to add to the chart. The template sets the
     /// revision number and answers `lookup`. `None` unless this is an upgrade.
-    pub(super) fn template(self) -> Option<(PathBuf, String)> {
+    pub(super) fn added_template(self) -> Option<(PathBuf, String)> {
         let Self::Upgrade { live, .. } = self else { return None };
 
         let mut dict_entries = String::new();

@@ -3,15 +3,15 @@
 
 use super::repository::folders_above;
 use crate::{
-    base::root::{Root, Under as _},
-    manifest::render::ignore::Ignore,
+    base::root::{BaseFolder, Under as _},
+    manifest::render::ignore::IgnoreMatcher,
 };
 use std::path::{Path, PathBuf};
 
 pub(in crate::manifest) const SOURCE_IGNORE: &str = ".sourceignore";
 
 /// Returns the `.sourceignore` files in the folders above a path, the outermost first.
-pub(super) fn files_above(path: &Path, root: &Root) -> Vec<PathBuf> {
+pub(super) fn files_above(path: &Path, root: &BaseFolder) -> Vec<PathBuf> {
     folders_above(path, root)
         .iter()
         .rev()
@@ -21,11 +21,11 @@ pub(super) fn files_above(path: &Path, root: &Root) -> Vec<PathBuf> {
 }
 
 #[derive(Default)]
-pub(super) struct SourceIgnore(Ignore);
+pub(super) struct SourceIgnore(IgnoreMatcher);
 
 impl SourceIgnore {
     /// Whether a `.sourceignore` in one of the folders above a path excludes it.
-    pub(super) fn ignores(&mut self, path: &Path, root: &Root) -> bool {
+    pub(super) fn ignores(&mut self, path: &Path, root: &BaseFolder) -> bool {
         let ignore_files = files_above(path, root);
         if ignore_files.is_empty() {
             return false;

@@ -3,9 +3,9 @@
 //! A chart may render other objects in an upgrade than in an installation: it can generate new
 //! passwords, look at the revision or the time, and look up the objects in the cluster.
 
-use super::install::{Installed, Releases};
+use super::install::{InstalledRelease, Releases};
 use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey,
+    ManifestSet, Object, ObjectIndex, ObjectKey,
     object::{json, pointer},
 };
 use std::collections::HashSet;
@@ -24,7 +24,7 @@ impl Releases {
         let changed_keys = keys_of_changed(old, set);
 
         let mut upgraded = None;
-        for Installed { prepared, objects, place, .. } in &self.installed {
+        for InstalledRelease { prepared, objects, place, .. } in &self.installed {
             let installed = settled(objects.clone());
             let own_keys = keys(&installed);
 
@@ -58,7 +58,7 @@ fn keys(set: &ManifestSet) -> HashSet<ObjectKey> {
 
 /// Returns the keys of the objects that are in both sets and differ.
 fn keys_of_changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
-    let old = Index::of(old);
+    let old = ObjectIndex::new(old);
     new.objects
         .iter()
         .filter(|new| old.get(&new.key()).is_some_and(|old| old.json != new.json))
@@ -69,7 +69,7 @@ fn keys_of_changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
 /// Returns the objects as a set, each with the namespace in which it would be applied.
 fn settled(objects: Vec<Object>) -> ManifestSet {
     let mut set = ManifestSet { objects, remarks: Vec::new() };
-    set.settle();
+    set.finalize();
     set
 }
 
@@ -140,11 +140,14 @@ mod tests {
             fs::write(folder.path().join(name), text).unwrap();
         }
         let mut releases = Releases::default();
-        let options = crate::manifest::LoadOptions::of_library();
+        let options = crate::manifest::LoadOptions::for_library();
         let set = settled(
             releases
                 .install(
-                    &Release { is_templated, ..Release::of_folder(folder.path(), &options.charts) },
+                    &Release {
+                        is_templated,
+                        ..Release::for_local_chart(folder.path(), &options.charts)
+                    },
                     &options,
                 )
                 .await

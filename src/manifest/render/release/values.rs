@@ -3,12 +3,12 @@
 //! A document of values is kept as an [`Object`], so that each value has the line that sets it. A
 //! single value is addressed by its JSON pointer, such as `/auth/password`.
 
-use super::budget::Budget;
+use super::budget::AdviceBudget;
 use crate::{
     base::{
         products::mentions_redis,
         redact::names::{CREDENTIALS, mentions},
-        root::Root,
+        root::BaseFolder,
         trust::Trust,
     },
     manifest::{
@@ -28,19 +28,19 @@ pub(super) const RENDER_IT: &str = "render it with your deployment tool and test
 
 /// One source of values for a release.
 #[derive(Clone, Debug)]
-pub(super) enum Values {
+pub(super) enum ValuesSource {
     File(PathBuf),
     /// A file within the chart.
-    OfChart(PathBuf),
+    InChart(PathBuf),
     /// Values that are written in another object, such as the declaration of the release.
     Inline(Object),
 }
 
 /// The JSON pointer to a value, and the new value.
-pub(crate) type Change = (String, Value);
+pub(crate) type ValueChange = (String, Value);
 
 /// Builds a document of values that has only these changes.
-pub(super) fn overlay(changes: &[Change]) -> Value {
+pub(super) fn overlay(changes: &[ValueChange]) -> Value {
     let mut values = Value::Null;
     for (at, value) in changes {
         pointer::set(&mut values, at, value.clone());
@@ -51,18 +51,18 @@ pub(super) fn overlay(changes: &[Change]) -> Value {
 /// Changes to the values with which the chart was seen to render a repair, and the risks and
 /// preparations of their rollout.
 #[derive(Clone, Debug)]
-pub(crate) struct Proven {
-    pub(crate) changes: Vec<Change>,
+pub(crate) struct ProvenValues {
+    pub(crate) changes: Vec<ValueChange>,
     pub(crate) risks: Vec<String>,
     pub(crate) preparations: Vec<String>,
 }
 
 /// The time budget and the caches that all searches for repairing values of one release share.
 #[derive(Debug, Default)]
-pub(crate) struct Searches {
-    pub(crate) budget: Budget,
+pub(crate) struct ValueSearches {
+    pub(crate) budget: AdviceBudget,
     /// The result of the search for each finding. `None` if no values repair it.
-    pub(crate) found: BTreeMap<String, Option<Proven>>,
+    pub(crate) results: BTreeMap<String, Option<ProvenValues>>,
     /// The objects for each set of changes that was tried. `None` if it was not rendered.
     pub(super) rendered: BTreeMap<String, Option<ManifestSet>>,
     /// A second rendering without changes, which shows the fields that are random.
@@ -71,7 +71,7 @@ pub(crate) struct Searches {
 
 /// One value in the syntax of `helm --set`.
 #[derive(Clone, Debug)]
-pub(super) struct Set {
+pub(super) struct SetValue {
     /// `key=value`.
     pub(super) text: String,
     /// Whether it is passed with `--set-string`, so that Helm reads no number or boolean from it.
@@ -80,14 +80,14 @@ pub(super) struct Set {
     pub(super) place: Option<Place>,
 }
 
-impl Set {
+impl SetValue {
     /// Returns the key and the value.
-    pub(super) fn pair(&self) -> (&str, &str) {
+    pub(super) fn key_and_value(&self) -> (&str, &str) {
         self.text.split_once('=').unwrap_or((&self.text, ""))
     }
 
     /// Reads the entry at `at`, which has a `name` and a `value`, as in Argo CD and helmfile.
-    pub(super) fn of_entry(object: &Object, at: &str) -> Self {
+    pub(super) fn from_entry(object: &Object, at: &str) -> Self {
         let entry = object.at(at).unwrap_or(&Value::Null);
         let written =
             entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
@@ -104,29 +104,29 @@ impl Set {
     }
 
     /// Returns a document that has only this value. List indices stay part of their key.
-    pub(super) fn document(&self) -> Object {
-        let (key, text) = self.pair();
+    pub(super) fn to_document(&self) -> Object {
+        let (key, text) = self.key_and_value();
         let value = match serde_json::from_str::<Value>(text) {
             Ok(typed @ (Value::Bool(_) | Value::Number(_))) if !self.is_string => typed,
             _ => text.into(),
         };
 
         let mut json = Value::Null;
-        pointer::set(&mut json, &pointer_of(key), value);
+        pointer::set(&mut json, &key_to_pointer(key), value);
         Object::made(json, self.place.clone().unwrap_or_default())
     }
 }
 
 /// Reads the values in a field of an object, which is a map or a string with YAML. `None` if the
 /// field is missing or null.
-pub(super) fn inline(object: &Object, at: &str) -> Result<Option<Values>, String> {
+pub(super) fn inline(object: &Object, at: &str) -> Result<Option<ValuesSource>, String> {
     let place = object.place_of(at);
     let document = match object.at(at) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text, &place)?,
         Some(json) => Object { json: json.clone(), places: places_below(object, at), place },
     };
-    Ok(Some(Values::Inline(document)))
+    Ok(Some(ValuesSource::Inline(document)))
 }
 
 /// Returns the locations of the fields below `at`, by their JSON pointers relative to `at`.
@@ -166,7 +166,7 @@ pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String
 
 fn yaml_error_message(error: YamlError, above: &Place) -> String {
     let place = Place { line: above.line + error.place.line, ..error.place };
-    format!("{place}: {}", error.words)
+    format!("{place}: {}", error.message)
 }
 
 /// Merges `upper` into `lower` as Helm does: maps are merged, and any other value is replaced.
@@ -183,7 +183,10 @@ pub(super) fn merge(lower: &mut Value, upper: &Value) {
 
 /// Merges each document into `lower`. A document that is not a map, such as an empty one, is
 /// skipped.
-pub(super) fn lay_over<'o>(lower: &mut Value, documents: impl IntoIterator<Item = &'o Object>) {
+pub(super) fn merge_documents<'o>(
+    lower: &mut Value,
+    documents: impl IntoIterator<Item = &'o Object>,
+) {
     for document in documents {
         if document.json.is_object() {
             merge(lower, &document.json);
@@ -192,30 +195,30 @@ pub(super) fn lay_over<'o>(lower: &mut Value, documents: impl IntoIterator<Item 
 }
 
 /// Returns the JSON pointer for a key such as `auth.password`.
-pub(super) fn pointer_of(key: &str) -> String {
+pub(super) fn key_to_pointer(key: &str) -> String {
     key.split('.').fold(String::new(), |at, field| pointer::join(&at, field))
 }
 
 /// Merges the documents of one file into one text, as Helm 4 does. Helm 3 would read only the first
 /// document. `None` unless there are several documents and all are maps.
-pub(super) fn merged(documents: &[Object]) -> Option<String> {
+pub(super) fn merge_into_one_text(documents: &[Object]) -> Option<String> {
     if documents.len() <= 1 || !documents.iter().all(|document| document.json.is_object()) {
         return None;
     }
 
     let mut values = Value::Null;
-    lay_over(&mut values, documents);
+    merge_documents(&mut values, documents);
     Some(values.to_string())
 }
 
 /// Reads the first YAML document of a file.
-pub(super) fn read(file: &Path, root: &Root) -> Result<Object, String> {
+pub(super) fn read(file: &Path, root: &BaseFolder) -> Result<Object, String> {
     let text = files::read_text(file, root).map_err(|error| error.to_string())?;
-    parse(&text, &Place { file: Arc::new(files::normal(file)), line: 0, column: 0 })
+    parse(&text, &Place { file: Arc::new(files::normalize_path(file)), line: 0, column: 0 })
 }
 
 /// Checks that the run may read a path that a file of the repository names, and returns the path.
-pub(super) fn admitted(path: PathBuf, trust: &Trust) -> Result<PathBuf, String> {
+pub(super) fn checked_path(path: PathBuf, trust: &Trust) -> Result<PathBuf, String> {
     if trust.admits_path(&path) { Ok(path) } else { Err(trust.refuse_path(&path)) }
 }
 
@@ -234,7 +237,7 @@ pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
 }
 
 /// Removes the values of each Redis that is turned off or runs outside the release.
-pub(super) fn without_absent_redis(values: &mut Value) {
+pub(super) fn remove_absent_redis(values: &mut Value) {
     let Value::Object(fields) = values else { return };
     // At the top level, a host may be that of a subchart, so it does not rule out a Redis.
     fields.retain(|key, value| !(mentions_redis(key) && is_off_or_external(value)));
@@ -301,7 +304,7 @@ mod tests {
     #[test]
     fn later_documents_override_values_and_lists_and_add_to_maps() {
         let text = "a: {b: 1, c: [1, 2], d: 1}\ne: 1\n---\n---\na: {c: [3], d: null}\ne: {f: {}}\n";
-        let all = merged(&documents(text, &Place::default()).unwrap()).unwrap();
+        let all = merge_into_one_text(&documents(text, &Place::default()).unwrap()).unwrap();
         assert_eq!(
             all.parse::<Value>().unwrap(),
             serde_json::json!({"a": {"b": 1, "c": [3], "d": null}, "e": {"f": {}}})
@@ -314,8 +317,8 @@ mod tests {
         #[test]
         fn each_key_of_a_set_argument_is_one_leaf(pairs in prop::collection::vec(("[a-z]{1,3}(\\.[a-z]{1,3}){0,2}", "[a-z=]{0,4}"), 1..4)) {
             let argument: Vec<String> = pairs.iter().map(|(key, value)| format!("{key}=x{value}")).collect();
-            for (set, (key, value)) in Set::of_argument(&argument.join(",")).iter().zip(&pairs) {
-                let json = set.document().json;
+            for (set, (key, value)) in SetValue::parse_argument(&argument.join(",")).iter().zip(&pairs) {
+                let json = set.to_document().json;
                 let found: Vec<_> = leaves(&json).into_iter().map(|(at, value)| (pointer::dotted(&json, &at), value.clone())).collect();
                 prop_assert_eq!(found, [(key.clone(), Value::from(format!("x{value}")))]);
             }
@@ -325,7 +328,7 @@ mod tests {
         fn values_in_a_block_keep_the_lines_of_their_file(above in 0..9usize, keys in 1..6usize) {
             let block: String = (0..keys).flat_map(|key| ["  k".into(), key.to_string(), ": 1\n".into()]).collect();
             let text = format!("{}values: |\n{block}", "# note\n".repeat(above));
-            let Ok(Some(Values::Inline(values))) = inline(&yaml::documents(&text, &Arc::default())[0], "/values") else { panic!("{text}") };
+            let Ok(Some(ValuesSource::Inline(values))) = inline(&yaml::documents(&text, &Arc::default())[0], "/values") else { panic!("{text}") };
             prop_assert_eq!(values.place_of(&format!("/k{}", keys - 1)).line, (above + 1 + keys) as u64);
         }
     }

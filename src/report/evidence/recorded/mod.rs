@@ -72,7 +72,7 @@ pub struct Recorded<T: ?Sized> {
     /// The kinds of calls that the scenario is allowed to make.
     manner: Manner,
     /// The last result of each poll, and how often it has been repeated since.
-    seen: Mutex<HashMap<String, (Value, u64)>>,
+    last_polls: Mutex<HashMap<String, (Value, u64)>>,
     prepare: Prepare,
 }
 
@@ -83,7 +83,7 @@ impl<T: Target + ?Sized> Recorded<T> {
             inner,
             evidence,
             manner,
-            seen: Mutex::default(),
+            last_polls: Mutex::default(),
             prepare: Box::new(<[Object]>::to_vec),
         }
     }
@@ -111,7 +111,7 @@ impl<T: Target + ?Sized> Recorded<T> {
         };
 
         let key = format!("{verb} {subject}");
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.last_polls.lock().unwrap_or_else(PoisonError::into_inner);
         let repeats = match seen.get_mut(&key) {
             Some((last, repeats)) if *last == observed => {
                 *repeats += 1;
@@ -128,11 +128,11 @@ impl<T: Target + ?Sized> Recorded<T> {
         } else {
             json!({"of": subject, "looks_that_saw_the_same_before": repeats})
         };
-        self.note(verb, subject, began, result, answer);
+        self.record_call(verb, subject, began, result, answer);
     }
 
     /// Records a finished call.
-    fn note<V, E: Display + std::error::Error>(
+    fn record_call<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
         subject: Value,
@@ -218,7 +218,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.evidence.objects("objects.json", list);
         let began = Instant::now();
         let result = self.inner.apply(objects).await;
-        self.note("apply", json!({"objects": objects.len()}), began, &result, |applied| {
+        self.record_call("apply", json!({"objects": objects.len()}), began, &result, |applied| {
             let without: Vec<String> = applied
                 .without_program
                 .iter()
@@ -264,7 +264,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.delete(key, grace).await;
         let grace_seconds = grace.map(|grace| grace.as_secs_f64());
         let subject = json!({"object": key.to_string(), "grace_seconds": grace_seconds});
-        self.note("delete", subject, began, &result, nothing);
+        self.record_call("delete", subject, began, &result, nothing);
         result
     }
 
@@ -272,7 +272,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("evict", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.evict(pod).await;
-        self.note("evict", pod.to_string().into(), began, &result, nothing);
+        self.record_call("evict", pod.to_string().into(), began, &result, nothing);
         result
     }
 
@@ -288,7 +288,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             json!({"kind": key.kind, "data": patch["data"], "stringData": patch["stringData"]});
         self.evidence.secrets_of(&json!([patch, as_object]));
         let result = self.inner.patch(key, patch).await;
-        self.note(
+        self.record_call(
             "patch",
             json!({"object": key.to_string(), "patch": patch}),
             began,
@@ -310,7 +310,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.exec(container, command, stdin).await;
         let subject =
             json!({"container": name(container), "command": command, "stdin_bytes": stdin.len()});
-        self.note("exec", subject, began, &result, |output| {
+        self.record_call("exec", subject, began, &result, |output| {
             let stdout = output_excerpt(redactor, &output.stdout);
             let stderr = output_excerpt(redactor, &output.stderr);
             json!({"code": output.code, "stdout": stdout, "stderr": stderr})
@@ -327,7 +327,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.attach(container, command).await;
         // `Attached` has no Debug, and its streams are the ledger's to record.
         let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
-        self.note(
+        self.record_call(
             "attach",
             json!({"container": name(container), "command": command}),
             began,
@@ -356,7 +356,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.follow_logs(container).await;
         let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
-        self.note("follow_logs", name(container), began, &noted, nothing);
+        self.record_call("follow_logs", name(container), began, &noted, nothing);
         Ok(Box::pin(SecretScanningLog {
             log: result?,
             evidence: self.evidence.clone(),
@@ -375,7 +375,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("kill", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.kill(container, how).await;
-        self.note(
+        self.record_call(
             "kill",
             json!({"container": name(container), "how": format!("{how:?}")}),
             began,
@@ -389,7 +389,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("stop or start", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.order(container, order).await;
-        self.note(
+        self.record_call(
             "order",
             json!({"container": name(container), "order": format!("{order:?}")}),
             began,
@@ -403,7 +403,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("freeze", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.freeze(container).await;
-        self.note("freeze", name(container), began, &result, nothing);
+        self.record_call("freeze", name(container), began, &result, nothing);
         result
     }
 
@@ -418,7 +418,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("thaw", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.thaw(container).await;
-        self.note("thaw", name(container), began, &result, nothing);
+        self.record_call("thaw", name(container), began, &result, nothing);
         result
     }
 
@@ -428,7 +428,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let result = self.inner.cut(links, lost).await;
         let names: Vec<String> = links.iter().map(Link::to_string).collect();
         let subject = json!({ "links": names, "lost": lost.to_string() });
-        self.note("cut", subject, began, &result, nothing);
+        self.record_call("cut", subject, began, &result, nothing);
         result
     }
 
@@ -436,7 +436,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("heal", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.heal(links).await;
-        self.note("heal", links.iter().map(Link::to_string).collect(), began, &result, nothing);
+        self.record_call(
+            "heal",
+            links.iter().map(Link::to_string).collect(),
+            began,
+            &result,
+            nothing,
+        );
         result
     }
 
@@ -444,7 +450,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("stop_node", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.stop_node(node).await;
-        self.note("stop_node", node.into(), began, &result, nothing);
+        self.record_call("stop_node", node.into(), began, &result, nothing);
         result
     }
 
@@ -452,7 +458,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("start_node", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.start_node(node).await;
-        self.note("start_node", node.into(), began, &result, nothing);
+        self.record_call("start_node", node.into(), began, &result, nothing);
         result
     }
 
@@ -460,14 +466,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("restart_everything", Manner::Disturbs)?;
         let began = Instant::now();
         let result = self.inner.restart_everything().await;
-        self.note("restart_everything", Value::Null, began, &result, nothing);
+        self.record_call("restart_everything", Value::Null, began, &result, nothing);
         result
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
         let began = Instant::now();
         let result = self.inner.client(namespace).await;
-        self.note("client", namespace.into(), began, &result, name);
+        self.record_call("client", namespace.into(), began, &result, name);
         result
     }
 
@@ -478,7 +484,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     ) -> Result<(), TargetError> {
         let began = Instant::now();
         let result = self.inner.client_with_labels(container, labels).await;
-        self.note("client", container.namespace.as_str().into(), began, &result, |()| {
+        self.record_call("client", container.namespace.as_str().into(), began, &result, |()| {
             name(container)
         });
         result
@@ -500,7 +506,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("new_volumes_belong_to_root", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.new_volumes_belong_to_root().await;
-        self.note("new_volumes_belong_to_root", Value::Null, began, &result, nothing);
+        self.record_call("new_volumes_belong_to_root", Value::Null, began, &result, nothing);
         result
     }
 
@@ -519,7 +525,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     async fn room(&self) -> Result<u64, TargetError> {
         let began = Instant::now();
         let result = self.inner.room().await;
-        self.note("room", Value::Null, began, &result, |bytes| json!(bytes));
+        self.record_call("room", Value::Null, began, &result, |bytes| json!(bytes));
         result
     }
 
@@ -527,7 +533,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("enforce_memory_limits", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.enforce_memory_limits().await;
-        self.note("enforce_memory_limits", Value::Null, began, &result, nothing);
+        self.record_call("enforce_memory_limits", Value::Null, began, &result, nothing);
         result
     }
 
@@ -535,7 +541,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("make_volumes_resizable", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.make_volumes_resizable().await;
-        self.note("make_volumes_resizable", Value::Null, began, &result, nothing);
+        self.record_call("make_volumes_resizable", Value::Null, began, &result, nothing);
         result
     }
 
@@ -546,9 +552,13 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     ) -> Result<Box<dyn Volume>, TargetError> {
         let began = Instant::now();
         let result = self.inner.volume(container, directory).await;
-        self.note("volume", json!([container.to_string(), directory]), began, &result, |_| {
-            Value::Null
-        });
+        self.record_call(
+            "volume",
+            json!([container.to_string(), directory]),
+            began,
+            &result,
+            |_| Value::Null,
+        );
         result
     }
 
@@ -560,23 +570,29 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         self.manner.may("watch_disk", Manner::Changes)?;
         let began = Instant::now();
         let result = self.inner.watch_disk(container, directory).await;
-        self.note("watch_disk", json!([container.to_string(), directory]), began, &result, |_| {
-            Value::Null
-        });
+        self.record_call(
+            "watch_disk",
+            json!([container.to_string(), directory]),
+            began,
+            &result,
+            |_| Value::Null,
+        );
         result
     }
 
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let began = Instant::now();
         let result = self.inner.shell(container).await;
-        self.note("shell", name(container), began, &result, |command| command.as_str().into());
+        self.record_call("shell", name(container), began, &result, |command| {
+            command.as_str().into()
+        });
         result
     }
 
     async fn down(&self) -> Result<(), TargetError> {
         let began = Instant::now();
         let result = self.inner.down().await;
-        self.note("down", Value::Null, began, &result, nothing);
+        self.record_call("down", Value::Null, began, &result, nothing);
         result
     }
 }

@@ -5,11 +5,11 @@ mod sets;
 
 use crate::{
     manifest::{
-        Edit, Index, ManifestSet, Roles,
-        applications::{Applications, Usage},
+        Edit, ManifestSet, ObjectIndex, Roles,
+        applications::{ApplicationAnalysis, RedisUsage},
         embedded,
     },
-    rules::{Rule, check, predict, repairs},
+    rules::{CauseRule, check, predict, repairs},
 };
 use serde_json::{Value, json};
 
@@ -110,13 +110,14 @@ fn set(example: &str) -> ManifestSet {
 }
 
 fn findings(set: &ManifestSet) -> Vec<crate::verdicts::finding::Finding> {
-    let applications = Applications::of_set(set);
-    check(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
+    let applications = ApplicationAnalysis::from_set(set);
+    check(&ObjectIndex::new(set), &Roles::of(set), |redis| applications.usage(redis, None, false))
 }
 
 #[test]
 fn each_example_fires_and_its_near_miss_does_not() {
-    let rules: Vec<_> = Rule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
+    let rules: Vec<_> =
+        CauseRule::all().filter_map(|rule| Some((rule.id, rule.example?))).collect();
     let fires = |id, example| {
         let set = set(example);
         findings(&set).iter().any(|finding| finding.id == id)
@@ -216,7 +217,7 @@ fn a_port_in_quotes_is_one_error(
 }
 
 fn repaired(yaml: &str, set: &ManifestSet, finding: &crate::verdicts::finding::Finding) -> String {
-    Edit::apply(yaml, &repairs::edits(set, &Usage::default(), finding).expect("a repair"))
+    Edit::apply(yaml, &repairs::edits(set, &RedisUsage::default(), finding).expect("a repair"))
         .expect("edits that fit")
 }
 
@@ -461,7 +462,7 @@ fn the_start_script_follows(#[case] append_only: &str, #[case] state: &str, #[ca
 #[rstest::rstest]
 fn only_a_stateful_set_has_numbered_pods(#[values("StatefulSet", "Deployment")] kind: &str) {
     let roles = Roles::of(&set(&format!("kind: {kind}")));
-    assert_eq!(roles.redis[0].server.is_behind("redis-0.redis"), kind == "StatefulSet");
+    assert_eq!(roles.redis[0].server.is_reached_by("redis-0.redis"), kind == "StatefulSet");
 }
 
 #[rstest::rstest]
@@ -586,9 +587,10 @@ const BARE: &str = "container: {args: null, volumeMounts: null}\npod: {volumes: 
 #[case("service: {selector: {app: other}}", "; no Service leads to it")]
 fn one_line_says_what_redis_keeps_and_who_reaches_it(#[case] example: &str, #[case] words: &str) {
     let set = set(example);
-    let applications = Applications::of_set(&set);
-    let (_, lines) =
-        predict(&Index::of(&set), &Roles::of(&set), |redis| applications.usage(redis, None, true));
+    let applications = ApplicationAnalysis::from_set(&set);
+    let (_, lines) = predict(&ObjectIndex::new(&set), &Roles::of(&set), |redis| {
+        applications.usage(redis, None, true)
+    });
     assert!(lines.len() == 1 && lines[0].text.contains(words), "{lines:#?}");
 }
 
@@ -793,9 +795,9 @@ fn a_run_without_a_symptom_refutes_no_race(
 ) {
     let set = set(example);
     let roles = Roles::of(&set);
-    let index = Index::of(&set);
-    let usage = Usage::default();
-    let facts = crate::rules::Facts::new(&index, &roles, &roles.redis[0], &usage);
+    let index = ObjectIndex::new(&set);
+    let usage = RedisUsage::default();
+    let facts = crate::rules::ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
     let observation = serde_json::from_value(json!({"event": event})).expect("an observation");
     let diagnosis = crate::rules::diagnose(&facts, &observation, &[]);
     assert_eq!(diagnosis.findings.iter().any(|finding| finding.id == id), is_kept);

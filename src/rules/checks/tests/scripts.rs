@@ -3,9 +3,9 @@
 
 use super::{findings, set};
 use crate::{
-    manifest::{Index, ManifestSet, Roles, applications::Applications},
-    rules::{Rule, predict},
-    verdicts::outlook::Kept,
+    manifest::{ManifestSet, ObjectIndex, Roles, applications::ApplicationAnalysis},
+    rules::{CauseRule, predict},
+    verdicts::outlook::KeptWrites,
 };
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -19,10 +19,11 @@ const BAIT: &str = "bootstrap trap exec redis-server; rm -rf /data/* dump.rdb; c
                     -e ping save";
 
 /// The findings, and what the line of `check` says about the data.
-fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[Kept; 3]>) {
-    let applications = Applications::of_set(set);
-    let (found, lines) =
-        predict(&Index::of(set), &Roles::of(set), |redis| applications.usage(redis, None, false));
+fn verdict(set: &ManifestSet) -> (Vec<String>, Vec<[KeptWrites; 3]>) {
+    let applications = ApplicationAnalysis::from_set(set);
+    let (found, lines) = predict(&ObjectIndex::new(set), &Roles::of(set), |redis| {
+        applications.usage(redis, None, false)
+    });
     let labels = found.into_iter().map(|finding| finding.label()).collect();
     (labels, lines.iter().map(|line| [line.restart, line.kill, line.rollout]).collect())
 }
@@ -90,7 +91,7 @@ fn disguise(value: &mut Value) {
 
 #[test]
 fn messages_comments_digests_and_names_change_no_finding() {
-    for example in Rule::all().filter_map(|rule| rule.example).flatten() {
+    for example in CauseRule::all().filter_map(|rule| rule.example).flatten() {
         let mut verdicts = [
             verdict(&edited(example, &|value| prepend("true", value))),
             verdict(&edited(example, &disguise)),
@@ -110,7 +111,7 @@ fn is_found(id: &str, example: &str) -> bool {
 fn outcome(id: &str, example: &str) -> &'static str {
     match verdict(&set(example)).1[0][2] {
         _ if is_found(id, example) => "found",
-        Kept::All => "keeps",
+        KeptWrites::All => "keeps",
         _ => "unknown",
     }
 }
@@ -204,7 +205,7 @@ fn an_echo_whose_output_is_used_is_no_message(#[case] command: &str, #[case] exp
 #[case("redis-read", false)]
 #[case("redis-replicas", false)]
 fn only_a_whole_word_makes_a_service_one_for_readers(#[case] name: &str, #[case] expected: bool) {
-    let mut set = set(Rule::with_id("service-selects-replicas")
+    let mut set = set(CauseRule::with_id("service-selects-replicas")
         .and_then(|rule| rule.example)
         .expect("an example")[0]);
     set.objects[1].json["metadata"]["name"] = name.into();

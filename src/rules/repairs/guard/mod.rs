@@ -11,7 +11,7 @@ use super::risk;
 use crate::{
     base::products,
     manifest::{
-        Container, Difference, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+        Container, Difference, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         applications::is_for_readers,
         roles::{Redis, Server, Volume},
     },
@@ -45,7 +45,7 @@ const KUSTOMIZE_HASH_LENGTH: usize = 10;
 
 /// The guard's notes about a repair that it accepts.
 #[derive(Debug, Default)]
-pub(crate) struct Passed {
+pub(crate) struct AcceptedRepair {
     /// The workloads that the repair may change.
     pub(crate) workloads: BTreeSet<String>,
     /// How the repair can harm existing data, which a test run does not have.
@@ -59,7 +59,7 @@ pub(crate) struct Passed {
     needless_steps: Vec<String>,
 }
 
-impl Passed {
+impl AcceptedRepair {
     /// Returns the steps about risks that advice prints.
     pub(super) fn cautions(&self) -> Vec<String> {
         self.risks
@@ -79,18 +79,18 @@ pub(crate) fn judge(
     before: &ManifestSet,
     after: &ManifestSet,
     subject: &str,
-) -> Result<Passed, String> {
+) -> Result<AcceptedRepair, String> {
     let after = with_old_names(before, after);
-    let old_index = Index::of(before);
-    let new_index = Index::of(&after);
+    let old_index = ObjectIndex::new(before);
+    let new_index = ObjectIndex::new(&after);
     let old = AnalyzedSet::new(&old_index);
     let new = AnalyzedSet::new(&new_index);
     reject_sentinels_of_cluster(&old, subject)?;
 
     let own_servers = old.deployment_of(subject);
-    let mut passed = Passed {
+    let mut passed = AcceptedRepair {
         workloads: own_servers.iter().map(|server| server.id.workload.to_string()).collect(),
-        ..Passed::default()
+        ..AcceptedRepair::default()
     };
     for difference in before.differences(&after) {
         if !is_allowed(&difference, &old, &own_servers, subject) {
@@ -160,7 +160,7 @@ fn reject_changes_to_other_containers(
     own_servers: &[&Server],
     subject: &str,
 ) -> Result<(), String> {
-    for container in old.set.all.workloads().flat_map(|workload| workload.containers()) {
+    for container in old.set.manifests.workloads().flat_map(|workload| workload.containers()) {
         let key = container.workload.object.key();
         let is_own = own_servers.iter().any(|server| {
             server.id.workload == key && (container.init || server.id.pointer == container.pointer)
@@ -206,13 +206,13 @@ pub(super) fn understands(correction: &Correction) -> bool {
 pub(super) fn judge_correction(
     before: &ManifestSet,
     after: &ManifestSet,
-) -> Result<Passed, String> {
-    let old_index = Index::of(before);
-    let new_index = Index::of(after);
+) -> Result<AcceptedRepair, String> {
+    let old_index = ObjectIndex::new(before);
+    let new_index = ObjectIndex::new(after);
     let old = AnalyzedSet::new(&old_index);
     let new = AnalyzedSet::new(&new_index);
 
-    let mut passed = Passed::default();
+    let mut passed = AcceptedRepair::default();
     for difference in before.differences(after) {
         let key = &difference.key;
         let count_refusals = |set: &ManifestSet| set.get(key).map(|object| object.refusals().len());
@@ -236,8 +236,8 @@ pub(super) fn judge_correction(
 fn judge_effects(
     old: &AnalyzedSet<'_>,
     new: &AnalyzedSet<'_>,
-    mut passed: Passed,
-) -> Result<Passed, String> {
+    mut passed: AcceptedRepair,
+) -> Result<AcceptedRepair, String> {
     for old_server in old.roles.servers() {
         let workload = &old_server.id.workload;
         let new_server = new.roles.servers().find(|server| is_same_server(server, old_server));
@@ -265,10 +265,10 @@ fn judge_effects(
 
 /// Adds the risks and preparations for the data of one Redis.
 fn add_data_risks(
-    passed: &mut Passed,
-    old_set: &Index<'_>,
+    passed: &mut AcceptedRepair,
+    old_set: &ObjectIndex<'_>,
     old: &Redis,
-    new_set: &Index<'_>,
+    new_set: &ObjectIndex<'_>,
     new: &Redis,
 ) {
     passed.risks.extend(risk::lower_maxmemory(old_set, old, new));
@@ -395,13 +395,13 @@ fn replace_strings(set: &mut ManifestSet, from: &str, to: &str) {
 
 /// The objects before or after a change, with the servers that they run.
 struct AnalyzedSet<'s> {
-    set: &'s Index<'s>,
+    set: &'s ObjectIndex<'s>,
     roles: Roles,
 }
 
 impl<'s> AnalyzedSet<'s> {
-    fn new(set: &'s Index<'s>) -> Self {
-        Self { set, roles: Roles::of_index(set) }
+    fn new(set: &'s ObjectIndex<'s>) -> Self {
+        Self { set, roles: Roles::from_index(set) }
     }
 
     /// Returns the Redis that has the workload and the container name of `server`.

@@ -92,7 +92,7 @@ fn harmful() -> Vec<(Change, &'static str)> {
     ]
 }
 
-fn judged(changes: impl IntoIterator<Item = Change>) -> Result<Passed, String> {
+fn judged(changes: impl IntoIterator<Item = Change>) -> Result<AcceptedRepair, String> {
     let before = ManifestSet::parse(SET, "a.yaml").expect("a set");
     let mut after = before.clone();
     for (index, at, value) in changes {

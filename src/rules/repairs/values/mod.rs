@@ -10,21 +10,21 @@ mod tests;
 
 use super::{
     candidates::Candidates,
-    guard::{self, Passed},
+    guard::{self, AcceptedRepair},
     proposal::{Proposal, is_advised, with_references},
-    wanted::{Rendering, Want, Wanted, settings},
+    wanted::{Rendering, RepairGoal, Want, settings},
 };
 use crate::{
     base::redact::{
         Redactor,
-        names::{Kind, mentions},
+        names::{SecretKind, mentions},
     },
     manifest::{
-        Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer,
-        roles::Server,
+        Edit, EffectiveValues, Object, ObjectIndex, Place, ProvenValues, Releases, ValueChange,
+        ValueSearches, Workload, pointer, roles::Server,
     },
     rules::{
-        Category, Facts, category,
+        Category, ManifestFacts, category,
         causes::{empty_master_wipes_replicas, grace_period_too_short, out_of_memory},
         check,
     },
@@ -41,7 +41,7 @@ const CONFIRMATIONS: usize = 8;
 /// Adds chart values to the advice of a finding. Returns the line in the user's files that they
 /// change, or `None` if there is no such line or no values were found.
 pub(crate) async fn advise_values(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     releases: &Releases,
     finding: &mut Finding,
     redactor: &Redactor,
@@ -55,39 +55,39 @@ pub(crate) async fn advise_values(
     let mut searches = values.searches().await;
     let fix = finding.fix.as_ref()?;
     let key = format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
-    if !searches.found.contains_key(&key) && !searches.budget.is_exhausted {
+    if !searches.results.contains_key(&key) && !searches.budget.is_exhausted {
         searches.budget.resume();
         let result = Box::pin(search(facts, &values, finding, &mut searches)).await;
         searches.budget.end_step();
         if !searches.budget.is_exhausted {
-            searches.found.insert(key.clone(), result);
+            searches.results.insert(key.clone(), result);
         }
     }
 
-    let Some(result) = searches.found.get(&key).cloned() else {
+    let Some(result) = searches.results.get(&key).cloned() else {
         let fix = finding.fix.as_mut()?;
         fix.text
             .push_str(" The search for the chart's values ran out of time; `fix` searches longer.");
         return None;
     };
-    print(result?, &values, finding, redactor)
+    add_to_advice(result?, &values, finding, redactor)
 }
 
 /// Writes proven values and their cautions into the advice. Returns the line in the user's files
 /// that they change.
-fn print(
-    proven: Proven,
-    values: &InForce<'_>,
+fn add_to_advice(
+    proven: ProvenValues,
+    values: &EffectiveValues<'_>,
     finding: &mut Finding,
     redactor: &Redactor,
 ) -> Option<Place> {
-    let Proven { changes, risks, preparations } = proven;
+    let ProvenValues { changes, risks, preparations } = proven;
     let fix = finding.fix.as_mut()?;
-    let yaml = values.to_paste(&changes);
+    let yaml = values.yaml_to_paste(&changes);
     let (first_pointer, _) = changes.first()?;
     let key = pointer::dotted(&Value::Null, first_pointer);
 
-    fix.caution(risks, preparations);
+    fix.set_rollout_steps(risks, preparations);
     // Pasted without its password, the value would change the login.
     let holds_password = redactor.source(&yaml) != yaml;
     if holds_password {
@@ -105,45 +105,45 @@ fn print(
 /// Returns the edits of the user's files that set the values for a finding. `None` if the workload
 /// comes from no chart, or no values were found.
 pub(super) async fn edits(
-    facts: &Facts<'_>,
+    facts: &ManifestFacts<'_>,
     releases: &Releases,
     finding: &Finding,
 ) -> Option<Vec<Edit>> {
     let values = releases.values_for(workload(facts, finding)?)?;
-    let mut searches = Searches::default();
+    let mut searches = ValueSearches::default();
     let proven = Box::pin(search(facts, &values, finding, &mut searches)).await?;
     values.edits(&proven.changes)
 }
 
 /// Returns the workload of the server that the finding is about, as it is applied to the cluster.
-fn workload<'a>(facts: &Facts<'a>, finding: &Finding) -> Option<&'a Object> {
+fn workload<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Option<&'a Object> {
     facts.set.get(&facts.server(&finding.subject, "").id.workload)
 }
 
 /// Searches for values that repair the finding. `None` if none are found.
 async fn search(
-    facts: &Facts<'_>,
-    values: &InForce<'_>,
+    facts: &ManifestFacts<'_>,
+    values: &EffectiveValues<'_>,
     finding: &Finding,
-    searches: &mut Searches,
-) -> Option<Proven> {
+    searches: &mut ValueSearches,
+) -> Option<ProvenValues> {
     // Kustomize may rename the workload, and the search works on the chart's own output.
     let applied = workload(facts, finding)?;
-    let before = Rendering::of(values.set.clone());
+    let before = Rendering::new(values.objects.clone());
     let finding = &Finding {
         subject: finding.subject.replace(&applied.key().to_string(), &values.key.to_string()),
         ..finding.clone()
     };
 
-    let unchanged = || Proposal { edits: Vec::new(), after: values.set.clone() };
+    let unchanged = || Proposal { edits: Vec::new(), after: values.objects.clone() };
     let Proposal { edits, after } =
-        Proposal::of(&values.set, facts, finding).unwrap_or_else(unchanged);
-    let repaired = Rendering::of(after);
+        Proposal::for_finding(&values.objects, facts, finding).unwrap_or_else(unchanged);
+    let repaired = Rendering::new(after);
 
     let needs_claim = category(&finding.id) == Category::NoVolume
         || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
-    let mut wanted = Wanted::of(&before, &repaired, redis_without_claim);
+    let mut wanted = RepairGoal::between(&before, &repaired, redis_without_claim);
     if finding.id == out_of_memory::RULE.id {
         wanted.spare_other_sizes(&before, &values.key);
     }
@@ -157,8 +157,10 @@ async fn search(
         return None;
     }
 
-    let templates =
-        values.templates(with_references(&Index::of(&values.set), values.set.get(&values.key)));
+    let templates = values.templates(with_references(
+        &ObjectIndex::new(&values.objects),
+        values.objects.get(&values.key),
+    ));
     let candidates = Candidates::new(values, &templates, &edits, &repaired.set);
     let accepted = search.run(&candidates, searches).await?;
 
@@ -170,8 +172,12 @@ async fn search(
 }
 
 /// Returns the id and the subject of each error that the rules predict.
-fn predicted_errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(String, String)> {
-    let findings = check(&Index::of(&rendering.set), &rendering.roles, |_| facts.usage.clone());
+fn predicted_errors(
+    facts: &ManifestFacts<'_>,
+    rendering: &Rendering,
+) -> BTreeSet<(String, String)> {
+    let findings =
+        check(&ObjectIndex::new(&rendering.set), &rendering.roles, |_| facts.usage.clone());
     findings
         .into_iter()
         .filter(|finding| finding.severity == Severity::Error)
@@ -183,7 +189,7 @@ fn predicted_errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(Strin
 fn depends_on_chance(template: &str) -> bool {
     let lines = template
         .lines()
-        .filter(|line| !line.contains("b64enc") && !mentions(line, &[Kind::Password]));
+        .filter(|line| !line.contains("b64enc") && !mentions(line, &[SecretKind::Password]));
     let actions =
         lines.flat_map(|line| line.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
     let mut words = actions
@@ -194,29 +200,29 @@ fn depends_on_chance(template: &str) -> bool {
 
 /// The search for the values that repair one finding.
 struct ValueSearch<'a> {
-    facts: &'a Facts<'a>,
-    values: &'a InForce<'a>,
+    facts: &'a ManifestFacts<'a>,
+    values: &'a EffectiveValues<'a>,
     finding: &'a Finding,
     /// The chart's output with the user's present values.
     before: Rendering,
-    wanted: Wanted,
+    wanted: RepairGoal,
     /// The errors that may stay: those that are no fault of new values, except the finding itself.
     tolerated_errors: BTreeSet<(String, String)>,
 }
 
 /// Values that passed the guard.
 struct AcceptedValues {
-    changes: Vec<Change>,
+    changes: Vec<ValueChange>,
     /// The chart's output with these values.
     after: Rendering,
-    passed: Passed,
+    passed: AcceptedRepair,
 }
 
 impl ValueSearch<'_> {
     /// Whether a patch of the chart's output decides a wanted result, so that no value can.
     /// `applied` is the workload after all patches.
     fn is_patched(&self, applied: &Object) -> bool {
-        let Some(rendered) = self.values.set.get(&self.values.key) else { return true };
+        let Some(rendered) = self.values.objects.get(&self.values.key) else { return true };
         let mut servers =
             self.before.roles.servers().filter(|server| server.id.workload == self.values.key);
 
@@ -249,7 +255,7 @@ impl ValueSearch<'_> {
     async fn run(
         &self,
         candidates: &Candidates<'_>,
-        searches: &mut Searches,
+        searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
         let mut accepted: Option<AcceptedValues> = None;
         for want in &self.wanted.wants {
@@ -276,11 +282,11 @@ impl ValueSearch<'_> {
     async fn try_guesses(
         &self,
         want: &Want,
-        chosen: &[Change],
+        chosen: &[ValueChange],
         candidates: &Candidates<'_>,
-        searches: &mut Searches,
+        searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
-        for guess in candidates.of(want, chosen).into_iter().take(MOST_GUESSES) {
+        for guess in candidates.changes_for(want, chosen).into_iter().take(MOST_GUESSES) {
             if guess.iter().any(|(at, _)| self.values.is_indirect(at)) {
                 continue;
             }
@@ -319,10 +325,10 @@ impl ValueSearch<'_> {
     async fn attempt(
         &self,
         want: &Want,
-        changes: Vec<Change>,
-        searches: &mut Searches,
+        changes: Vec<ValueChange>,
+        searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
-        let after = Rendering::of(self.values.render(&changes, searches).await?);
+        let after = Rendering::new(self.values.render(&changes, searches).await?);
 
         let wants_append_only =
             matches!(want, Want::Setting { key, .. } if key.name == "appendonly");
@@ -340,9 +346,13 @@ impl ValueSearch<'_> {
     }
 
     /// Whether the chart renders the same objects with these values each time.
-    async fn is_reproducible(&self, accepted: &AcceptedValues, searches: &mut Searches) -> bool {
+    async fn is_reproducible(
+        &self,
+        accepted: &AcceptedValues,
+        searches: &mut ValueSearches,
+    ) -> bool {
         for _ in 0..CONFIRMATIONS {
-            let Some(again) = self.values.render_again(&accepted.changes, searches).await else {
+            let Some(again) = self.values.render_uncached(&accepted.changes, searches).await else {
                 return false;
             };
             if !again.differences(&accepted.after.set).is_empty() {
@@ -353,7 +363,7 @@ impl ValueSearch<'_> {
     }
 
     /// Returns the values with the risks and preparations of the Helm upgrade that applies them.
-    fn with_rollout_steps(&self, accepted: AcceptedValues) -> Proven {
+    fn with_rollout_steps(&self, accepted: AcceptedValues) -> ProvenValues {
         let AcceptedValues { changes, after, passed } = accepted;
         let mut risks = passed.cautions();
         risks.extend(self.restart_risk(&after).map(str::to_owned));
@@ -378,7 +388,7 @@ impl ValueSearch<'_> {
                  chart's output."
             ));
         }
-        Proven { changes, risks, preparations }
+        ProvenValues { changes, risks, preparations }
     }
 
     /// Returns a warning if the upgrade may lose data by restarting Redis.
@@ -408,7 +418,7 @@ impl ValueSearch<'_> {
 }
 
 /// Returns the `chosen` changes and then the guess, which replaces changes of the same values.
-fn merge_changes(chosen: &[Change], guess: &[Change]) -> Vec<Change> {
+fn merge_changes(chosen: &[ValueChange], guess: &[ValueChange]) -> Vec<ValueChange> {
     let mut changes = chosen.to_vec();
     changes.retain(|(at, _)| guess.iter().all(|(guessed_at, _)| at != guessed_at));
     changes.extend_from_slice(guess);

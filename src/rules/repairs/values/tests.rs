@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    manifest::{ManifestSet, Roles, applications::Usage, embedded},
+    manifest::{ManifestSet, Roles, applications::RedisUsage, embedded},
     verdicts::finding::Fix,
 };
 use rstest::rstest;
@@ -95,15 +95,16 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
     let (file, redactor) = (folder.path().join(file), Redactor::default());
     let (set, releases) = Box::pin(ManifestSet::load_with_releases(
         &file,
-        &crate::manifest::LoadOptions::of_library(),
+        &crate::manifest::LoadOptions::for_library(),
     ))
     .await
     .unwrap();
-    let (index, roles) = (Index::of(&set), Roles::of(&set));
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
-    let mut finding =
-        check(&index, &roles, |_| Usage::default()).into_iter().find(|finding| finding.id == id)?;
+    let (index, roles) = (ObjectIndex::new(&set), Roles::of(&set));
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &roles.redis[0], &usage);
+    let mut finding = check(&index, &roles, |_| RedisUsage::default())
+        .into_iter()
+        .find(|finding| finding.id == id)?;
     if writes {
         let edits = edits(&facts, &releases, &finding).await.unwrap();
         assert!(edits.iter().all(|edit| edit.file() == Some(&file)), "{edits:?}");
@@ -111,7 +112,7 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
             .unwrap();
         let (after, _) = Box::pin(ManifestSet::load_with_releases(
             &file,
-            &crate::manifest::LoadOptions::of_library(),
+            &crate::manifest::LoadOptions::for_library(),
         ))
         .await
         .unwrap();
@@ -120,9 +121,9 @@ async fn advice(folder: &TempDir, file: &str, id: &str, writes: bool) -> Option<
         // Without the time limit, which would count the other tests of this process.
         let values = releases.values_for(workload(&facts, &finding).unwrap()).unwrap();
         if let Some(found) =
-            Box::pin(search(&facts, &values, &finding, &mut Searches::default())).await
+            Box::pin(search(&facts, &values, &finding, &mut ValueSearches::default())).await
         {
-            print(found, &values, &mut finding, &redactor);
+            add_to_advice(found, &values, &mut finding, &redactor);
         }
     }
     finding.fix
@@ -354,7 +355,7 @@ fn advice_for_plain_manifests_has_the_cautions_of_its_repair(
     #[case] step: &str,
 ) {
     let set = ManifestSet::parse(&TEMPLATE.replace("#CONFIG", line), "a.yaml").unwrap();
-    let findings = check(&Index::of(&set), &Roles::of(&set), |_| Usage::default());
+    let findings = check(&ObjectIndex::new(&set), &Roles::of(&set), |_| RedisUsage::default());
     let fix = findings.into_iter().find(|finding| finding.id == id).unwrap().fix.unwrap();
     assert!(
         fix.steps.concat().contains(step) && fix.safe_for_existing_data == step.is_empty(),

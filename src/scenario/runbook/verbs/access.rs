@@ -27,7 +27,7 @@ pub(super) fn or_none(text: &str) -> &str {
 }
 
 /// Formats a map like `a=1,b=2`, or as `<none>` if it is empty.
-pub(super) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
+pub(super) fn format_pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
     if map.is_empty() {
         return String::from("<none>");
     }

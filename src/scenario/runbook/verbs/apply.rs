@@ -1,7 +1,7 @@
 //! `kubectl apply -k` and `apply -f`.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     flags::Args,
     kinds::{self, Resource},
 };
@@ -17,12 +17,14 @@ const KUSTOMIZATION_FILES: [&str; 3] = ["kustomization.yaml", "kustomization.yml
 const MANIFEST_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// Applies the objects of manifest files or of a kustomization.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    if let Some(word) = args.words.first() {
-        return Err(Halt::error(format!("unexpected argument: {word}; give -k FOLDER or -f FILE")));
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    if let Some(word) = args.positional.first() {
+        return Err(CallError::error(format!(
+            "unexpected argument: {word}; give -k FOLDER or -f FILE"
+        )));
     }
-    let loaded = objects(call, &args).await?;
-    let to_apply = call.without_not_started(loaded)?;
+    let loaded = load_objects(call, &args).await?;
+    let to_apply = call.without_excluded(loaded)?;
 
     let mut live_before = Vec::new();
     for object in &to_apply {
@@ -34,9 +36,9 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     for (object, before) in to_apply.iter().zip(live_before) {
         let after = call.target.get(&object.key()).await?;
         let outcome = describe_change(before.as_ref(), after.as_ref());
-        call.line(format!("{} {outcome}", label(object))).await?;
+        call.print_line(format!("{} {outcome}", label(object))).await?;
     }
-    say_remarks(call, applied).await
+    report_applied(call, applied).await
 }
 
 /// Returns the word that `kubectl apply` prints for an object, given its live state before and
@@ -57,7 +59,7 @@ fn resource_version(object: Option<&Value>) -> Option<&str> {
 
 /// Warns about everything that the target accepted but does not run or enforce, and stores the
 /// target's report in the call.
-pub(super) async fn say_remarks(call: &mut Call, applied: Applied) -> Result<(), Halt> {
+pub(super) async fn report_applied(call: &mut ToolCall, applied: Applied) -> Result<(), CallError> {
     for skipped in &applied.without_program {
         let warning = format!(
             "Warning: {}: container {} has no program here for {}",
@@ -85,10 +87,12 @@ pub(super) fn label(object: &Object) -> String {
 }
 
 /// Returns the API resource and the key of an object from a manifest. Fails if its kind is unknown.
-pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), Halt> {
-    match kinds::of_kind(object.kind()) {
+pub(super) fn resource_and_key(
+    object: &Object,
+) -> Result<(&'static Resource, ObjectKey), CallError> {
+    match kinds::find_by_kind(object.kind()) {
         Some(resource) => Ok((resource, object.key())),
-        None => Err(Halt::error(format!(
+        None => Err(CallError::error(format!(
             "no matches for kind \"{}\" in version \"{}\"",
             object.kind(),
             object.api_version()
@@ -97,20 +101,23 @@ pub(super) fn known(object: &Object) -> Result<(&'static Resource, ObjectKey), H
 }
 
 /// Loads the objects that `-k` or `-f` names, and puts them in the namespace of `-n`.
-pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
-    let files: Vec<_> = args.all("filename").collect();
-    let mut set = match (args.one("kustomize"), files.as_slice()) {
-        (None, []) => return Err(Halt::error("must specify one of -f and -k")),
+pub(super) async fn load_objects(
+    call: &mut ToolCall,
+    args: &Args,
+) -> Result<Vec<Object>, CallError> {
+    let files: Vec<_> = args.values("filename").collect();
+    let mut set = match (args.value("kustomize"), files.as_slice()) {
+        (None, []) => return Err(CallError::error("must specify one of -f and -k")),
         (None, _) => load_files(call, args, &files).await?,
         (Some(folder), []) => {
             load_kustomization(&call.cwd.join(folder), &call.scope.options).await?
         }
-        (Some(_), _) => return Err(Halt::error("only one of -f or -k can be specified")),
+        (Some(_), _) => return Err(CallError::error("only one of -f or -k can be specified")),
     };
 
-    if let Some(namespace) = args.one("namespace") {
+    if let Some(namespace) = args.value("namespace") {
         for object in &mut set.objects {
-            place_in(object, namespace)?;
+            assign_namespace(object, namespace)?;
         }
     }
     Ok(set.objects)
@@ -118,7 +125,7 @@ pub(super) async fn objects(call: &mut Call, args: &Args) -> Result<Vec<Object>,
 
 /// Moves an object whose manifest names no namespace into `namespace`. Fails if the manifest names
 /// a different one.
-pub(super) fn place_in(object: &mut Object, namespace: &str) -> Result<(), Halt> {
+pub(super) fn assign_namespace(object: &mut Object, namespace: &str) -> Result<(), CallError> {
     let current = object.namespace().to_owned();
     if current.is_empty() || current == namespace {
         return Ok(());
@@ -130,35 +137,42 @@ pub(super) fn place_in(object: &mut Object, namespace: &str) -> Result<(), Halt>
         return Ok(());
     }
 
-    Err(Halt::error(format!(
+    Err(CallError::error(format!(
         "the namespace from the provided object \"{current}\" does not match the namespace \
          \"{namespace}\". You must pass '--namespace={current}' to perform this operation."
     )))
 }
 
-async fn load_kustomization(folder: &Path, options: &LoadOptions) -> Result<ManifestSet, Halt> {
+async fn load_kustomization(
+    folder: &Path,
+    options: &LoadOptions,
+) -> Result<ManifestSet, CallError> {
     if !KUSTOMIZATION_FILES.iter().any(|name| folder.join(name).is_file()) {
         let message = "unable to find one of 'kustomization.yaml', 'kustomization.yml' or \
                        'Kustomization' in directory";
-        return Err(Halt::error(format!("{message} '{}'", folder.display())));
+        return Err(CallError::error(format!("{message} '{}'", folder.display())));
     }
     ManifestSet::load_with(folder, options).await.map_err(load_error)
 }
 
 /// Loads the manifests that the values of `-f` name.
-async fn load_files(call: &mut Call, args: &Args, names: &[&str]) -> Result<ManifestSet, Halt> {
+async fn load_files(
+    call: &mut ToolCall,
+    args: &Args,
+    names: &[&str],
+) -> Result<ManifestSet, CallError> {
     let mut set = ManifestSet::default();
     for name in names {
         for (file, bytes) in read_files(call, args, name).await? {
             let text = String::from_utf8(bytes)
-                .map_err(|_| Halt::error(format!("{} is no UTF-8 text", file.display())))?;
+                .map_err(|_| CallError::error(format!("{} is no UTF-8 text", file.display())))?;
             let parsed = ManifestSet::parse(&text, &file).map_err(load_error)?;
             set.objects.extend(parsed.objects);
         }
     }
 
     if set.objects.is_empty() {
-        return Err(Halt::error("no objects passed to apply"));
+        return Err(CallError::error("no objects passed to apply"));
     }
     Ok(set)
 }
@@ -166,17 +180,17 @@ async fn load_files(call: &mut Call, args: &Args, names: &[&str]) -> Result<Mani
 /// Returns the path and content of each file that one value of `-f` names. The value is a file, a
 /// folder, or `-` for standard input.
 async fn read_files(
-    call: &mut Call,
+    call: &mut ToolCall,
     args: &Args,
     name: &str,
-) -> Result<Vec<(PathBuf, Vec<u8>)>, Halt> {
+) -> Result<Vec<(PathBuf, Vec<u8>)>, CallError> {
     if name == "-" {
-        let input = call.all_input().await?;
+        let input = call.read_stdin().await?;
         return Ok(vec![(PathBuf::from("STDIN"), input)]);
     }
 
     let path = call.cwd.join(name);
-    let recursive = args.is("recursive", false)?;
+    let recursive = args.switch_or("recursive", false)?;
     let files = list_manifests(&path, recursive).await.map_err(|_| missing_path(name))?;
 
     let mut contents = Vec::new();
@@ -187,8 +201,8 @@ async fn read_files(
     Ok(contents)
 }
 
-fn missing_path(name: &str) -> Halt {
-    Halt::error(format!("the path \"{name}\" does not exist"))
+fn missing_path(name: &str) -> CallError {
+    CallError::error(format!("the path \"{name}\" does not exist"))
 }
 
 /// Returns the manifests in a folder, sorted by path. If `path` is a file, returns only that.
@@ -223,8 +237,8 @@ fn has_manifest_extension(path: &Path) -> bool {
 }
 
 /// Converts an error from loading manifests. A missing Kustomize is not the runbook's fault.
-fn load_error(error: ManifestError) -> Halt {
+fn load_error(error: ManifestError) -> CallError {
     let lacks_kustomize = matches!(error, ManifestError::NoKustomize { .. });
     let message = format!("{:#}", anyhow::Error::from(error));
-    if lacks_kustomize { Halt::Here(message) } else { Halt::error(message) }
+    if lacks_kustomize { CallError::HostProblem(message) } else { CallError::error(message) }
 }

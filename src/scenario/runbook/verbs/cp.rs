@@ -1,7 +1,7 @@
 //! `kubectl cp`. It copies a file with `cat` in the container, and a folder with `tar` on both
 //! sides. `docker cp` uses the same functions.
 
-use super::{Call, Halt, Tag, exec::ended, flags::Args, pods};
+use super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args, pods};
 use crate::targets::{ContainerRef, ExecOutput};
 use std::{
     fs::{Metadata, Permissions},
@@ -22,7 +22,7 @@ struct PodPath<'a> {
 
 /// Parses an argument that names a path in a pod. Returns `None` for a local path: one that has no
 /// colon, or that starts with `/` or `.`.
-fn parse_pod_path(argument: &str) -> Result<Option<PodPath<'_>>, Halt> {
+fn parse_pod_path(argument: &str) -> Result<Option<PodPath<'_>>, CallError> {
     let Some((qualified_pod, path)) = argument.split_once(':') else { return Ok(None) };
     if argument.starts_with(['/', '.']) {
         return Ok(None);
@@ -34,81 +34,85 @@ fn parse_pod_path(argument: &str) -> Result<Option<PodPath<'_>>, Halt> {
     };
     let has_empty_part = namespace == Some("") || pod.is_empty() || path.is_empty();
     if has_empty_part || pod.contains('/') {
-        return Err(Halt::error(format!("{argument} is no [[namespace/]pod:]file/path")));
+        return Err(CallError::error(format!("{argument} is no [[namespace/]pod:]file/path")));
     }
     Ok(Some(PodPath { namespace, pod, path }))
 }
 
 /// Copies a file or a folder between this machine and a container.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let [from, to] = args.words.as_slice() else {
-        return Err(Halt::error("source and destination are required"));
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let [from, to] = args.positional.as_slice() else {
+        return Err(CallError::error("source and destination are required"));
     };
 
     match (parse_pod_path(from)?, parse_pod_path(to)?) {
         (Some(_), Some(_)) => {
-            Err(Halt::error("one of src or dest must be a local file specification"))
+            Err(CallError::error("one of src or dest must be a local file specification"))
         }
-        (None, None) => Err(Halt::error("one of src or dest must be a remote file specification")),
+        (None, None) => {
+            Err(CallError::error("one of src or dest must be a remote file specification"))
+        }
         (Some(source), None) => {
             let container = find_container(call, &args, &source).await?;
-            down(call, &container, source.path, &call.cwd.join(to)).await
+            copy_from_container(call, &container, source.path, &call.cwd.join(to)).await
         }
         (None, Some(destination)) => {
             let local = call.cwd.join(from);
-            let metadata = fs::metadata(&local)
-                .await
-                .map_err(|_| Halt::error(format!("{from} doesn't exist in local filesystem")))?;
+            let metadata = fs::metadata(&local).await.map_err(|_| {
+                CallError::error(format!("{from} doesn't exist in local filesystem"))
+            })?;
             let container = find_container(call, &args, &destination).await?;
-            up(call, &container, &local, &metadata, destination.path).await
+            copy_to_container(call, &container, &local, &metadata, destination.path).await
         }
     }
 }
 
 async fn find_container(
-    call: &Call,
+    call: &ToolCall,
     args: &Args,
     remote: &PodPath<'_>,
-) -> Result<ContainerRef, Halt> {
+) -> Result<ContainerRef, CallError> {
     let namespace = remote.namespace.unwrap_or(args.namespace());
-    let pod = pods::pod(call, namespace, remote.pod).await?;
-    pods::container(call, &pod, args.one("container"), namespace).await
+    let pod = pods::find_pod(call, namespace, remote.pod).await?;
+    pods::choose_container(call, &pod, args.value("container"), namespace).await
 }
 
 /// Runs a shell script in the container. The two arguments become `$1` and `$2`.
-pub(super) async fn shell(
-    call: &Call,
+pub(super) async fn exec_shell_script(
+    call: &ToolCall,
     container: &ContainerRef,
     script: &str,
     [first, second]: [&str; 2],
     stdin: &[u8],
-) -> Result<ExecOutput, Halt> {
+) -> Result<ExecOutput, CallError> {
     Ok(call.target.exec(container, &["sh", "-c", script, "sh", first, second], stdin).await?)
 }
 
 /// Forwards a command's standard error to the caller, and returns its standard output. Fails with
 /// the command's exit code if that is not 0.
-async fn checked_stdout(call: &Call, output: ExecOutput) -> Result<Vec<u8>, Halt> {
-    call.say(Tag::Err, output.stderr).await?;
-    ended(output.code)?;
+async fn checked_stdout(call: &ToolCall, output: ExecOutput) -> Result<Vec<u8>, CallError> {
+    call.send_frame(FrameTag::Err, output.stderr).await?;
+    exit_code_to_result(output.code)?;
     Ok(output.stdout)
 }
 
 /// Copies the file or folder at `path` in the container to `local`.
-pub(super) async fn down(
-    call: &Call,
+pub(super) async fn copy_from_container(
+    call: &ToolCall,
     container: &ContainerRef,
     path: &str,
     local: &Path,
-) -> Result<(), Halt> {
-    let is_folder = shell(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
+) -> Result<(), CallError> {
+    let is_folder =
+        exec_shell_script(call, container, "test -d \"$1\"", [path, ""], b"").await?.code == 0;
 
     if is_folder {
-        let output = shell(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?;
+        let output =
+            exec_shell_script(call, container, "cd \"$1\" && tar cf - .", [path, ""], b"").await?;
         let archive = checked_stdout(call, output).await?;
         unpack(call, &archive, local).await
     } else {
-        let output = shell(call, container, "cat -- \"$1\"", [path, ""], b"").await?;
+        let output = exec_shell_script(call, container, "cat -- \"$1\"", [path, ""], b"").await?;
         let content = checked_stdout(call, output).await?;
         write_file(local, &content, call.umask).await.map_err(|error| open_error(local, &error))
     }
@@ -141,26 +145,26 @@ async fn write_file(path: &Path, content: &[u8], umask: u32) -> io::Result<()> {
 }
 
 /// Copies the file or folder `local`, which has this `metadata`, to `path` in the container.
-pub(super) async fn up(
-    call: &Call,
+pub(super) async fn copy_to_container(
+    call: &ToolCall,
     container: &ContainerRef,
     local: &Path,
     metadata: &Metadata,
     path: &str,
-) -> Result<(), Halt> {
+) -> Result<(), CallError> {
     // If the destination `$1` is a folder, the source goes inside it, under its own name `$2`.
-    let name = last_part(&local.to_string_lossy()).to_owned();
+    let name = name_at_destination(&local.to_string_lossy()).to_owned();
     let resolve_destination = "if [ -d \"$1\" ]; then set -- \"${1%/}/$2\"; fi; ";
 
     let output = if metadata.is_dir() {
         let archive = pack(local).await?;
         let script = format!("{resolve_destination}mkdir -p \"$1\" && tar xmf - -C \"$1\"");
-        shell(call, container, &script, [path, &name], &archive).await?
+        exec_shell_script(call, container, &script, [path, &name], &archive).await?
     } else {
         let content = fs::read(local).await.map_err(|error| open_error(local, &error))?;
         let mode = metadata.permissions().mode() & 0o777;
         let script = format!("{resolve_destination}cat > \"$1\" && chmod {mode:o} \"$1\"");
-        shell(call, container, &script, [path, &name], &content).await?
+        exec_shell_script(call, container, &script, [path, &name], &content).await?
     };
 
     checked_stdout(call, output).await?;
@@ -169,24 +173,24 @@ pub(super) async fn up(
 
 /// Returns the name that a source gets inside a destination folder. For `data/.` the name is `.`,
 /// so that the folder's content is copied.
-pub(super) fn last_part(path: &str) -> &str {
+pub(super) fn name_at_destination(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|part| *part != "..").unwrap_or(".")
 }
 
 /// Returns a tar archive of a local folder's content.
-async fn pack(folder: &Path) -> Result<Vec<u8>, Halt> {
+async fn pack(folder: &Path) -> Result<Vec<u8>, CallError> {
     let mut command = Command::new("tar");
     command.args(["cf", "-", "-C"]).arg(folder).arg(".").kill_on_drop(true);
 
     let output = command.output().await.map_err(|error| cannot_run_tar(&error))?;
     if !output.status.success() {
-        return Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim()));
+        return Err(CallError::error(String::from_utf8_lossy(&output.stderr).trim()));
     }
     Ok(output.stdout)
 }
 
 /// Extracts a tar archive into a local folder, under the caller's umask.
-async fn unpack(call: &Call, archive: &[u8], folder: &Path) -> Result<(), Halt> {
+async fn unpack(call: &ToolCall, archive: &[u8], folder: &Path) -> Result<(), CallError> {
     let folder_error = |error: io::Error| open_error(folder, &error);
     fs::create_dir_all(folder).await.map_err(folder_error)?;
 
@@ -216,17 +220,17 @@ async fn unpack(call: &Call, archive: &[u8], folder: &Path) -> Result<(), Halt> 
 
     let output = tar.wait_with_output().await.map_err(folder_error)?;
     if !output.status.success() {
-        return Err(Halt::error(String::from_utf8_lossy(&output.stderr).trim()));
+        return Err(CallError::error(String::from_utf8_lossy(&output.stderr).trim()));
     }
     Ok(())
 }
 
-fn open_error(path: &Path, error: &io::Error) -> Halt {
-    Halt::error(format!("open {}: {error}", path.display()))
+fn open_error(path: &Path, error: &io::Error) -> CallError {
+    CallError::error(format!("open {}: {error}", path.display()))
 }
 
-fn cannot_run_tar(error: &io::Error) -> Halt {
-    Halt::error(format!("folders are copied by tar, which cannot be run here: {error}"))
+fn cannot_run_tar(error: &io::Error) -> CallError {
+    CallError::error(format!("folders are copied by tar, which cannot be run here: {error}"))
 }
 
 #[cfg(test)]

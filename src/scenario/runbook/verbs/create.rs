@@ -1,7 +1,7 @@
 //! `kubectl create` and `kubectl kustomize`. The real `kubectl` generates the manifests, without a
 //! cluster, and the target creates the objects.
 
-use super::{Call, Halt, Tag, apply, flags::Args, kinds, select};
+use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
 use crate::{
     manifest::{ManifestSet, Object, Place, Workload, kubectl},
     targets::{Capability, TargetError, Unsupported},
@@ -10,23 +10,23 @@ use std::{path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// Creates objects, which must not exist yet. With `--dry-run=client`, only prints them.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let is_dry_run = args.one("dry-run") == Some("client");
-    let is_from_files = args.one("filename").is_some();
-    let is_from_cron_job = args.one("from").is_some();
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let is_dry_run = args.value("dry-run") == Some("client");
+    let is_from_files = args.value("filename").is_some();
+    let is_from_cron_job = args.value("from").is_some();
     if is_dry_run && !is_from_files && !is_from_cron_job {
-        return hand_on(call, args).await;
+        return pass_to_real_kubectl(call, args).await;
     }
-    if is_dry_run || args.one("output").is_some() {
-        return Err(Halt::NotCarriedOut {
+    if is_dry_run || args.value("output").is_some() {
+        return Err(CallError::Unsupported {
             what: String::from("--dry-run or --output of kubectl create with this"),
             instead: String::from("--dry-run=client -o yaml works for objects from flags"),
         });
     }
 
-    let objects = match args.one("from") {
+    let objects = match args.value("from") {
         Some(source) => vec![job_from_cron_job(call, &args, source).await?],
-        None if is_from_files => apply::objects(call, &args).await?,
+        None if is_from_files => apply::load_objects(call, &args).await?,
         None => objects_from_flags(call, &args).await?,
     };
     for object in &objects {
@@ -34,7 +34,7 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             return Err(already_exists(object));
         }
     }
-    call.may_start(&objects)?;
+    call.check_not_excluded(&objects)?;
 
     let applied = call.target.apply(&objects).await?;
 
@@ -48,79 +48,83 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     }
 
     for object in &objects {
-        call.line(format!("{} created", apply::label(object))).await?;
+        call.print_line(format!("{} created", apply::label(object))).await?;
     }
-    apply::say_remarks(call, applied).await
+    apply::report_applied(call, applied).await
 }
 
-fn already_exists(object: &Object) -> Halt {
-    let plural = match apply::known(object) {
+fn already_exists(object: &Object) -> CallError {
+    let plural = match apply::resource_and_key(object) {
         Ok((resource, _)) => resource.plural(),
         Err(_) => apply::label(object),
     };
-    Halt::Says(format!(
+    CallError::Message(format!(
         "Error from server (AlreadyExists): {plural} \"{}\" already exists",
         object.name()
     ))
 }
 
 /// Builds the Job for `kubectl create job NAME --from=cronjob/SOURCE`.
-async fn job_from_cron_job(call: &Call, args: &Args, source: &str) -> Result<Object, Halt> {
+async fn job_from_cron_job(
+    call: &ToolCall,
+    args: &Args,
+    source: &str,
+) -> Result<Object, CallError> {
     let ([new_kind, new_name], Some((source_kind, source_name))) =
-        (args.words.as_slice(), source.split_once('/'))
+        (args.positional.as_slice(), source.split_once('/'))
     else {
-        return Err(Halt::error("expected 'create job NAME --from=cronjob/NAME'"));
+        return Err(CallError::error("expected 'create job NAME --from=cronjob/NAME'"));
     };
 
-    let resource = kinds::one(source_kind)?;
-    let live = select::live(call, resource, args.namespace(), source_name).await?;
+    let resource = kinds::resolve(source_kind)?;
+    let live = select::get_live_object(call, resource, args.namespace(), source_name).await?;
     let cron_job = Object::made(live.object, Place::default());
 
     let has_right_kinds = new_kind == "job" && resource.kind == "CronJob";
     match Workload::of(&cron_job) {
         Some(workload) if has_right_kinds => Ok(workload.as_job(new_name)),
-        _ => Err(Halt::error("--from makes a job of a cronjob, and nothing else")),
+        _ => Err(CallError::error("--from makes a job of a cronjob, and nothing else")),
     }
 }
 
 /// Has the real `kubectl` generate the objects of a command such as `create secret generic …`.
-async fn objects_from_flags(call: &Call, args: &Args) -> Result<Vec<Object>, Halt> {
+async fn objects_from_flags(call: &ToolCall, args: &Args) -> Result<Vec<Object>, CallError> {
     let mut words = args.raw.clone();
     words.extend(["--dry-run=client", "--output=json"].map(String::from));
     let output = run_real_kubectl(call, &words).await?;
 
     let manifests = String::from_utf8_lossy(&output);
-    let mut set = ManifestSet::parse(&manifests, "kubectl create").map_err(Halt::error)?;
+    let mut set = ManifestSet::parse(&manifests, "kubectl create").map_err(CallError::error)?;
     for object in &mut set.objects {
-        apply::place_in(object, args.namespace())?;
+        apply::assign_namespace(object, args.namespace())?;
     }
     Ok(set.objects)
 }
 
 /// Passes the call to the real `kubectl` and prints its output. This is all that
 /// `kubectl kustomize` needs.
-pub(super) async fn hand_on(call: &mut Call, args: Args) -> Result<(), Halt> {
+pub(super) async fn pass_to_real_kubectl(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
     let output = run_real_kubectl(call, &args.raw).await?;
-    call.out(output).await
+    call.write_stdout(output).await
 }
 
 /// Runs the real `kubectl` without a cluster, and returns its standard output.
-async fn run_real_kubectl(call: &Call, words: &[String]) -> Result<Vec<u8>, Halt> {
+async fn run_real_kubectl(call: &ToolCall, words: &[String]) -> Result<Vec<u8>, CallError> {
     let Some(program) = kubectl() else {
         let message =
             "this needs the real kubectl (no cluster), and none is on the PATH: install it";
-        return Err(Halt::Here(message.to_owned()));
+        return Err(CallError::HostProblem(message.to_owned()));
     };
-    without_cluster(call, &program, words).await
+    run_without_cluster(call, &program, words).await
 }
 
 /// Runs a program of this machine in the caller's working directory, with an environment in which
 /// it finds no cluster. Forwards its standard error and returns its standard output.
-pub(super) async fn without_cluster(
-    call: &Call,
+pub(super) async fn run_without_cluster(
+    call: &ToolCall,
     program: &Path,
     words: &[String],
-) -> Result<Vec<u8>, Halt> {
+) -> Result<Vec<u8>, CallError> {
     let mut command = Command::new(program);
     command
         .args(words)
@@ -130,15 +134,14 @@ pub(super) async fn without_cluster(
         .env("KUBECONFIG", "/dev/null")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = command
-        .output()
-        .await
-        .map_err(|error| Halt::Here(format!("cannot run {}: {error}", program.display())))?;
+    let output = command.output().await.map_err(|error| {
+        CallError::HostProblem(format!("cannot run {}: {error}", program.display()))
+    })?;
 
-    call.say(Tag::Err, output.stderr).await?;
+    call.send_frame(FrameTag::Err, output.stderr).await?;
     match output.status.code() {
         Some(0) => Ok(output.stdout),
-        Some(code) => Err(Halt::Silent(u8::try_from(code).unwrap_or(1))),
-        None => Err(Halt::Silent(1)),
+        Some(code) => Err(CallError::Silent(u8::try_from(code).unwrap_or(1))),
+        None => Err(CallError::Silent(1)),
     }
 }

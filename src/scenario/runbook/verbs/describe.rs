@@ -2,13 +2,13 @@
 //! object gets a dump of its fields. The object's events follow.
 
 use super::{
-    Call, Halt,
-    access::{list, name, namespace, number, or_none, pairs, text, texts},
+    CallError, ToolCall,
+    access::{format_pairs, list, name, namespace, number, or_none, text, texts},
     age,
     flags::Args,
     pods, select,
-    select::Found,
-    table::{aligned, modes},
+    select::SelectedObject,
+    table::{abbreviate_access_modes, align_columns},
     yaml,
 };
 use serde_json::Value;
@@ -18,8 +18,8 @@ use std::fmt::Write;
 const VALUE_COLUMN: usize = 18;
 
 /// Prints a description of each selected object.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let selected = select::present(call, &args, &args.words).await?;
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let selected = select::find_existing_objects(call, &args, &args.positional).await?;
     if selected.is_empty() {
         return call.warn(format!("No resources found in {} namespace.", args.namespace())).await;
     }
@@ -34,12 +34,12 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
             }
             _ => describe_other(&live.object),
         };
-        if args.is("show-events", true)? {
+        if args.switch_or("show-events", true)? {
             description.push_str(&describe_events(call, live).await?);
         }
         descriptions.push(description);
     }
-    call.out(descriptions.join("\n\n")).await
+    call.write_stdout(descriptions.join("\n\n")).await
 }
 
 /// Builds a text of `Key:   value` lines. Each level of nesting is indented by two more spaces.
@@ -99,7 +99,7 @@ fn describe_pod(pod: &Value) -> String {
     out.field(0, "Node", or_none(text(pod, "/spec/nodeName")));
     out.field(0, "Start Time", text(pod, "/status/startTime"));
     out.labels_and_annotations(pod);
-    out.field(0, "Status", &pods::status_word(pod));
+    out.field(0, "Status", &pods::display_status(pod));
     out.field(0, "IP", text(pod, "/status/podIP"));
     if let Some(owner) = list(pod, "/metadata/ownerReferences").first() {
         let controller = format!("{}/{}", text(owner, "/kind"), text(owner, "/name"));
@@ -225,7 +225,7 @@ fn write_state(out: &mut DescribeWriter, key: &str, state: &Value) {
     ];
     for (title, detail) in details {
         if let Some(value) = state[field].get(detail) {
-            out.field(6, title, &super::jsonpath::printed(value));
+            out.field(6, title, &super::jsonpath::format_json_value(value));
         }
     }
 }
@@ -300,7 +300,7 @@ fn describe_claim(claim: &Value, pods: &[Value]) -> String {
     out.labels_and_annotations(claim);
     out.field(0, "Finalizers", &format!("[{}]", finalizers.join(" ")));
     out.field(0, "Capacity", text(claim, "/status/capacity/storage"));
-    out.field(0, "Access Modes", &modes(list(claim, "/status/accessModes")));
+    out.field(0, "Access Modes", &abbreviate_access_modes(list(claim, "/status/accessModes")));
     out.field(0, "VolumeMode", volume_mode);
     out.field(0, "Used By", or_none(&users.join(", ")));
     out.text
@@ -327,7 +327,7 @@ fn describe_other(object: &Value) -> String {
             "data" | "stringData" if is_secret => out.field(0, "Data", &keys_and_sizes(value)),
             _ => {
                 out.field(0, key, "");
-                for line in yaml::written(value).lines() {
+                for line in yaml::to_yaml(value).lines() {
                     out.line(2, line);
                 }
             }
@@ -340,11 +340,11 @@ fn keys_and_sizes(data: &Value) -> String {
     let sizes = texts(data, "")
         .into_iter()
         .map(|(key, value)| (key, format!("{} bytes in base64", value.len())));
-    pairs(&sizes.collect(), ", ")
+    format_pairs(&sizes.collect(), ", ")
 }
 
 /// Returns the `Events` section of an object, with the oldest event first.
-async fn describe_events(call: &Call, live: &Found) -> Result<String, Halt> {
+async fn describe_events(call: &ToolCall, live: &SelectedObject) -> Result<String, CallError> {
     let in_namespace = match namespace(&live.object) {
         "" => None,
         own_namespace => Some(own_namespace),
@@ -361,11 +361,11 @@ async fn describe_events(call: &Call, live: &Found) -> Result<String, Halt> {
         indented_row(["----", "------", "---", "----", "-------"]),
     ];
     rows.extend(events.iter().map(event_row));
-    Ok(format!("Events:\n{}", aligned(&rows)))
+    Ok(format!("Events:\n{}", align_columns(&rows)))
 }
 
 /// Whether the event is about this object. An event without a UID matches by kind and name.
-fn is_event_about(event: &Value, live: &Found) -> bool {
+fn is_event_about(event: &Value, live: &SelectedObject) -> bool {
     let involved = &event["involvedObject"];
     let uid = text(involved, "/uid");
 

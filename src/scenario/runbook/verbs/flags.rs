@@ -1,7 +1,7 @@
 //! Parses arguments as `kubectl` does: flags in any position, `--name=value`, `-nvalue`, `-it`, and
 //! `--` before a command.
 
-use super::{Halt, duration};
+use super::{CallError, duration};
 use std::{slice, time::Duration};
 
 /// The flags that every verb accepts.
@@ -9,11 +9,11 @@ use std::{slice, time::Duration};
 /// All lists of flags use this notation. `name|n` is a flag with the short form `-n`. A trailing
 /// `=` means that the flag takes a value. Any other flag is a switch, which may be given a value
 /// only as `--name=value`.
-pub(super) const EVERYWHERE: &str =
+pub(super) const GLOBAL_FLAGS: &str =
     "namespace|n= request-timeout= v|v= context= kubeconfig= cluster= server|s= user= token= as=";
 
 /// The global flags that select another cluster or user.
-pub(super) const FOREIGN: &[&str] =
+pub(super) const CLUSTER_FLAGS: &[&str] =
     &["context", "kubeconfig", "cluster", "server", "user", "token", "as"];
 
 /// The parsed arguments of a verb.
@@ -21,7 +21,7 @@ pub(super) const FOREIGN: &[&str] =
 pub(super) struct Args {
     verb: String,
     /// The arguments that are not flags, in order.
-    pub(super) words: Vec<String>,
+    pub(super) positional: Vec<String>,
     /// The arguments after `--`. `None` if there is no `--`.
     pub(super) command: Option<Vec<String>>,
     /// The verb and its unparsed arguments, for calls that are passed to the real `kubectl`.
@@ -31,16 +31,16 @@ pub(super) struct Args {
 }
 
 /// Returns the verb, which is the first argument that is not a flag, and all other arguments.
-pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), Halt> {
+pub(super) fn split_verb(words: &[String]) -> Result<(String, Vec<String>), CallError> {
     let mut index = 0;
     while let Some(word) = words.get(index).filter(|word| is_flag(word)) {
-        let flag = find_flag(word, &[EVERYWHERE]).ok_or_else(|| unknown_flag(word, ""))?;
+        let flag = find_flag(word, &[GLOBAL_FLAGS]).ok_or_else(|| unknown_flag(word, ""))?;
         let value_is_next_word = flag.takes_value && flag.rest.is_empty();
         index += if value_is_next_word { 2 } else { 1 };
     }
 
     let Some(verb) = words.get(index) else {
-        return Err(Halt::error("a verb is missing, such as get or exec"));
+        return Err(CallError::error("a verb is missing, such as get or exec"));
     };
     let other_words = [&words[..index], &words[index + 1..]].concat();
     Ok((verb.clone(), other_words))
@@ -86,14 +86,14 @@ fn match_flag<'w>(word: &'w str, definition: &'static str) -> Option<FlagMatch<'
 }
 
 /// `verb` is empty for a flag that comes before the verb.
-fn unknown_flag(word: &str, verb: &str) -> Halt {
+fn unknown_flag(word: &str, verb: &str) -> CallError {
     let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
     let what = if verb.is_empty() { flag.to_owned() } else { format!("{flag} of kubectl {verb}") };
-    Halt::NotCarriedOut { what, instead: String::from("leave it out, or do it in a step") }
+    CallError::Unsupported { what, instead: String::from("leave it out, or do it in a step") }
 }
 
-fn unknown_docker_flag(word: &str, command: &str) -> Halt {
-    Halt::refused(
+fn unknown_docker_flag(word: &str, command: &str) -> CallError {
+    CallError::refused(
         format!("{command} {word}"),
         "this flag is not supported in a procedure; leave it out",
     )
@@ -109,32 +109,36 @@ enum FlagPosition {
 
 impl Args {
     /// Parses the arguments of a `kubectl` verb that has these `flags` besides the global ones.
-    pub(super) fn parse(verb: &str, words: &[String], flags: &'static str) -> Result<Self, Halt> {
+    pub(super) fn parse(
+        verb: &str,
+        words: &[String],
+        flags: &'static str,
+    ) -> Result<Self, CallError> {
         let unknown = |word: &str| unknown_flag(word, verb);
-        Self::parse_with(verb, words, &[flags, EVERYWHERE], FlagPosition::Anywhere, unknown)
+        Self::parse_with(verb, words, &[flags, GLOBAL_FLAGS], FlagPosition::Anywhere, unknown)
     }
 
     /// Parses the arguments of a Docker command. If it `takes_command`, its flags end at the first
     /// argument that is not a flag.
-    pub(super) fn of_docker(
+    pub(super) fn parse_docker(
         command: &str,
         words: &[String],
         flags: &'static str,
         takes_command: bool,
-    ) -> Result<Self, Halt> {
+    ) -> Result<Self, CallError> {
         let position = if takes_command { FlagPosition::Leading } else { FlagPosition::Anywhere };
         let unknown = |word: &str| unknown_docker_flag(word, command);
         let mut args = Self::parse_with(command, words, &[flags], position, unknown)?;
 
         if let Some(after_dashes) = args.command.take() {
-            args.words.extend(after_dashes);
+            args.positional.extend(after_dashes);
         }
         Ok(args)
     }
 
     /// Takes all the arguments as positional, even those that look like flags.
-    pub(super) fn of_words(words: &[String]) -> Self {
-        Self { words: words.to_vec(), ..Self::default() }
+    pub(super) fn from_positional(words: &[String]) -> Self {
+        Self { positional: words.to_vec(), ..Self::default() }
     }
 
     /// `unknown` builds the error for a flag that is in none of the lists.
@@ -143,8 +147,8 @@ impl Args {
         words: &[String],
         flag_lists: &[&'static str],
         position: FlagPosition,
-        unknown: impl Fn(&str) -> Halt,
-    ) -> Result<Self, Halt> {
+        unknown: impl Fn(&str) -> CallError,
+    ) -> Result<Self, CallError> {
         let mut args = Self {
             verb: verb.to_owned(),
             raw: [&[verb.to_owned()], words].concat(),
@@ -161,9 +165,9 @@ impl Args {
             if is_flag(word) {
                 args.add_flags(word, &mut remaining, flag_lists, &unknown)?;
             } else {
-                args.words.push(word.clone());
+                args.positional.push(word.clone());
                 if position == FlagPosition::Leading {
-                    args.words.extend(remaining.cloned());
+                    args.positional.extend(remaining.cloned());
                     break;
                 }
             }
@@ -178,14 +182,14 @@ impl Args {
         word: &str,
         remaining: &mut slice::Iter<'_, String>,
         flag_lists: &[&'static str],
-        unknown: impl Fn(&str) -> Halt,
-    ) -> Result<(), Halt> {
+        unknown: impl Fn(&str) -> CallError,
+    ) -> Result<(), CallError> {
         let mut word = word.to_owned();
         loop {
             let FlagMatch { long_name, takes_value, rest } =
                 find_flag(&word, flag_lists).ok_or_else(|| unknown(&word))?;
 
-            let missing = || Halt::error(format!("flag needs an argument: {word}"));
+            let missing = || CallError::error(format!("flag needs an argument: {word}"));
             let value = match rest.strip_prefix('=') {
                 Some(value) => value,
                 None if takes_value && rest.is_empty() => {
@@ -206,9 +210,9 @@ impl Args {
     }
 
     /// Fails if a flag selects a cluster or a user. A runbook works on the target of its scenario.
-    pub(super) fn refuse_foreign_clusters(&self) -> Result<(), Halt> {
-        match self.flags.iter().find(|(name, _)| FOREIGN.contains(name)) {
-            Some((name, _)) => Err(Halt::NotCarriedOut {
+    pub(super) fn refuse_foreign_clusters(&self) -> Result<(), CallError> {
+        match self.flags.iter().find(|(name, _)| CLUSTER_FLAGS.contains(name)) {
+            Some((name, _)) => Err(CallError::Unsupported {
                 what: format!("--{name}"),
                 instead: String::from(
                     "a runbook works on the target of its scenario, leave the flag out",
@@ -219,12 +223,12 @@ impl Args {
     }
 
     /// Returns a flag's value. If the flag is given several times, the last value counts.
-    pub(super) fn one(&self, flag: &str) -> Option<&str> {
+    pub(super) fn value(&self, flag: &str) -> Option<&str> {
         self.flags.iter().rev().find(|(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
     /// Returns all values of a flag, in order.
-    pub(super) fn all<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
         self.flags.iter().filter(move |(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
@@ -233,27 +237,27 @@ impl Args {
         &self,
         flag: &str,
         parse: impl Fn(&str) -> Result<T, String>,
-    ) -> Result<Option<T>, Halt> {
-        let Some(text) = self.one(flag) else { return Ok(None) };
+    ) -> Result<Option<T>, CallError> {
+        let Some(text) = self.value(flag) else { return Ok(None) };
         parse(text).map(Some).map_err(|reason| {
-            Halt::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {reason}"))
+            CallError::error(format!("invalid argument \"{text}\" for \"--{flag}\" flag: {reason}"))
         })
     }
 
     /// Returns whether a switch is on, or `default` if it is not given.
-    pub(super) fn is(&self, flag: &str, default: bool) -> Result<bool, Halt> {
+    pub(super) fn switch_or(&self, flag: &str, default: bool) -> Result<bool, CallError> {
         Ok(self.parse_value(flag, parse_go_bool)?.unwrap_or(default))
     }
 
     /// Returns a flag's value as an integer.
-    pub(super) fn number(&self, flag: &str) -> Result<Option<i64>, Halt> {
+    pub(super) fn number(&self, flag: &str) -> Result<Option<i64>, CallError> {
         self.parse_value(flag, |text| {
             text.parse::<i64>().map_err(|_| format!("parsing \"{text}\": invalid syntax"))
         })
     }
 
     /// Returns a flag's value as a duration. A negative one counts as a week, as in `kubectl`.
-    pub(super) fn time(&self, flag: &str) -> Result<Option<Duration>, Halt> {
+    pub(super) fn duration(&self, flag: &str) -> Result<Option<Duration>, CallError> {
         self.parse_value(flag, |text| {
             duration::parse(text).map_err(|reason| format!("time: {reason}"))
         })
@@ -261,13 +265,13 @@ impl Args {
 
     /// Returns the value of `--namespace`, or `default` if it is not given.
     pub(super) fn namespace(&self) -> &str {
-        self.one("namespace").unwrap_or("default")
+        self.value("namespace").unwrap_or("default")
     }
 
     /// Fails if the flag is given with a value that is not among the `supported` ones.
-    pub(super) fn only(&self, flag: &str, supported: &[&str]) -> Result<(), Halt> {
-        match self.one(flag) {
-            Some(value) if !supported.contains(&value) => Err(Halt::NotCarriedOut {
+    pub(super) fn require_one_of(&self, flag: &str, supported: &[&str]) -> Result<(), CallError> {
+        match self.value(flag) {
+            Some(value) if !supported.contains(&value) => Err(CallError::Unsupported {
                 what: format!("--{flag}={value} of kubectl {}", self.verb),
                 instead: format!("it can be {}", supported.join(" or ")),
             }),
@@ -309,11 +313,15 @@ mod tests {
             "-n=mcp exec redis-0 -it -c=redis -- redis-cli -n 0 GET a",
         ] {
             let args = parse(line);
-            assert_eq!(args.words, ["redis-0"], "{line}");
-            assert_eq!((args.namespace(), args.one("container")), ("mcp", Some("redis")), "{line}");
+            assert_eq!(args.positional, ["redis-0"], "{line}");
+            assert_eq!(
+                (args.namespace(), args.value("container")),
+                ("mcp", Some("redis")),
+                "{line}"
+            );
             assert!(
-                args.is("stdin", false).expect("a switch")
-                    && args.is("tty", false).expect("a switch"),
+                args.switch_or("stdin", false).expect("a switch")
+                    && args.switch_or("tty", false).expect("a switch"),
                 "{line}"
             );
             assert_eq!(args.command.as_deref(), Some(&words("redis-cli -n 0 GET a")[..]), "{line}");
@@ -325,8 +333,8 @@ mod tests {
 
         #[test]
         fn docker_passes_any_command_on(command in proptest::collection::vec("-{0,2}[a-z=é]{0,3}", 0..5)) {
-            let args = Args::of_docker("docker exec", &[words("-it redis"), command.clone()].concat(), FLAGS, true).expect("arguments");
-            assert_eq!(args.words[1..], command);
+            let args = Args::parse_docker("docker exec", &[words("-it redis"), command.clone()].concat(), FLAGS, true).expect("arguments");
+            assert_eq!(args.positional[1..], command);
         }
     }
 
@@ -359,7 +367,7 @@ mod tests {
             Args::parse("exec", &words("a -c"), FLAGS).expect_err("no value").to_string(),
             "error: flag needs an argument: -c"
         );
-        assert!(parse("exec -i=perhaps a").is("stdin", false).is_err());
+        assert!(parse("exec -i=perhaps a").switch_or("stdin", false).is_err());
         assert!(parse("exec -c x a").number("container").is_err());
     }
 }

@@ -4,19 +4,19 @@ use crate::{base::wait::TimedOut, targets::TargetError};
 
 /// The reason that a call failed.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::scenario::runbook) enum Halt {
+pub(in crate::scenario::runbook) enum CallError {
     /// A message that is printed unchanged. The exit code is 1.
     #[error("{0}")]
-    Says(String),
+    Message(String),
     /// The command in the container exited with this code.
     #[error("command terminated with exit code {0}")]
-    Command(u8),
+    CommandFailed(u8),
     /// The error has been printed already. The call exits with this code.
     #[error("")]
     Silent(u8),
     /// The built-in tool does not support this, although the real `kubectl` might.
     #[error("error: {what} is not supported by redis-conformance; {instead}")]
-    NotCarriedOut {
+    Unsupported {
         /// The verb or flag.
         what: String,
         /// Advice on what to use instead.
@@ -27,7 +27,7 @@ pub(in crate::scenario::runbook) enum Halt {
     Refused(String),
     /// This machine lacks something that the call needs. That is not the runbook's fault.
     #[error("error: {0}")]
-    Here(String),
+    HostProblem(String),
     /// The target returned an error.
     #[error("{}", target_message(.0))]
     Target(#[from] TargetError),
@@ -36,13 +36,13 @@ pub(in crate::scenario::runbook) enum Halt {
     TimedOut(#[from] TimedOut),
     /// The caller has disconnected, so no output can be sent.
     #[error("the caller is gone")]
-    Unheard,
+    CallerGone,
 }
 
-impl Halt {
+impl CallError {
     /// Builds `error: …`, the form of the errors that `kubectl` detects without the API server.
     pub(super) fn error(message: impl std::fmt::Display) -> Self {
-        Self::Says(format!("error: {message}"))
+        Self::Message(format!("error: {message}"))
     }
 
     pub(super) fn refused(command: impl std::fmt::Display, reason: impl std::fmt::Display) -> Self {
@@ -51,13 +51,13 @@ impl Halt {
 
     /// Builds the API server's error for a missing object.
     pub(super) fn not_found(resource: &str, name: &str) -> Self {
-        Self::Says(format!("Error from server (NotFound): {resource} \"{name}\" not found"))
+        Self::Message(format!("Error from server (NotFound): {resource} \"{name}\" not found"))
     }
 
     /// Returns the call's exit code.
     pub(in crate::scenario::runbook) fn code(&self) -> u8 {
         match self {
-            Self::Command(code) | Self::Silent(code) => *code,
+            Self::CommandFailed(code) | Self::Silent(code) => *code,
             _ => 1,
         }
     }

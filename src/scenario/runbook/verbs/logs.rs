@@ -1,7 +1,7 @@
 //! `kubectl logs`.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::{list, name, namespace, text},
     flags::Args,
     pods, select,
@@ -14,35 +14,43 @@ use serde_json::Value;
 const DEFAULT_TAIL_WITH_SELECTOR: i64 = 10;
 
 /// Prints the logs of containers.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
     // A negative `--tail` means all lines.
     let mut tail = args.number("tail")?.filter(|tail| *tail >= 0);
 
-    let pods = match (args.words.as_slice(), args.one("selector")) {
+    let pods = match (args.positional.as_slice(), args.value("selector")) {
         ([], Some(_)) => {
-            if args.one("tail").is_none() {
+            if args.value("tail").is_none() {
                 tail = Some(DEFAULT_TAIL_WITH_SELECTOR);
             }
-            let (selected, _) = select::all(call, &args, &[String::from("pods")]).await?;
+            let (selected, _) = select::find_objects(call, &args, &[String::from("pods")]).await?;
             selected.into_iter().map(|live| live.object).collect()
         }
-        ([pod], None) => vec![pods::pod(call, args.namespace(), pod).await?],
-        ([pod, container], None) if args.one("container").is_none() => {
-            let pod = pods::pod(call, args.namespace(), pod).await?;
-            let container = pods::container(call, &pod, Some(container), args.namespace()).await?;
+        ([pod], None) => vec![pods::find_pod(call, args.namespace(), pod).await?],
+        ([pod, container], None) if args.value("container").is_none() => {
+            let pod = pods::find_pod(call, args.namespace(), pod).await?;
+            let container =
+                pods::choose_container(call, &pod, Some(container), args.namespace()).await?;
             return print_log(call, &args, &pod, container, tail).await;
         }
-        _ => return Err(Halt::error("expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'")),
+        _ => {
+            return Err(CallError::error(
+                "expected 'logs [-f] [-p] (POD | TYPE/NAME) [-c CONTAINER]'",
+            ));
+        }
     };
     if pods.is_empty() {
         return call.warn(format!("No resources found in {} namespace.", args.namespace())).await;
     }
 
     for pod in &pods {
-        let containers = if args.is("all-containers", false)? {
+        let containers = if args.switch_or("all-containers", false)? {
             all_containers(pod)
         } else {
-            vec![pods::container(call, pod, args.one("container"), args.namespace()).await?]
+            vec![
+                pods::choose_container(call, pod, args.value("container"), args.namespace())
+                    .await?,
+            ]
         };
         for container in containers {
             print_log(call, &args, pod, container, tail).await?;
@@ -66,19 +74,19 @@ fn all_containers(pod: &Value) -> Vec<ContainerRef> {
 
 /// Prints the last `tail` lines of a container's log, or the whole log if `tail` is `None`.
 async fn print_log(
-    call: &Call,
+    call: &ToolCall,
     args: &Args,
     pod: &Value,
     container: ContainerRef,
     tail: Option<i64>,
-) -> Result<(), Halt> {
-    let previous = args.is("previous", false)?;
-    if previous && ContainerStatus::of(pod, &container.container).restarts == 0 {
+) -> Result<(), CallError> {
+    let previous = args.switch_or("previous", false)?;
+    if previous && ContainerStatus::for_container(pod, &container.container).restarts == 0 {
         let message = format!(
             "previous terminated container \"{}\" in pod \"{}\" not found",
             container.container, container.pod
         );
-        return Err(Halt::Says(format!("Error from server (BadRequest): {message}")));
+        return Err(CallError::Message(format!("Error from server (BadRequest): {message}")));
     }
 
     let log = call.target.logs(&container, previous).await?;
@@ -88,10 +96,10 @@ async fn print_log(
 
     let mut output = Vec::new();
     for line in &lines[first_line..] {
-        if args.is("prefix", false)? {
+        if args.switch_or("prefix", false)? {
             output.extend(format!("[pod/{}/{}] ", container.pod, container.container).into_bytes());
         }
         output.extend_from_slice(line);
     }
-    call.out(output).await
+    call.write_stdout(output).await
 }

@@ -1,11 +1,11 @@
 //! Generates the page of the manual that lists the verbs and flags of the built-in tools.
 
-use super::{RESTRICTED_FLAGS, RestrictedFlag, Tool, VERBS, docker, flags, helm};
+use super::{BuiltInTool, RESTRICTED_FLAGS, RestrictedFlag, VERBS, docker, flags, helm};
 use std::fmt::Write as _;
 
 /// Returns the page as Markdown.
 pub(crate) fn page_of_tools() -> String {
-    let global_flags = flags::EVERYWHERE.split_whitespace().filter(|flag| !selects_cluster(flag));
+    let global_flags = flags::GLOBAL_FLAGS.split_whitespace().filter(|flag| !selects_cluster(flag));
 
     format!(
         "# kubectl and docker in a feature
@@ -45,24 +45,24 @@ Any other program is that of your machine.
 ",
         kubectl = verb_table(VERBS),
         everywhere = flag_list(global_flags),
-        foreign = flag_list(flags::FOREIGN.iter().copied()),
+        foreign = flag_list(flags::CLUSTER_FLAGS.iter().copied()),
         choices = restricted_flag_list(),
-        docker_names = program_names(Tool::Docker),
-        compose_names = program_names(Tool::Compose),
+        docker_names = program_names(BuiltInTool::Docker),
+        compose_names = program_names(BuiltInTool::Compose),
         docker = verb_table(docker::VERBS),
-        of_compose = flag_list(docker::ONLY_OF_COMPOSE.iter().copied()),
-        of_docker = flag_list(docker::ONLY_OF_DOCKER.iter().copied()),
+        of_compose = flag_list(docker::COMPOSE_ONLY_FLAGS.iter().copied()),
+        of_docker = flag_list(docker::DOCKER_ONLY_FLAGS.iter().copied()),
         compose = flag_list(docker::COMPOSE_FLAGS.split_whitespace()),
         helm = code_list(helm::WITHOUT_CLUSTER),
-        sudo = program_names(Tool::Sudo),
-        clients = program_names(Tool::RedisClient),
-        outside = program_names(Tool::Outside),
+        sudo = program_names(BuiltInTool::Sudo),
+        clients = program_names(BuiltInTool::RedisClient),
+        outside = program_names(BuiltInTool::Outside),
     )
 }
 
 /// Whether a flag such as `server|s=` selects another cluster or user.
 fn selects_cluster(flag: &str) -> bool {
-    flag.split(['|', '=']).next().is_some_and(|name| flags::FOREIGN.contains(&name))
+    flag.split(['|', '=']).next().is_some_and(|name| flags::CLUSTER_FLAGS.contains(&name))
 }
 
 fn verb_table(verbs: &[(&str, &str)]) -> String {
@@ -87,8 +87,10 @@ fn flag_list<'a>(flags: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Lists the names of the programs that a tool replaces.
-fn program_names(wanted: Tool) -> String {
-    code_list(Tool::all().into_iter().filter(|(_, tool)| *tool == wanted).map(|(name, _)| name))
+fn program_names(wanted: BuiltInTool) -> String {
+    code_list(
+        BuiltInTool::all().into_iter().filter(|(_, tool)| *tool == wanted).map(|(name, _)| name),
+    )
 }
 
 /// Puts each item in backticks, and joins the items with commas.

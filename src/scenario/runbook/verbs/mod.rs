@@ -34,7 +34,7 @@ mod table;
 mod wait;
 mod yaml;
 
-use super::{scope::Scope, tools::Tool, wire::Tag};
+use super::{scope::ToolScope, tools::BuiltInTool, wire::FrameTag};
 use crate::{
     config_file::not_under_start,
     manifest::{Object, ObjectKey},
@@ -42,13 +42,13 @@ use crate::{
 };
 pub(super) use docker::refusal as refusal_by_docker;
 use flags::Args;
-pub(super) use halt::Halt;
+pub(super) use halt::CallError;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 
 /// The effects of a call on containers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lifecycle {
+pub(crate) struct ContainerEffects {
     pub(crate) stopped: Vec<ContainerRef>,
     /// The containers that the call started after it stopped the others.
     pub(crate) started: Vec<ContainerRef>,
@@ -57,7 +57,7 @@ pub(crate) struct Lifecycle {
 }
 
 /// A call of a built-in tool in progress: its target, the caller's context, and its streams.
-pub(super) struct Call {
+pub(super) struct ToolCall {
     pub(super) target: Arc<dyn Target>,
     /// The caller's working directory, against which relative paths are resolved.
     pub(super) cwd: PathBuf,
@@ -66,79 +66,79 @@ pub(super) struct Call {
     /// The caller's environment.
     pub(super) variables: BTreeMap<String, String>,
     /// Frames for the caller: standard output, standard error, or a request for standard input.
-    pub(super) said: mpsc::Sender<(Tag, Vec<u8>)>,
+    pub(super) output: mpsc::Sender<(FrameTag, Vec<u8>)>,
     /// Chunks of standard input. The input ends with an empty chunk or when the channel closes.
     pub(super) input: mpsc::Receiver<Vec<u8>>,
     /// The target's report on the objects that the call applied.
     pub(super) applied: Applied,
-    pub(super) lifecycle: Lifecycle,
-    pub(super) scope: Scope,
+    pub(super) lifecycle: ContainerEffects,
+    pub(super) scope: ToolScope,
 }
 
-impl Call {
+impl ToolCall {
     /// Whether the object is a workload that the `start` key of the config file leaves out.
     fn is_excluded(&self, object: &Object) -> bool {
         self.scope.not_started.contains(&object.key())
     }
 
     /// Fails if one of the objects is an excluded workload.
-    fn may_start(&self, objects: &[Object]) -> Result<(), Halt> {
+    fn check_not_excluded(&self, objects: &[Object]) -> Result<(), CallError> {
         match objects.iter().find(|object| self.is_excluded(object)) {
-            Some(object) => Err(Halt::Refused(not_under_start(&object.subject()))),
+            Some(object) => Err(CallError::Refused(not_under_start(&object.subject()))),
             None => Ok(()),
         }
     }
 
     /// Fails if the label selector matches only excluded workloads. The command would otherwise
     /// succeed and do nothing.
-    fn check_selector(&self, selector: &str) -> Result<(), Halt> {
-        let selector = selector::Selector::labels(selector)?;
+    fn check_selector(&self, selector: &str) -> Result<(), CallError> {
+        let selector = selector::ObjectSelector::parse(selector)?;
 
         let mut selected = Vec::new();
         for workload in self.scope.set.workloads() {
             let pod_template = workload.object.json.pointer(workload.template);
-            if pod_template.is_some_and(|pod| selector.takes(pod)) {
+            if pod_template.is_some_and(|pod| selector.matches_labels(pod)) {
                 selected.push(workload.object.clone());
             }
         }
 
-        self.without_not_started(selected)?;
+        self.without_excluded(selected)?;
         Ok(())
     }
 
     /// Removes the excluded workloads from the objects. Fails if that removes every workload.
-    fn without_not_started(&self, objects: Vec<Object>) -> Result<Vec<Object>, Halt> {
+    fn without_excluded(&self, objects: Vec<Object>) -> Result<Vec<Object>, CallError> {
         let (excluded, remaining): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| self.is_excluded(object));
         if !remaining.iter().any(Object::starts_pods) {
-            self.may_start(&excluded)?;
+            self.check_not_excluded(&excluded)?;
         }
         Ok(remaining)
     }
 
     /// Sends a frame to the caller.
-    async fn say(&self, tag: Tag, bytes: Vec<u8>) -> Result<(), Halt> {
-        self.said.send((tag, bytes)).await.map_err(|_| Halt::Unheard)
+    async fn send_frame(&self, tag: FrameTag, bytes: Vec<u8>) -> Result<(), CallError> {
+        self.output.send((tag, bytes)).await.map_err(|_| CallError::CallerGone)
     }
 
     /// Writes to standard output.
-    async fn out(&self, text: impl Into<Vec<u8>>) -> Result<(), Halt> {
-        self.say(Tag::Out, text.into()).await
+    async fn write_stdout(&self, text: impl Into<Vec<u8>>) -> Result<(), CallError> {
+        self.send_frame(FrameTag::Out, text.into()).await
     }
 
     /// Writes a line to standard output.
-    async fn line(&self, text: impl Into<String>) -> Result<(), Halt> {
-        self.out(text.into() + "\n").await
+    async fn print_line(&self, text: impl Into<String>) -> Result<(), CallError> {
+        self.write_stdout(text.into() + "\n").await
     }
 
     /// Writes a line to standard error.
-    async fn warn(&self, text: impl Into<String>) -> Result<(), Halt> {
-        self.say(Tag::Err, (text.into() + "\n").into_bytes()).await
+    async fn warn(&self, text: impl Into<String>) -> Result<(), CallError> {
+        self.send_frame(FrameTag::Err, (text.into() + "\n").into_bytes()).await
     }
 
     /// Asks the caller for its standard input, and reads it to the end.
-    async fn all_input(&mut self) -> Result<Vec<u8>, Halt> {
-        self.say(Tag::WantInput, Vec::new()).await?;
+    async fn read_stdin(&mut self) -> Result<Vec<u8>, CallError> {
+        self.send_frame(FrameTag::WantInput, Vec::new()).await?;
 
         let mut input = Vec::new();
         while let Some(chunk) = self.input.recv().await {
@@ -158,7 +158,7 @@ macro_rules! verbs {
         /// Every verb with its flags.
         const VERBS: &[(&str, &str)] = &[$(($name, $flags)),+];
 
-        async fn dispatch(verb: &str, call: &mut Call, args: Args) -> Result<(), Halt> {
+        async fn dispatch(verb: &str, call: &mut ToolCall, args: Args) -> Result<(), CallError> {
             match verb {
                 $($name => $run(call, args).await,)+
                 other => Err(unknown_verb(other)),
@@ -193,37 +193,37 @@ verbs! {
          image-pull-policy= pod-running-timeout=";
     "label" => patch::label, "overwrite selector|l= all all-namespaces|A";
     "annotate" => patch::annotate, "overwrite selector|l= all all-namespaces|A";
-    "kustomize" => create::hand_on, "enable-helm load-restrictor= output|o=";
+    "kustomize" => create::pass_to_real_kubectl, "enable-helm load-restrictor= output|o=";
 }
 
 /// Runs one call of a built-in tool on the scenario, or refuses it.
-pub(super) async fn carry_out(
-    call: &mut Call,
+pub(super) async fn run_tool(
+    call: &mut ToolCall,
     program: &str,
     words: &[String],
-) -> Result<(), Halt> {
-    match Tool::named(program) {
-        Some(Tool::Kubectl) => run_kubectl(call, words).await,
-        Some(Tool::Docker) => docker::carry_out(call, false, words).await,
-        Some(Tool::Compose) => docker::carry_out(call, true, words).await,
-        Some(Tool::Helm) => helm::run(call, words).await,
-        Some(Tool::Sudo) => match without_sudo_flags(words) {
-            [tool, arguments @ ..] if Tool::named(tool).is_some() => {
-                Box::pin(carry_out(call, tool, arguments)).await
+) -> Result<(), CallError> {
+    match BuiltInTool::named(program) {
+        Some(BuiltInTool::Kubectl) => run_kubectl(call, words).await,
+        Some(BuiltInTool::Docker) => docker::run_docker(call, false, words).await,
+        Some(BuiltInTool::Compose) => docker::run_docker(call, true, words).await,
+        Some(BuiltInTool::Helm) => helm::run(call, words).await,
+        Some(BuiltInTool::Sudo) => match without_sudo_flags(words) {
+            [tool, arguments @ ..] if BuiltInTool::named(tool).is_some() => {
+                Box::pin(run_tool(call, tool, arguments)).await
             }
-            _ => Err(Halt::refused(
+            _ => Err(CallError::refused(
                 program,
                 "it would act on this machine; use it only before `docker` or `kubectl`",
             )),
         },
-        Some(Tool::RedisClient) if words == ["--version"] => {
-            call.line(format!("{program} of redis-conformance")).await
+        Some(BuiltInTool::RedisClient) if words == ["--version"] => {
+            call.print_line(format!("{program} of redis-conformance")).await
         }
-        Some(Tool::RedisClient) => Err(redis_client_refusal(call, program)),
-        Some(Tool::Outside) | None => {
+        Some(BuiltInTool::RedisClient) => Err(redis_client_refusal(call, program)),
+        Some(BuiltInTool::Outside) | None => {
             let remedy =
                 "if you mean that, use the step `the command \"…\" is run on this machine`";
-            Err(Halt::refused(program, format!("it would act outside the scenario; {remedy}")))
+            Err(CallError::refused(program, format!("it would act outside the scenario; {remedy}")))
         }
     }
 }
@@ -235,18 +235,18 @@ fn without_sudo_flags(words: &[String]) -> &[String] {
     &words[flag_count..]
 }
 
-fn redis_client_refusal(call: &Call, program: &str) -> Halt {
+fn redis_client_refusal(call: &ToolCall, program: &str) -> CallError {
     let is_compose = call.scope.set.objects.iter().any(Object::is_of_compose);
     let exec = if is_compose { "docker compose exec SERVICE" } else { "kubectl exec POD --" };
-    Halt::refused(
+    CallError::refused(
         program,
         format!("it would reach a Redis outside the scenario; write `{exec} {program}`"),
     )
 }
 
-async fn run_kubectl(call: &mut Call, words: &[String]) -> Result<(), Halt> {
+async fn run_kubectl(call: &mut ToolCall, words: &[String]) -> Result<(), CallError> {
     let (verb, args) = parse(words)?;
-    for selector in args.all("selector") {
+    for selector in args.values("selector") {
         call.check_selector(selector)?;
     }
     dispatch(&verb, call, args).await
@@ -271,7 +271,7 @@ const RESTRICTED_FLAGS: [RestrictedFlag; 7] = [
 
 /// Parses the command line of `kubectl` into its verb and arguments. Fails if the command line
 /// alone shows that the call is unsupported.
-fn parse(words: &[String]) -> Result<(String, Args), Halt> {
+fn parse(words: &[String]) -> Result<(String, Args), CallError> {
     let (verb, rest) = flags::split_verb(words)?;
     let Some((_, verb_flags)) = VERBS.iter().find(|(name, _)| *name == verb) else {
         return Err(unknown_verb(&verb));
@@ -281,26 +281,26 @@ fn parse(words: &[String]) -> Result<(String, Args), Halt> {
     args.refuse_foreign_clusters()?;
     for restricted in RESTRICTED_FLAGS {
         if restricted.verb == verb {
-            args.only(restricted.flag, restricted.values)?;
+            args.require_one_of(restricted.flag, restricted.values)?;
         }
     }
 
     if verb == "rollout"
-        && let Some(subcommand) = args.words.first()
+        && let Some(subcommand) = args.positional.first()
     {
         rollout::require_subcommand(subcommand)?;
     }
     if verb == "get" {
-        print::Form::parse(args.one("output"))?;
+        print::OutputFormat::parse(args.value("output"))?;
     }
     Ok((verb, args))
 }
 
 /// Returns the reason that the built-in `kubectl` does not support these arguments from a script.
 /// An argument with a shell variable is not reported, because its value is unknown.
-pub(super) fn unsupported(words: &[String]) -> Option<String> {
+pub(super) fn refusal_by_kubectl(words: &[String]) -> Option<String> {
     match parse(words) {
-        Err(Halt::NotCarriedOut { what, instead }) if !what.contains('$') => {
+        Err(CallError::Unsupported { what, instead }) if !what.contains('$') => {
             Some(format!("{what} is not supported by the built-in kubectl; {instead}"))
         }
         _ => None,
@@ -312,9 +312,9 @@ pub(super) fn has_variable_verb(words: &[String]) -> bool {
     flags::split_verb(words).is_ok_and(|(verb, _)| verb.contains('$'))
 }
 
-fn unknown_verb(verb: &str) -> Halt {
+fn unknown_verb(verb: &str) -> CallError {
     let known: Vec<_> = VERBS.iter().map(|(name, _)| *name).collect();
-    Halt::NotCarriedOut {
+    CallError::Unsupported {
         what: format!("kubectl {verb}"),
         instead: format!("it maps {}", known.join(", ")),
     }

@@ -2,14 +2,14 @@
 //! `deploy/NAME`. Also computes the `STATUS` column of `kubectl get pods`.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::{holds, list, name, number, text},
     kinds,
-    select::live,
+    select::get_live_object,
 };
 use crate::{
     manifest::{json::labels, selector},
-    targets::{ContainerRef, is_of},
+    targets::{ContainerRef, pod_belongs_to},
 };
 use serde_json::Value;
 
@@ -18,10 +18,14 @@ const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1de
 
 /// Returns the pod that an argument names. For a workload or a Service, returns one of its pods,
 /// preferably one that is ready and running.
-pub(super) async fn pod(call: &Call, namespace: &str, argument: &str) -> Result<Value, Halt> {
+pub(super) async fn find_pod(
+    call: &ToolCall,
+    namespace: &str,
+    argument: &str,
+) -> Result<Value, CallError> {
     let (kind, object_name) = argument.split_once('/').unwrap_or(("pod", argument));
-    let resource = kinds::one(kind)?;
-    let named = live(call, resource, namespace, object_name).await?;
+    let resource = kinds::resolve(kind)?;
+    let named = get_live_object(call, resource, namespace, object_name).await?;
     if resource.kind == "Pod" {
         return Ok(named.object);
     }
@@ -30,13 +34,13 @@ pub(super) async fn pod(call: &Call, namespace: &str, argument: &str) -> Result<
     let mut pods = call.target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| match resource.kind {
         "Service" => selector::selects(pod_selector, labels(pod)),
-        "Job" => is_of(pod, &named.key()),
+        "Job" => pod_belongs_to(pod, &named.key()),
         _ => selector::matches(pod_selector, labels(pod)),
     });
 
-    pods.into_iter()
-        .min_by_key(preference)
-        .ok_or_else(|| Halt::error(format!("cannot attach to or find pods of {}", named.label())))
+    pods.into_iter().min_by_key(preference).ok_or_else(|| {
+        CallError::error(format!("cannot attach to or find pods of {}", named.label()))
+    })
 }
 
 /// A sort key that puts ready pods first, then running ones, and orders equals by name.
@@ -48,19 +52,19 @@ fn preference(pod: &Value) -> (bool, bool, String) {
 
 /// Returns the `requested` container of the pod. Without a request, returns the container that the
 /// pod's annotation names, or else the first one, with a notice if the pod has others.
-pub(super) async fn container(
-    call: &Call,
+pub(super) async fn choose_container(
+    call: &ToolCall,
     pod: &Value,
     requested: Option<&str>,
     namespace: &str,
-) -> Result<ContainerRef, Halt> {
+) -> Result<ContainerRef, CallError> {
     let containers = container_names(pod, "/spec/containers");
     let init_containers = container_names(pod, "/spec/initContainers");
     let annotated = text(pod, DEFAULT_CONTAINER);
 
     let chosen = if let Some(requested) = requested {
         if !containers.contains(&requested) && !init_containers.contains(&requested) {
-            return Err(Halt::Says(format!(
+            return Err(CallError::Message(format!(
                 "Error from server (BadRequest): container {requested} is not valid for pod {}",
                 name(pod)
             )));
@@ -70,7 +74,7 @@ pub(super) async fn container(
         annotated
     } else {
         let Some(&first) = containers.first() else {
-            return Err(Halt::error(format!("pod {} has no container", name(pod))));
+            return Err(CallError::error(format!("pod {} has no container", name(pod))));
         };
         if containers.len() + init_containers.len() > 1 {
             let choices = list_choices(&containers, &init_containers);
@@ -99,7 +103,7 @@ fn list_choices(containers: &[&str], init_containers: &[&str]) -> String {
 
 /// Returns the pod's status as `kubectl get pods` shows it, such as `Running`, `CrashLoopBackOff`,
 /// `Init:0/1` or `Terminating`.
-pub(super) fn status_word(pod: &Value) -> String {
+pub(super) fn display_status(pod: &Value) -> String {
     let is_being_deleted = !text(pod, "/metadata/deletionTimestamp").is_empty();
     if is_being_deleted {
         let is_node_lost = text(pod, "/status/reason") == "NodeLost";
@@ -199,6 +203,6 @@ mod tests {
     #[case::going(json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" }, "status": { "phase": "Running" } }), "Terminating")]
     #[case::evicted(json!({ "status": { "phase": "Failed", "reason": "Evicted" } }), "Evicted")]
     fn a_pod_is_doing_what_its_status_says(#[case] pod: Value, #[case] word: &str) {
-        assert_eq!(status_word(&pod), word);
+        assert_eq!(display_status(&pod), word);
     }
 }

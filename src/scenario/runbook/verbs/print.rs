@@ -1,13 +1,13 @@
 //! The output formats of `kubectl get -o`: JSON, YAML, names and JSONPath. The `table` module
 //! renders tables.
 
-use super::{Halt, jsonpath::Template, select::Found, yaml};
+use super::{CallError, jsonpath::JsonPathTemplate, select::SelectedObject, yaml};
 use serde::Serialize;
 use serde_json::{Value, json, ser::PrettyFormatter};
 
 /// The output format that `-o` asks for.
 #[derive(Debug)]
-pub(super) enum Form {
+pub(super) enum OutputFormat {
     /// A table, which is the default.
     Table {
         /// Whether to show the extra columns of `-o wide`.
@@ -20,12 +20,12 @@ pub(super) enum Form {
     /// `-o name`.
     Name,
     /// `-o jsonpath=…`: the template's text, and the parsed template.
-    Path(String, Template),
+    JsonPath(String, JsonPathTemplate),
 }
 
-impl Form {
+impl OutputFormat {
     /// Parses the value of `-o`.
-    pub(super) fn parse(output: Option<&str>) -> Result<Self, Halt> {
+    pub(super) fn parse(output: Option<&str>) -> Result<Self, CallError> {
         match output {
             None | Some("") => Ok(Self::Table { wide: false }),
             Some("wide") => Ok(Self::Table { wide: true }),
@@ -34,7 +34,7 @@ impl Form {
             Some("name") => Ok(Self::Name),
             Some(other) => match other.strip_prefix("jsonpath=") {
                 Some(source) => Self::parse_jsonpath(source),
-                None => Err(Halt::NotCarriedOut {
+                None => Err(CallError::Unsupported {
                     what: format!("-o {}", other.split('=').next().unwrap_or(other)),
                     instead: String::from("it prints json, yaml, name, wide and jsonpath=…"),
                 }),
@@ -42,27 +42,28 @@ impl Form {
         }
     }
 
-    fn parse_jsonpath(source: &str) -> Result<Self, Halt> {
-        let template = Template::parse(source)
-            .map_err(|error| Halt::error(format!("error parsing jsonpath {source}, {error}")))?;
-        Ok(Self::Path(source.to_owned(), template))
+    fn parse_jsonpath(source: &str) -> Result<Self, CallError> {
+        let template = JsonPathTemplate::parse(source).map_err(|error| {
+            CallError::error(format!("error parsing jsonpath {source}, {error}"))
+        })?;
+        Ok(Self::JsonPath(source.to_owned(), template))
     }
 
     /// Renders the objects in this format. Returns `None` if the format is a table.
     ///
     /// `names_one_object` is whether the command line asked for exactly one object by name.
-    pub(super) fn written(
+    pub(super) fn render(
         &self,
-        objects: &[Found],
+        objects: &[SelectedObject],
         names_one_object: bool,
-    ) -> Result<Option<String>, Halt> {
+    ) -> Result<Option<String>, CallError> {
         let document = || object_or_list(objects, names_one_object);
         let text = match self {
             Self::Table { .. } => return Ok(None),
-            Self::Json => pretty(&document()),
-            Self::Yaml => yaml::written(&document()),
+            Self::Json => pretty_json(&document()),
+            Self::Yaml => yaml::to_yaml(&document()),
             Self::Name => objects.iter().map(|live| live.label() + "\n").collect(),
-            Self::Path(source, template) => {
+            Self::JsonPath(source, template) => {
                 template.render(&document()).map_err(|error| jsonpath_error(source, &error))?
             }
         };
@@ -71,7 +72,7 @@ impl Form {
 }
 
 /// Returns the object itself if it was asked for by name, and otherwise a `List` of the objects.
-fn object_or_list(objects: &[Found], names_one_object: bool) -> Value {
+fn object_or_list(objects: &[SelectedObject], names_one_object: bool) -> Value {
     if names_one_object && let [only] = objects {
         return only.object.clone();
     }
@@ -85,15 +86,15 @@ fn object_or_list(objects: &[Found], names_one_object: bool) -> Value {
     })
 }
 
-fn jsonpath_error(source: &str, error: &str) -> Halt {
-    Halt::error(format!(
+fn jsonpath_error(source: &str, error: &str) -> CallError {
+    CallError::error(format!(
         "error executing jsonpath \"{source}\": Error executing template: {error}. The template \
          was:\n\t{source}"
     ))
 }
 
 /// Formats JSON with an indent of four spaces, as `kubectl` does.
-pub(super) fn pretty(value: &Value) -> String {
+pub(super) fn pretty_json(value: &Value) -> String {
     let mut bytes = Vec::new();
     let mut serializer =
         serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    "));

@@ -1,11 +1,11 @@
 //! `kubectl rollout restart` and `rollout status`.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::{list, name, number, text},
     duration::A_WEEK,
     flags::Args,
-    select::{self, Found},
+    select::{self, SelectedObject},
 };
 use crate::{
     base::{
@@ -22,10 +22,10 @@ use tokio::sync::Mutex;
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 /// Fails unless we support this subcommand of `rollout`.
-pub(super) fn require_subcommand(subcommand: &str) -> Result<(), Halt> {
+pub(super) fn require_subcommand(subcommand: &str) -> Result<(), CallError> {
     match subcommand {
         "restart" | "status" => Ok(()),
-        _ => Err(Halt::NotCarriedOut {
+        _ => Err(CallError::Unsupported {
             what: format!("kubectl rollout {subcommand}"),
             instead: String::from("of rollout it maps restart and status"),
         }),
@@ -33,15 +33,15 @@ pub(super) fn require_subcommand(subcommand: &str) -> Result<(), Halt> {
 }
 
 /// Restarts the pods of each selected workload, or follows its rollout.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let Some((subcommand, object_words)) = args.words.split_first() else {
-        return Err(Halt::error("a subcommand is missing: restart or status"));
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let Some((subcommand, object_words)) = args.positional.split_first() else {
+        return Err(CallError::error("a subcommand is missing: restart or status"));
     };
 
-    let workloads = select::present(call, &args, object_words).await?;
+    let workloads = select::find_existing_objects(call, &args, object_words).await?;
     for workload in &workloads {
         if !["Deployment", "StatefulSet"].contains(&workload.resource.kind) {
-            return Err(Halt::error(format!(
+            return Err(CallError::error(format!(
                 "{} has no roll-out that is followed here",
                 workload.label()
             )));
@@ -56,13 +56,13 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     Ok(())
 }
 
-async fn restart(call: &Call, workload: &Found) -> Result<(), Halt> {
+async fn restart(call: &ToolCall, workload: &SelectedObject) -> Result<(), CallError> {
     // The annotation has a resolution of one second. Writing the same value would restart nothing.
     let now = time::in_seconds(SystemTime::now());
     let pointer =
         format!("/spec/template/metadata/annotations/{}", RESTARTED_AT.replace('/', "~1"));
     if text(&workload.object, &pointer) == now {
-        return Err(Halt::error(
+        return Err(CallError::error(
             "if restart has already been triggered within the past second, please wait before \
              attempting to trigger another",
         ));
@@ -71,7 +71,7 @@ async fn restart(call: &Call, workload: &Found) -> Result<(), Halt> {
     let patch =
         json!({ "spec": { "template": { "metadata": { "annotations": { RESTARTED_AT: now } } } } });
     call.target.patch(&workload.key(), &patch).await?;
-    call.line(format!("{} restarted", workload.label())).await
+    call.print_line(format!("{} restarted", workload.label())).await
 }
 
 /// The progress of a rollout, with the message that `kubectl rollout status` prints for it.
@@ -83,39 +83,43 @@ enum RolloutStatus {
 }
 
 /// Prints the rollout's progress until it is done. With `--watch=false`, prints it only once.
-async fn follow_rollout(call: &Call, args: &Args, workload: &Found) -> Result<(), Halt> {
+async fn follow_rollout(
+    call: &ToolCall,
+    args: &Args,
+    workload: &SelectedObject,
+) -> Result<(), CallError> {
     let key = workload.key();
-    let timeout = args.time("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(A_WEEK);
-    let watch = args.is("watch", true)?;
+    let timeout = args.duration("timeout")?.filter(|timeout| !timeout.is_zero()).unwrap_or(A_WEEK);
+    let watch = args.switch_or("watch", true)?;
 
     let last_message = Mutex::new(String::new());
     let poll = || poll_rollout(call, &key, watch, &last_message);
     let until = Until::within(timeout).on(call.target.changes());
     match until.met(format!("the roll-out of {key}"), poll).await {
-        Err(Halt::TimedOut(_)) => Err(Halt::error("timed out waiting for the condition")),
+        Err(CallError::TimedOut(_)) => Err(CallError::error("timed out waiting for the condition")),
         other => other,
     }
 }
 
 /// Checks the rollout once, and prints its message if that differs from `last_message`.
 async fn poll_rollout(
-    call: &Call,
+    call: &ToolCall,
     key: &ObjectKey,
     watch: bool,
     last_message: &Mutex<String>,
-) -> Result<Look<()>, Halt> {
+) -> Result<Look<()>, CallError> {
     let Some(object) = call.target.get(key).await? else {
-        return Err(Halt::error(format!("object has been deleted: {key}")));
+        return Err(CallError::error(format!("object has been deleted: {key}")));
     };
     let (message, keep_waiting) = match rollout_status(&object) {
         RolloutStatus::Done(message) => (message, false),
         RolloutStatus::Underway(message) => (message, watch),
-        RolloutStatus::Failed(message) => return Err(Halt::error(message)),
+        RolloutStatus::Failed(message) => return Err(CallError::error(message)),
     };
 
     let mut last_message = last_message.lock().await;
     if *last_message != message {
-        call.line(message.clone()).await?;
+        call.print_line(message.clone()).await?;
         last_message.clone_from(&message);
     }
     Ok(if keep_waiting { Look::NotYet(message) } else { Look::Ready(()) })

@@ -2,16 +2,16 @@
 //! `--rm` it deletes the pod afterwards.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::{list, number, text},
     apply,
-    delete::gone,
+    delete::wait_until_deleted,
     duration::A_WEEK,
-    exec::ended,
+    exec::exit_code_to_result,
     flags::Args,
     kinds,
-    pods::status_word,
-    select::Found,
+    pods::display_status,
+    select::SelectedObject,
 };
 use crate::{
     base::wait::{Look, Until},
@@ -26,21 +26,24 @@ const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the pod. With `-i`, `-t` or `--attach`, also prints its output. The pod's standard input
 /// is empty, because a runbook is not interactive.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let is_interactive = args.is("stdin", false)? || args.is("tty", false)?;
-    let attach = args.is("attach", is_interactive)?;
-    let remove = args.is("rm", false)?;
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let is_interactive = args.switch_or("stdin", false)? || args.switch_or("tty", false)?;
+    let attach = args.switch_or("attach", is_interactive)?;
+    let remove = args.switch_or("rm", false)?;
     if remove && !attach {
-        return Err(Halt::error("--rm should only be used for attached containers"));
+        return Err(CallError::error("--rm should only be used for attached containers"));
     }
-    let [name] = args.words.as_slice() else { return Err(Halt::error("NAME is required for run")) };
-    let image =
-        args.one("image").ok_or_else(|| Halt::error("required flag(s) \"image\" not set"))?;
+    let [name] = args.positional.as_slice() else {
+        return Err(CallError::error("NAME is required for run"));
+    };
+    let image = args
+        .value("image")
+        .ok_or_else(|| CallError::error("required flag(s) \"image\" not set"))?;
 
-    let resource = kinds::one("pod")?;
+    let resource = kinds::resolve("pod")?;
     let key = resource.key(args.namespace(), name);
     if call.target.get(&key).await?.is_some() {
-        return Err(Halt::Says(format!(
+        return Err(CallError::Message(format!(
             "Error from server (AlreadyExists): pods \"{name}\" already exists"
         )));
     }
@@ -48,27 +51,27 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
     let place = Place::of_file(format!("kubectl run {name}"));
     let pod = Object::made(pod_manifest(&args, &key, image)?, place);
     let applied = call.target.apply(&[pod]).await?;
-    apply::say_remarks(call, applied).await?;
+    apply::report_applied(call, applied).await?;
     if !attach {
-        return call.line(format!("pod/{name} created")).await;
+        return call.print_line(format!("pod/{name} created")).await;
     }
 
     // The pod is removed even if its command fails.
     let result = attach_to_pod(call, &args, &key).await;
     if remove && let Some(object) = call.target.get(&key).await? {
         call.target.delete(&key, None).await?;
-        if !args.is("quiet", false)? {
-            call.line(format!("pod \"{name}\" deleted")).await?;
+        if !args.switch_or("quiet", false)? {
+            call.print_line(format!("pod \"{name}\" deleted")).await?;
         }
-        gone(call, &Found { resource, object }, A_WEEK).await?;
+        wait_until_deleted(call, &SelectedObject { resource, object }, A_WEEK).await?;
     }
     result
 }
 
-fn pod_manifest(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt> {
+fn pod_manifest(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, CallError> {
     let container = container_spec(args, &key.name, image)?;
     let labels = pod_labels(args, &key.name)?;
-    let restart_policy = args.one("restart").unwrap_or("Always");
+    let restart_policy = args.value("restart").unwrap_or("Always");
     Ok(json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -77,18 +80,18 @@ fn pod_manifest(args: &Args, key: &ObjectKey, image: &str) -> Result<Value, Halt
     }))
 }
 
-fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, Halt> {
+fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, CallError> {
     let mut container = json!({ "name": name, "image": image });
 
     if let Some(command) = args.command.as_ref().filter(|command| !command.is_empty()) {
-        let field = if args.is("command", false)? { "command" } else { "args" };
+        let field = if args.switch_or("command", false)? { "command" } else { "args" };
         container[field] = json!(command);
     }
 
     let mut env = Vec::new();
-    for assignment in args.all("env") {
+    for assignment in args.values("env") {
         let Some((variable, value)) = assignment.split_once('=') else {
-            return Err(Halt::error("--env wants NAME=VALUE"));
+            return Err(CallError::error("--env wants NAME=VALUE"));
         };
         env.push(json!({ "name": variable, "value": value }));
     }
@@ -99,22 +102,22 @@ fn container_spec(args: &Args, name: &str, image: &str) -> Result<Value, Halt> {
     if let Some(port) = args.number("port")? {
         container["ports"] = json!([{ "containerPort": port }]);
     }
-    if let Some(policy) = args.one("image-pull-policy") {
+    if let Some(policy) = args.value("image-pull-policy") {
         container["imagePullPolicy"] = json!(policy);
     }
     Ok(container)
 }
 
 /// Returns the labels of `--labels`, or `run=NAME` if that flag is not given.
-fn pod_labels(args: &Args, name: &str) -> Result<BTreeMap<String, String>, Halt> {
-    let Some(assignments) = args.one("labels") else {
+fn pod_labels(args: &Args, name: &str) -> Result<BTreeMap<String, String>, CallError> {
+    let Some(assignments) = args.value("labels") else {
         return Ok(BTreeMap::from([(String::from("run"), name.to_owned())]));
     };
 
     let mut labels = BTreeMap::new();
     for assignment in assignments.split(',') {
         let Some((key, value)) = assignment.split_once('=') else {
-            return Err(Halt::error("--labels wants KEY=VALUE,…"));
+            return Err(CallError::error("--labels wants KEY=VALUE,…"));
         };
         labels.insert(key.to_owned(), value.to_owned());
     }
@@ -123,34 +126,35 @@ fn pod_labels(args: &Args, name: &str) -> Result<BTreeMap<String, String>, Halt>
 
 /// Waits until the container has terminated for the first time, and prints its log. Fails with the
 /// container's exit code, unless the restart policy is `Always`.
-async fn attach_to_pod(call: &Call, args: &Args, key: &ObjectKey) -> Result<(), Halt> {
-    let timeout = args.time("pod-running-timeout")?.unwrap_or(DEFAULT_START_TIMEOUT);
+async fn attach_to_pod(call: &ToolCall, args: &Args, key: &ObjectKey) -> Result<(), CallError> {
+    let timeout = args.duration("pod-running-timeout")?.unwrap_or(DEFAULT_START_TIMEOUT);
     wait_for_status(call, key, timeout, "to run", has_started).await?;
     let status_at_end = wait_for_status(call, key, A_WEEK, "to end", has_terminated).await?;
 
     let log = terminated_log(call, key, &status_at_end, timeout).await?;
-    call.out(log).await?;
+    call.write_stdout(log).await?;
 
     let Some(terminated) = terminated_state(&status_at_end) else { return Ok(()) };
     let code = number(terminated, "/exitCode");
-    let reports_failure = matches!(args.one("restart"), Some("Never" | "OnFailure"));
+    let reports_failure = matches!(args.value("restart"), Some("Never" | "OnFailure"));
     if code == 0 || !reports_failure {
         return Ok(());
     }
 
     let reason = text(terminated, "/reason");
     call.warn(format!("pod {}/{} terminated ({reason})", key.namespace, key.name)).await?;
-    ended(i32::try_from(code).unwrap_or(i32::MAX)).map_err(|error| Halt::Silent(error.code()))
+    exit_code_to_result(i32::try_from(code).unwrap_or(i32::MAX))
+        .map_err(|error| CallError::Silent(error.code()))
 }
 
 /// Returns the log of the process whose termination `status_at_end` shows. The container may have
 /// been restarted since.
 async fn terminated_log(
-    call: &Call,
+    call: &ToolCall,
     key: &ObjectKey,
     status_at_end: &Value,
     timeout: Duration,
-) -> Result<Vec<u8>, Halt> {
+) -> Result<Vec<u8>, CallError> {
     let container = ContainerRef {
         namespace: key.namespace.clone(),
         pod: key.name.clone(),
@@ -188,34 +192,34 @@ fn terminated_state(status: &Value) -> Option<&Value> {
 /// Waits until the status of the pod's container meets the condition, and returns that status.
 /// `goal` describes the condition, as in "to run".
 async fn wait_for_status(
-    call: &Call,
+    call: &ToolCall,
     key: &ObjectKey,
     timeout: Duration,
     goal: &str,
     condition: fn(&Value) -> bool,
-) -> Result<Value, Halt> {
+) -> Result<Value, CallError> {
     let poll = || poll_status(call, key, condition);
     let until = Until::within(timeout).on(call.target.changes());
     match until.met(format!("{key} {goal}"), poll).await {
-        Err(Halt::TimedOut(timed_out)) => {
+        Err(CallError::TimedOut(timed_out)) => {
             call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
-            Err(Halt::error("timed out waiting for the condition"))
+            Err(CallError::error("timed out waiting for the condition"))
         }
         other => other,
     }
 }
 
 async fn poll_status(
-    call: &Call,
+    call: &ToolCall,
     key: &ObjectKey,
     condition: fn(&Value) -> bool,
-) -> Result<Look<Value>, Halt> {
-    let pod = call.target.get(key).await?.ok_or_else(|| Halt::not_found("pods", &key.name))?;
+) -> Result<Look<Value>, CallError> {
+    let pod = call.target.get(key).await?.ok_or_else(|| CallError::not_found("pods", &key.name))?;
     let status = list(&pod, "/status/containerStatuses").first().cloned().unwrap_or_default();
     if condition(&status) {
         return Ok(Look::Ready(status));
     }
 
     let waiting_message = text(&status, "/state/waiting/message");
-    Ok(Look::NotYet(format!("{} {waiting_message}", status_word(&pod))))
+    Ok(Look::NotYet(format!("{} {waiting_message}", display_status(&pod))))
 }

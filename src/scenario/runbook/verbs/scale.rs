@@ -1,24 +1,24 @@
 //! `kubectl scale`.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::number,
     flags::Args,
-    select::{self, Found},
+    select::{self, SelectedObject},
 };
 use serde_json::{Value, json};
 
 /// Sets the number of replicas of each selected workload.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
     let Some(replicas) = args.number("replicas")?.filter(|replicas| *replicas >= 0) else {
-        return Err(Halt::error(
+        return Err(CallError::error(
             "The --replicas=COUNT flag is required, and COUNT must be greater than or equal to 0",
         ));
     };
 
-    let workloads = select::present(call, &args, &args.words).await?;
+    let workloads = select::find_existing_objects(call, &args, &args.positional).await?;
     if workloads.is_empty() {
-        return Err(Halt::error("no objects passed to scale"));
+        return Err(CallError::error("no objects passed to scale"));
     }
 
     for workload in &workloads {
@@ -28,20 +28,20 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         let patched = call.target.patch(&workload.key(), &patch).await?;
         let actual = number(&patched, "/spec/replicas");
         if actual != replicas {
-            return Err(Halt::error(format!(
+            return Err(CallError::error(format!(
                 "{} was scaled to {replicas} replicas and has {actual}",
                 workload.label()
             )));
         }
-        call.line(format!("{} scaled", workload.label())).await?;
+        call.print_line(format!("{} scaled", workload.label())).await?;
     }
     Ok(())
 }
 
 /// Fails if the object's kind cannot be scaled, or if its size differs from `--current-replicas`.
-fn check_preconditions(args: &Args, workload: &Found) -> Result<(), Halt> {
+fn check_preconditions(args: &Args, workload: &SelectedObject) -> Result<(), CallError> {
     if !["Deployment", "StatefulSet", "ReplicaSet"].contains(&workload.resource.kind) {
-        return Err(Halt::error(format!("{} cannot be scaled", workload.label())));
+        return Err(CallError::error(format!("{} cannot be scaled", workload.label())));
     }
 
     // A negative `--current-replicas` means no precondition.
@@ -50,7 +50,7 @@ fn check_preconditions(args: &Args, workload: &Found) -> Result<(), Halt> {
         && expected >= 0
         && expected != current
     {
-        return Err(Halt::error(format!("Expected replicas to be {expected}, was {current}")));
+        return Err(CallError::error(format!("Expected replicas to be {expected}, was {current}")));
     }
     Ok(())
 }

@@ -2,36 +2,36 @@
 //! `--field-selector status.phase=Running`.
 
 use super::{
-    Halt,
+    CallError,
     access::{text, texts},
 };
 use serde_json::Value;
 
 /// A list of requirements that must all hold. An empty selector matches every object.
 #[derive(Debug)]
-pub(super) struct Selector(Vec<SelectorRequirement>);
+pub(super) struct ObjectSelector(Vec<SelectorRequirement>);
 
-impl Selector {
+impl ObjectSelector {
     /// Parses the value of `-l` or `--field-selector`.
-    pub(super) fn labels(selector: &str) -> Result<Self, Halt> {
+    pub(super) fn parse(selector: &str) -> Result<Self, CallError> {
         let requirements = split_requirements(selector)
             .into_iter()
             .map(str::trim)
             .filter(|part| !part.is_empty())
             .map(SelectorRequirement::parse)
             .collect::<Option<Vec<_>>>()
-            .ok_or_else(|| Halt::error(format!("unable to parse requirement: {selector}")))?;
+            .ok_or_else(|| CallError::error(format!("unable to parse requirement: {selector}")))?;
         Ok(Self(requirements))
     }
 
     /// Whether the object's labels satisfy the selector.
-    pub(super) fn takes(&self, object: &Value) -> bool {
+    pub(super) fn matches_labels(&self, object: &Value) -> bool {
         let labels = texts(object, "/metadata/labels");
         self.is_met_by(|key| labels.get(key).cloned())
     }
 
     /// Whether the object's fields satisfy the selector, whose keys are read as dotted paths.
-    pub(super) fn takes_fields(&self, object: &Value) -> bool {
+    pub(super) fn matches_fields(&self, object: &Value) -> bool {
         self.is_met_by(|key| {
             let pointer = format!("/{}", key.replace('.', "/"));
             Some(text(object, &pointer).to_owned())
@@ -131,15 +131,18 @@ mod tests {
     #[case("", true)]
     fn labels_are_selected_as_kubectl_does(#[case] words: &str, #[case] taken: bool) {
         let object = json!({ "metadata": { "labels": { "app": "redis" } } });
-        assert_eq!(Selector::labels(words).expect("it can be read").takes(&object), taken);
+        assert_eq!(
+            ObjectSelector::parse(words).expect("it can be read").matches_labels(&object),
+            taken
+        );
     }
 
     #[test]
     fn nonsense_is_refused_and_fields_are_paths() {
-        assert!(Selector::labels("a b").is_err());
-        assert!(Selector::labels("=x").is_err());
-        let running = Selector::labels("status.phase=Running").expect("it can be read");
-        assert!(running.takes_fields(&json!({ "status": { "phase": "Running" } })));
-        assert!(!running.takes_fields(&json!({ "status": { "phase": "Pending" } })));
+        assert!(ObjectSelector::parse("a b").is_err());
+        assert!(ObjectSelector::parse("=x").is_err());
+        let running = ObjectSelector::parse("status.phase=Running").expect("it can be read");
+        assert!(running.matches_fields(&json!({ "status": { "phase": "Running" } })));
+        assert!(!running.matches_fields(&json!({ "status": { "phase": "Pending" } })));
     }
 }

@@ -1,11 +1,11 @@
 //! Renders the tables of `kubectl get`, with the columns that `kubectl` shows for each kind.
 
 use super::{
-    access::{holds, list, name, namespace, number, or_none, pairs, text, texts},
+    access::{format_pairs, holds, list, name, namespace, number, or_none, text, texts},
     age,
-    jsonpath::printed,
-    pods::status_word,
-    select::Found,
+    jsonpath::format_json_value,
+    pods::display_status,
+    select::SelectedObject,
 };
 use crate::targets::status::{ContainerKind, ContainerStatus};
 use serde_json::Value;
@@ -14,26 +14,26 @@ use serde_json::Value;
 type Cells = Vec<(&'static str, String)>;
 
 /// The options for a table of objects of one kind.
-pub(super) struct Look {
+pub(super) struct TableOptions {
     /// `-o wide`.
     pub(super) wide: bool,
     /// `-A`: each row begins with its namespace.
-    pub(super) namespaces: bool,
+    pub(super) show_namespace: bool,
     /// `--no-headers`.
-    pub(super) bare: bool,
+    pub(super) no_headers: bool,
     /// `--show-labels`.
-    pub(super) labels: bool,
+    pub(super) show_labels: bool,
     /// Whether names are prefixed with their kind, because the output has several kinds.
-    pub(super) kinds: bool,
+    pub(super) show_kind: bool,
 }
 
-impl Look {
+impl TableOptions {
     /// Renders a table with one row for each object.
-    pub(super) fn written(&self, objects: &[Found]) -> String {
+    pub(super) fn render(&self, objects: &[SelectedObject]) -> String {
         let rows: Vec<Cells> = objects.iter().map(|selected| self.row(selected)).collect();
 
         let mut lines: Vec<Vec<String>> = Vec::new();
-        if !self.bare
+        if !self.no_headers
             && let Some(first_row) = rows.first()
         {
             lines.push(first_row.iter().map(|(header, _)| (*header).to_owned()).collect());
@@ -41,23 +41,23 @@ impl Look {
         for row in rows {
             lines.push(row.into_iter().map(|(_, cell)| cell).collect());
         }
-        aligned(&lines)
+        align_columns(&lines)
     }
 
-    fn row(&self, selected: &Found) -> Cells {
+    fn row(&self, selected: &SelectedObject) -> Cells {
         let object = &selected.object;
         let mut row = cells_of(selected.resource.kind, object, self.wide);
 
-        if self.kinds
+        if self.show_kind
             && let Some((_, name_cell)) = row.iter_mut().find(|(_, cell)| cell == name(object))
         {
             *name_cell = selected.label();
         }
-        if self.namespaces {
+        if self.show_namespace {
             row.insert(0, ("NAMESPACE", namespace(object).to_owned()));
         }
-        if self.labels {
-            row.push(("LABELS", pairs(&texts(object, "/metadata/labels"), ",")));
+        if self.show_labels {
+            row.push(("LABELS", format_pairs(&texts(object, "/metadata/labels"), ",")));
         }
         row
     }
@@ -65,7 +65,7 @@ impl Look {
 
 /// Joins rows into text. Each column is as wide as its widest cell, and three spaces separate the
 /// columns.
-pub(super) fn aligned(rows: &[Vec<String>]) -> String {
+pub(super) fn align_columns(rows: &[Vec<String>]) -> String {
     let column_count = rows.iter().map(Vec::len).max().unwrap_or_default();
     let widths: Vec<usize> = (0..column_count).map(|column| column_width(rows, column)).collect();
 
@@ -146,29 +146,29 @@ fn kind_specific_cells(kind: &str, object: &Value) -> Cells {
         ],
         "NetworkPolicy" => {
             let labels = texts(object, "/spec/podSelector/matchLabels");
-            vec![("POD-SELECTOR", pairs(&labels, ","))]
+            vec![("POD-SELECTOR", format_pairs(&labels, ","))]
         }
         _ => Vec::new(),
     }
 }
 
 fn pod_cells(pod: &Value) -> Cells {
-    let statuses = ContainerStatus::lasting(pod);
+    let statuses = ContainerStatus::long_running(pod);
     let sidecars = statuses.clone().filter(|status| status.kind == ContainerKind::Sidecar).count();
     let ready = statuses.filter(|status| status.ready).count();
     let total = list(pod, "/spec/containers").len() + sidecars;
 
     vec![
         ("READY", format!("{ready}/{total}")),
-        ("STATUS", status_word(pod)),
+        ("STATUS", display_status(pod)),
         ("RESTARTS", restarts_cell(pod)),
     ]
 }
 
 /// Returns the number of restarts, with the age of the last one if that is known: `2 (5m ago)`.
 fn restarts_cell(pod: &Value) -> String {
-    let restarts: u64 = ContainerStatus::lasting(pod).map(|status| status.restarts).sum();
-    let last_exit_time = ContainerStatus::lasting(pod)
+    let restarts: u64 = ContainerStatus::long_running(pod).map(|status| status.restarts).sum();
+    let last_exit_time = ContainerStatus::long_running(pod)
         .filter_map(|status| status.last_exit)
         .map(|exit| exit.finished_at)
         .max()
@@ -229,7 +229,7 @@ fn claim_cells(claim: &Value) -> Cells {
         ("STATUS", text_cell(claim, "/status/phase")),
         ("VOLUME", text_cell(claim, "/spec/volumeName")),
         ("CAPACITY", text_cell(claim, "/status/capacity/storage")),
-        ("ACCESS MODES", modes(list(claim, "/status/accessModes"))),
+        ("ACCESS MODES", abbreviate_access_modes(list(claim, "/status/accessModes"))),
         ("STORAGECLASS", text_cell(claim, "/spec/storageClassName")),
     ]
 }
@@ -241,7 +241,7 @@ fn volume_cells(volume: &Value) -> Cells {
 
     vec![
         ("CAPACITY", text_cell(volume, "/spec/capacity/storage")),
-        ("ACCESS MODES", modes(list(volume, "/spec/accessModes"))),
+        ("ACCESS MODES", abbreviate_access_modes(list(volume, "/spec/accessModes"))),
         ("RECLAIM POLICY", text_cell(volume, "/spec/persistentVolumeReclaimPolicy")),
         ("STATUS", text_cell(volume, "/status/phase")),
         ("CLAIM", claim.trim_matches('/').to_owned()),
@@ -250,7 +250,7 @@ fn volume_cells(volume: &Value) -> Cells {
 }
 
 /// Abbreviates the access modes of a volume, for example to `RWO,RWX`.
-pub(super) fn modes(access_modes: &[Value]) -> String {
+pub(super) fn abbreviate_access_modes(access_modes: &[Value]) -> String {
     access_modes.iter().map(abbreviate_access_mode).collect::<Vec<_>>().join(",")
 }
 
@@ -311,7 +311,7 @@ fn number_cell(object: &Value, pointer: &str) -> String {
 
 /// Returns a value of any type, or `N/A` if it is not set.
 fn optional_value_cell(object: &Value, pointer: &str) -> String {
-    object.pointer(pointer).map_or_else(|| String::from("N/A"), printed)
+    object.pointer(pointer).map_or_else(|| String::from("N/A"), format_json_value)
 }
 
 fn key_count_cell(object: &Value, pointer: &str) -> String {
@@ -326,9 +326,16 @@ mod tests {
     use serde_json::json;
 
     fn look(kind: &str, object: Value) -> String {
-        let found = [Found { resource: kinds::of_kind(kind).expect("known"), object }];
-        Look { wide: false, namespaces: false, bare: true, labels: false, kinds: false }
-            .written(&found)
+        let found =
+            [SelectedObject { resource: kinds::find_by_kind(kind).expect("known"), object }];
+        TableOptions {
+            wide: false,
+            show_namespace: false,
+            no_headers: true,
+            show_labels: false,
+            show_kind: false,
+        }
+        .render(&found)
     }
 
     #[rstest]
@@ -346,16 +353,22 @@ mod tests {
     #[test]
     fn columns_are_aligned_and_headed() {
         let pod = |name: &str, ready: bool| json!({ "metadata": { "name": name, "namespace": "mcp" }, "spec": { "containers": [{}] }, "status": { "phase": "Running", "containerStatuses": [{ "ready": ready, "restartCount": 2, "state": { "running": {} } }] } });
-        let resource = kinds::of_kind("Pod").expect("known");
+        let resource = kinds::find_by_kind("Pod").expect("known");
         let found = [
-            Found { resource, object: pod("redis-0", true) },
-            Found { resource, object: pod("a", false) },
+            SelectedObject { resource, object: pod("redis-0", true) },
+            SelectedObject { resource, object: pod("a", false) },
         ];
-        let look = Look { wide: false, namespaces: true, bare: false, labels: true, kinds: true };
+        let look = TableOptions {
+            wide: false,
+            show_namespace: true,
+            no_headers: false,
+            show_labels: true,
+            show_kind: true,
+        };
         let expected = "NAMESPACE   NAME          READY   STATUS    RESTARTS   AGE         \
                         LABELS\nmcp         pod/redis-0   1/1     Running   2          <unknown>   \
                         <none>\nmcp         pod/a         0/1     Running   2          <unknown>   \
                         <none>\n";
-        assert_eq!(look.written(&found), expected);
+        assert_eq!(look.render(&found), expected);
     }
 }

@@ -2,12 +2,12 @@
 //! condition or have a value at a JSONPath.
 
 use super::{
-    Call, Halt,
+    CallError, ToolCall,
     access::{list, text},
     flags::Args,
-    jsonpath::{Template, printed},
+    jsonpath::{JsonPathTemplate, format_json_value},
     kinds::Resource,
-    select::{self, Meant},
+    select::{self, ObjectQuery},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -21,7 +21,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The value of `--for`.
 #[derive(Debug)]
-pub(super) enum Goal {
+pub(super) enum WaitCondition {
     /// `delete`.
     Deleted,
     /// `create`.
@@ -29,11 +29,11 @@ pub(super) enum Goal {
     /// `condition=KIND[=STATUS]`.
     Condition { kind: String, status: String },
     /// `jsonpath=PATH[=VALUE]`. If `wanted` is `None`, the path may have any value.
-    Path { template: Template, wanted: Option<String> },
+    Path { template: JsonPathTemplate, wanted: Option<String> },
 }
 
-impl Goal {
-    fn parse(argument: &str) -> Result<Self, Halt> {
+impl WaitCondition {
+    fn parse(argument: &str) -> Result<Self, CallError> {
         if let Some(condition) = argument.strip_prefix("condition=") {
             let (kind, status) = condition.split_once('=').unwrap_or((condition, "true"));
             return Ok(Self::Condition { kind: kind.to_owned(), status: status.to_owned() });
@@ -42,20 +42,21 @@ impl Goal {
         if let Some(expression) = argument.strip_prefix("jsonpath=") {
             let (path, wanted) = split_path_and_value(expression);
             let wanted = wanted.map(|wanted| wanted.trim_matches(['\'', '"']).to_owned());
-            let template = Template::parse_relaxed(path)
-                .map_err(|error| Halt::error(format!("error parsing jsonpath {path}, {error}")))?;
+            let template = JsonPathTemplate::parse_relaxed(path).map_err(|error| {
+                CallError::error(format!("error parsing jsonpath {path}, {error}"))
+            })?;
             return Ok(Self::Path { template, wanted });
         }
 
         match argument {
             "delete" => Ok(Self::Deleted),
             "create" => Ok(Self::Created),
-            other => Err(Halt::error(format!("unrecognized condition: \"{other}\""))),
+            other => Err(CallError::error(format!("unrecognized condition: \"{other}\""))),
         }
     }
 
     /// Describes how an existing object differs from the goal. Returns `None` if it meets the goal.
-    fn mismatch(&self, object: &Value) -> Result<Option<String>, Halt> {
+    fn mismatch(&self, object: &Value) -> Result<Option<String>, CallError> {
         match self {
             Self::Deleted => Ok(Some(String::from("it is still there"))),
             Self::Created => Ok(None),
@@ -94,19 +95,19 @@ fn condition_mismatch(object: &Value, kind: &str, wanted_status: &str) -> Option
 
 fn path_mismatch(
     object: &Value,
-    template: &Template,
+    template: &JsonPathTemplate,
     wanted: Option<&str>,
-) -> Result<Option<String>, Halt> {
-    let values = template.find(object).map_err(Halt::error)?;
+) -> Result<Option<String>, CallError> {
+    let values = template.find(object).map_err(CallError::error)?;
     let value = match values.as_slice() {
         [] => return Ok(Some(String::from("the path finds nothing"))),
         [value] => *value,
-        _ => return Err(Halt::error("given jsonpath expression matches more than one value")),
+        _ => return Err(CallError::error("given jsonpath expression matches more than one value")),
     };
     let Some(wanted) = wanted else { return Ok(None) };
 
     let is_scalar = !value.is_object() && !value.is_array();
-    let actual = printed(value);
+    let actual = format_json_value(value);
     if is_scalar && actual == wanted {
         return Ok(None);
     }
@@ -114,18 +115,18 @@ fn path_mismatch(
 }
 
 /// Waits until all selected objects meet the goal of `--for`.
-pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
-    let Some(argument) = args.one("for") else {
-        return Err(Halt::error("--for is missing, such as --for=condition=Ready"));
+pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError> {
+    let Some(argument) = args.value("for") else {
+        return Err(CallError::error("--for is missing, such as --for=condition=Ready"));
     };
-    let goal = Goal::parse(argument)?;
-    let timeout = args.time("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
+    let goal = WaitCondition::parse(argument)?;
+    let timeout = args.duration("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
     let deadline = Instant::now() + timeout;
 
     // Objects that do not exist yet cannot be selected below, so wait for them by name first.
-    let query = select::narrowed(&args)?;
-    if matches!(goal, Goal::Created)
-        && let Meant::Names(names) = query
+    let query = select::parse_narrowed_query(&args)?;
+    if matches!(goal, WaitCondition::Created)
+        && let ObjectQuery::Names(names) = query
     {
         for (resource, name) in names {
             let key = resource.key(args.namespace(), &name);
@@ -133,13 +134,13 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         }
     }
 
-    let (objects, missing) = select::all(call, &args, &args.words).await?;
-    if !matches!(goal, Goal::Deleted) {
+    let (objects, missing) = select::find_objects(call, &args, &args.positional).await?;
+    if !matches!(goal, WaitCondition::Deleted) {
         if let Some(not_found) = missing.into_iter().next() {
             return Err(not_found);
         }
         if objects.is_empty() {
-            return Err(Halt::error("no matching resources found"));
+            return Err(CallError::error("no matching resources found"));
         }
     }
 
@@ -149,12 +150,12 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
         let uid = text(&selected.object, "/metadata/uid");
         wait_or_report_timeout(call, &goal, selected.resource, &key, uid, time_left).await?;
 
-        let line = if args.one("output").is_some() {
+        let line = if args.value("output").is_some() {
             selected.label()
         } else {
             format!("{} condition met", selected.label())
         };
-        call.line(line).await?;
+        call.print_line(line).await?;
     }
     Ok(())
 }
@@ -162,22 +163,22 @@ pub(super) async fn run(call: &mut Call, args: Args) -> Result<(), Halt> {
 /// Waits for one object. After a timeout, prints the message of `kubectl` and then a line of our
 /// own with the result of the last poll.
 async fn wait_or_report_timeout(
-    call: &Call,
-    goal: &Goal,
+    call: &ToolCall,
+    goal: &WaitCondition,
     resource: &Resource,
     key: &ObjectKey,
     uid: &str,
     timeout: Duration,
-) -> Result<(), Halt> {
-    match reached(call, goal, key, uid, timeout).await {
-        Err(Halt::TimedOut(timed_out)) => {
+) -> Result<(), CallError> {
+    match wait_for_object(call, goal, key, uid, timeout).await {
+        Err(CallError::TimedOut(timed_out)) => {
             let message = format!(
                 "error: timed out waiting for the condition on {}/{}",
                 resource.plural, key.name
             );
             call.warn(message).await?;
             call.warn(format!("redis-conformance: last result: {}", timed_out.last)).await?;
-            Err(Halt::Silent(1))
+            Err(CallError::Silent(1))
         }
         other => other,
     }
@@ -185,26 +186,31 @@ async fn wait_or_report_timeout(
 
 /// Waits until an object meets the goal. An object also counts as deleted if one with the same name
 /// and another `uid` has replaced it.
-pub(super) async fn reached(
-    call: &Call,
-    goal: &Goal,
+pub(super) async fn wait_for_object(
+    call: &ToolCall,
+    goal: &WaitCondition,
     key: &ObjectKey,
     uid: &str,
     timeout: Duration,
-) -> Result<(), Halt> {
+) -> Result<(), CallError> {
     Until::within(timeout)
         .on(call.target.changes())
         .met(key.to_string(), || poll_goal(call, goal, key, uid))
         .await
 }
 
-async fn poll_goal(call: &Call, goal: &Goal, key: &ObjectKey, uid: &str) -> Result<Look<()>, Halt> {
+async fn poll_goal(
+    call: &ToolCall,
+    goal: &WaitCondition,
+    key: &ObjectKey,
+    uid: &str,
+) -> Result<Look<()>, CallError> {
     let object = call.target.get(key).await?;
     let mismatch = match (object, goal) {
-        (None, Goal::Deleted) => None,
-        (None, Goal::Created) => Some(String::from("it is not there")),
+        (None, WaitCondition::Deleted) => None,
+        (None, WaitCondition::Created) => Some(String::from("it is not there")),
         (None, _) => Some(String::from("it is gone")),
-        (Some(object), Goal::Deleted) if text(&object, "/metadata/uid") != uid => None,
+        (Some(object), WaitCondition::Deleted) if text(&object, "/metadata/uid") != uid => None,
         (Some(object), _) => goal.mismatch(&object)?,
     };
     Ok(mismatch.map_or(Look::Ready(()), Look::NotYet))
@@ -230,15 +236,16 @@ mod tests {
     #[case("delete", Some("it is still there"))]
     fn a_goal_is_met_or_says_what_it_saw(#[case] words: &str, #[case] expected: Option<&str>) {
         let object = json!({ "status": { "phase": "Bound", "conditions": [{ "type": "Ready", "status": "True", "reason": "Up" }] } });
-        let misses =
-            Goal::parse(words).and_then(|goal| goal.mismatch(&object)).expect("it can be read");
+        let misses = WaitCondition::parse(words)
+            .and_then(|goal| goal.mismatch(&object))
+            .expect("it can be read");
         assert_eq!(misses.as_deref(), expected);
     }
 
     #[test]
     fn an_unknown_goal_is_refused() {
         assert_eq!(
-            Goal::parse("ready").expect_err("unknown").to_string(),
+            WaitCondition::parse("ready").expect_err("unknown").to_string(),
             "error: unrecognized condition: \"ready\""
         );
     }

@@ -5,9 +5,9 @@
 
 use crate::{
     manifest::{
-        Index, Object, Place, Workload, json,
+        Object, ObjectIndex, Place, Workload, json,
         network_policy::{
-            Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, Pod, Term, Unmet,
+            Direction, FIX_FOR_ADDED_LABEL, NAMESPACE_NAME, PeerMismatch, PolicyPod, SelectorTerm,
             added_by_kustomization,
         },
         selector,
@@ -17,8 +17,8 @@ use crate::{
 use serde_json::{Map, Value, json};
 
 /// A connection from a client pod to Redis.
-pub(super) struct Attempt<'a> {
-    pub(super) set: &'a Index<'a>,
+pub(super) struct IngressAttempt<'a> {
+    pub(super) set: &'a ObjectIndex<'a>,
     pub(super) redis: Workload<'a>,
     /// The namespace of the client pod.
     pub(super) namespace: &'a str,
@@ -52,10 +52,10 @@ struct UnmetTerm {
     place: Place,
 }
 
-impl<'a> Attempt<'a> {
+impl<'a> IngressAttempt<'a> {
     /// Returns the failure for a connection that was blocked. It lists the unmet terms of the
     /// entries that come closest to admitting the connection.
-    pub(super) fn kept_out(&self, message: &str) -> Failure {
+    pub(super) fn blocked_failure(&self, message: &str) -> Failure {
         let title = format!(
             "a NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
@@ -65,7 +65,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns the failure for a connection that should have been blocked. It lists the entries
     /// that admit the connection.
-    pub(super) fn let_in(&self, message: &str) -> Failure {
+    pub(super) fn admitted_failure(&self, message: &str) -> Failure {
         let title = format!(
             "no NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
@@ -151,14 +151,16 @@ impl<'a> Attempt<'a> {
         }
 
         let no_labels = Map::new();
-        let client_without_label = Pod {
+        let client_without_label = PolicyPod {
             namespace: self.namespace,
             labels: &self.labels,
             namespace_labels: Some(&no_labels),
             spec: &Value::Null,
         };
         admitting.iter().all(|entry| match entry.peer {
-            Some(peer) => !client_without_label.unmet(peer, entry.policy.namespace()).is_empty(),
+            Some(peer) => {
+                !client_without_label.peer_mismatches(peer, entry.policy.namespace()).is_empty()
+            }
             None => false,
         })
     }
@@ -172,7 +174,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns the NetworkPolicies that limit the ingress of the Redis pods.
     fn policies(&self) -> Vec<&'a Object> {
-        Pod::of(self.set, &self.redis).policies(self.set, Direction::Ingress)
+        PolicyPod::for_workload(self.set, &self.redis).policies(self.set, Direction::Ingress)
     }
 
     /// Returns the entries of these policies. Those with an `ipBlock` are left out, because the
@@ -217,7 +219,9 @@ impl<'a> Attempt<'a> {
 
         let port = self.port;
         let rule = entry.policy.at(&entry.rule_pointer);
-        if !rule.is_some_and(|rule| Pod::of(self.set, &self.redis).has_port_in(rule, port)) {
+        if !rule.is_some_and(|rule| {
+            PolicyPod::for_workload(self.set, &self.redis).has_port_in(rule, port)
+        }) {
             terms.push(entry.unmet_term(
                 &format!("{}/ports", entry.rule_pointer),
                 &format!("does not list port {port} in this rule"),
@@ -227,13 +231,13 @@ impl<'a> Attempt<'a> {
 
         let Some(peer) = entry.peer else { return terms };
         let namespace_labels = self.namespace_labels();
-        let client = Pod {
+        let client = PolicyPod {
             namespace: self.namespace,
             labels: &self.labels,
             namespace_labels: Some(&namespace_labels),
             spec: &Value::Null,
         };
-        for unmet in client.unmet(peer, entry.policy.namespace()) {
+        for unmet in client.peer_mismatches(peer, entry.policy.namespace()) {
             terms.push(entry.explain_unmet(&unmet, self.namespace));
         }
         terms
@@ -267,9 +271,9 @@ impl IngressEntry<'_> {
     }
 
     /// Describes a requirement that a client pod in `namespace` does not meet.
-    fn explain_unmet(&self, unmet: &Unmet, namespace: &str) -> UnmetTerm {
+    fn explain_unmet(&self, unmet: &PeerMismatch, namespace: &str) -> UnmetTerm {
         match unmet {
-            Unmet::OwnNamespace => {
+            PeerMismatch::OwnNamespace => {
                 let text = format!(
                     "has no `namespaceSelector` here, so it admits only pods of {}",
                     self.policy.namespace()
@@ -277,8 +281,8 @@ impl IngressEntry<'_> {
                 let fix = format!("Give the peer a `namespaceSelector` for {namespace}.");
                 self.unmet_term(&self.pointer, &text, fix)
             }
-            Unmet::PodLabel(term) => self.explain_label(term, "podSelector", "the pod"),
-            Unmet::NamespaceLabel(term) => {
+            PeerMismatch::PodLabel(term) => self.explain_label(term, "podSelector", "the pod"),
+            PeerMismatch::NamespaceLabel(term) => {
                 self.explain_label(term, "namespaceSelector", &format!("namespace {namespace}"))
             }
         }
@@ -286,10 +290,10 @@ impl IngressEntry<'_> {
 
     /// Describes a term of the selector in `field` that the labels of `owner`, the pod or its
     /// namespace, do not meet.
-    fn explain_label(&self, term: &Term, field: &str, owner: &str) -> UnmetTerm {
+    fn explain_label(&self, term: &SelectorTerm, field: &str, owner: &str) -> UnmetTerm {
         let key = &term.key;
         let wanted = &term.text;
-        let actual = match &term.found {
+        let actual = match &term.actual_value {
             Some(value) => format!("`{key}: {value}`"),
             None => format!("no label {key}"),
         };
@@ -367,15 +371,21 @@ spec:
     fn explained(
         rule: &str,
         namespace: &str,
-        explain: impl FnOnce(&Attempt<'_>) -> Failure,
+        explain: impl FnOnce(&IngressAttempt<'_>) -> Failure,
     ) -> String {
         let set = ManifestSet::parse(&SET.replace("RULE", rule), "a.yaml").expect("manifests");
         let (redis, labels) = (
             set.workloads().next().expect("a pod"),
             Map::from_iter([("app".to_owned(), json!("shop"))]),
         );
-        explain(&Attempt { set: &Index::of(&set), redis, namespace, labels, port: 6379 })
-            .to_string()
+        explain(&IngressAttempt {
+            set: &ObjectIndex::new(&set),
+            redis,
+            namespace,
+            labels,
+            port: 6379,
+        })
+        .to_string()
     }
 
     #[rstest]
@@ -405,7 +415,7 @@ spec:
         #[case] namespace: &str,
         #[case] expected: &str,
     ) {
-        let text = explained(rule, namespace, |attempt| attempt.kept_out("it is kept out"));
+        let text = explained(rule, namespace, |attempt| attempt.blocked_failure("it is kept out"));
         assert!(
             text.contains(expected) && text.contains("at a.yaml:13:") && text.lines().count() == 2,
             "{text}"
@@ -416,7 +426,7 @@ spec:
     #[case::everybody("ports: [{ port: 6379 }]", "without `from`")]
     #[case::namespace("from: [{ namespaceSelector: {} }]", "a whole namespace")]
     fn the_rule_that_lets_a_pod_in_is_named(#[case] rule: &str, #[case] expected: &str) {
-        let text = explained(rule, "b", |attempt| attempt.let_in("it comes in"));
+        let text = explained(rule, "b", |attempt| attempt.admitted_failure("it comes in"));
         assert!(text.contains(expected) && text.contains("at a.yaml:13:"), "{text}");
     }
 }

@@ -4,16 +4,18 @@
 //! connections that they try.
 
 use super::{
-    ingress::{Attempt, IngressEntryId},
-    visitors::{Connection, Peer},
+    ingress::{IngressAttempt, IngressEntryId},
+    visitors::{ExpectedConnection, PolicyPeer},
 };
 use crate::{
     manifest::{
-        Index, ManifestSet, ObjectKey, Place, Roles, Workload, json, mentions_redis,
-        network_policy::{Direction, Pod},
-        roles::{Call, Listener, Redis, Server},
+        ManifestSet, ObjectIndex, ObjectKey, Place, Roles, Workload, json, mentions_redis,
+        network_policy::{Direction, PolicyPod},
+        roles::{HostCall, Redis, RedisListener, Server},
     },
-    scenario::steps::{Failure, Step, World, caveat, stage::variants::access::DERIVED_POLICY},
+    scenario::steps::{
+        Failure, StepResult, World, caveat, stage::variants::access::DERIVED_POLICY,
+    },
     survival::run::peers,
 };
 use serde_json::json;
@@ -37,15 +39,17 @@ pub(super) enum Relation {
 pub(super) fn relations<'s>(
     world: &World,
     set: &'s ManifestSet,
-) -> Step<Vec<(Workload<'s>, Relation)>> {
-    let index = Index::of(set);
-    let roles = Roles::of_index(&index);
+) -> StepResult<Vec<(Workload<'s>, Relation)>> {
+    let index = ObjectIndex::new(set);
+    let roles = Roles::from_index(&index);
     let tested = world.stage.redis()?.role;
     let servers: Vec<&Server> =
         peers(&roles, &tested).into_iter().map(|(server, _)| server).collect();
 
-    let mut parts: BTreeSet<ObjectKey> =
-        Listener::all(&index, &servers).into_iter().map(|listener| listener.id.workload).collect();
+    let mut parts: BTreeSet<ObjectKey> = RedisListener::all(&index, &servers)
+        .into_iter()
+        .map(|listener| listener.id.workload)
+        .collect();
     parts.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
     let (own_redis, other_redis): (Vec<&Redis>, Vec<&Redis>) =
@@ -84,7 +88,7 @@ pub(super) fn relations<'s>(
 
 /// Returns the workloads, such as `Deployment shop/web`, whose settings lead to one of these Redis.
 /// External connections do not count.
-fn configured_clients(world: &World, own_redis: &[&Redis]) -> Step<BTreeSet<String>> {
+fn configured_clients(world: &World, own_redis: &[&Redis]) -> StepResult<BTreeSet<String>> {
     let applications = world.stage.applications()?;
     let clients = own_redis
         .iter()
@@ -107,14 +111,15 @@ fn addressed_services<'r>(roles: &'r Roles, workload: &ObjectKey) -> Vec<&'r Obj
 }
 
 /// Whether a command of the workload connects to one of the servers, as `redis-cli -h redis` does.
-fn connects_to_any(set: &Index<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
+fn connects_to_any(set: &ObjectIndex<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
     let services: Vec<_> = servers.iter().flat_map(|server| &server.services).collect();
-    let mut calls = workload.containers().flat_map(|container| Call::all_of(set, &container));
+    let mut calls =
+        workload.containers().flat_map(|container| HostCall::for_container(set, &container));
     calls.any(|call| services.iter().any(|service| call.names(service)))
 }
 
 /// Whether the workload mentions Redis, or reads a Secret or ConfigMap that is not in the set.
-fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
+fn may_use_redis(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
     /// The kinds of object that a volume or a variable may refer to, with the pointer to the name.
     const REFERENCES: [(&str, &str); 6] = [
         ("Secret", "/secretRef/name"),
@@ -144,23 +149,23 @@ fn may_use_redis(set: &Index<'_>, workload: &Workload<'_>) -> bool {
 
 /// The ingress to the port of Redis, as the NetworkPolicies describe it. It is used only to choose
 /// which connections are tried.
-pub(super) struct Admission<'s> {
-    set: &'s Index<'s>,
+pub(super) struct RedisIngress<'s> {
+    set: &'s ObjectIndex<'s>,
     redis: Workload<'s>,
     port: u16,
     /// The specs of all policies as JSON text, to search for the names of labels.
     policy_specs: String,
 }
 
-impl<'s> Admission<'s> {
-    pub(super) fn of(set: &'s Index<'s>, server: &Server) -> Step<Self> {
+impl<'s> RedisIngress<'s> {
+    pub(super) fn new(set: &'s ObjectIndex<'s>, server: &Server) -> StepResult<Self> {
         let key = &server.id.workload;
         let redis = set
             .get(key)
             .and_then(Workload::of)
             .ok_or_else(|| Failure::broken(format!("{key} has no pod template")))?;
         let policy_specs = set
-            .all
+            .manifests
             .of_kind("NetworkPolicy")
             .map(|policy| policy.json["spec"].to_string())
             .collect();
@@ -169,14 +174,14 @@ impl<'s> Admission<'s> {
     }
 
     /// Returns one peer for each pod of the workload that a policy can distinguish from the others.
-    pub(super) fn pods_of(&self, workload: &Workload<'_>) -> BTreeSet<Peer> {
+    pub(super) fn pods_of(&self, workload: &Workload<'_>) -> BTreeSet<PolicyPeer> {
         let mut pods = BTreeSet::new();
         for mut labels in workload.pod_labels() {
             // A label that the controller adds matters only if a policy mentions it.
             labels.retain(|name, _| {
                 workload.labels().contains_key(name) || self.policy_specs.contains(name)
             });
-            pods.insert(Peer {
+            pods.insert(PolicyPeer {
                 namespace: workload.object.namespace().into(),
                 labels: json::texts(&json!(labels), ""),
                 workload: None,
@@ -185,9 +190,9 @@ impl<'s> Admission<'s> {
         pods
     }
 
-    fn entries_admitting(&self, pod: &Peer) -> Vec<IngressEntryId> {
+    fn entries_admitting(&self, pod: &PolicyPeer) -> Vec<IngressEntryId> {
         let labels = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
-        let attempt = Attempt {
+        let attempt = IngressAttempt {
             set: self.set,
             redis: self.redis,
             namespace: &pod.namespace,
@@ -199,7 +204,7 @@ impl<'s> Admission<'s> {
 
     /// Whether one of the user's policies admits the pod. The policy that the run adds does not
     /// count.
-    fn is_admitted(&self, pod: &Peer) -> bool {
+    fn is_admitted(&self, pod: &PolicyPeer) -> bool {
         self.entries_admitting(pod).iter().any(|entry| entry.policy != DERIVED_POLICY)
     }
 
@@ -207,11 +212,11 @@ impl<'s> Admission<'s> {
     ///
     /// A workload is reported as not tested instead if its relation is unknown, or if there are too
     /// many.
-    pub(super) fn forbidden(
+    pub(super) fn connections_to_refuse(
         &self,
         world: &mut World,
         others: &[(Workload<'_>, Relation)],
-    ) -> Vec<Connection> {
+    ) -> Vec<ExpectedConnection> {
         const MAX_CONNECTIONS: usize = 10;
 
         let mut connections = Vec::new();
@@ -223,16 +228,16 @@ impl<'s> Admission<'s> {
             if *relation == Relation::Unknown {
                 let reason = "is admitted by a NetworkPolicy, and the manifests do not show \
                               whether it uses Redis";
-                world.not_asked(name, reason);
+                world.record_not_checked(name, reason);
             } else if connections.len() == MAX_CONNECTIONS {
                 let reason = format!(
                     "is admitted by a NetworkPolicy, and only {MAX_CONNECTIONS} such workloads are \
                      tried"
                 );
-                world.not_asked(name, &reason);
+                world.record_not_checked(name, &reason);
             } else {
-                let from = Peer { workload: Some(name), ..pod };
-                connections.push(Connection { from, port: self.port, allowed: false });
+                let from = PolicyPeer { workload: Some(name), ..pod };
+                connections.push(ExpectedConnection { from, port: self.port, allowed: false });
             }
         }
         connections
@@ -240,7 +245,7 @@ impl<'s> Admission<'s> {
 
     /// Adds a caveat for each entry of a policy that admits an address range, a whole namespace, or
     /// labels that no workload has.
-    pub(super) fn state_unknown_peers(&self, world: &mut World) {
+    pub(super) fn report_unknown_peers(&self, world: &mut World) {
         for place in self.places_of_unknown_peers() {
             let reason = format!(
                 "the NetworkPolicy also admits clients that are not in the manifests, at {place}"
@@ -250,10 +255,10 @@ impl<'s> Admission<'s> {
     }
 
     fn places_of_unknown_peers(&self) -> Vec<Place> {
-        let pods = self.set.all.workloads().flat_map(|workload| self.pods_of(&workload));
+        let pods = self.set.manifests.workloads().flat_map(|workload| self.pods_of(&workload));
         let used_entries: BTreeSet<IngressEntryId> =
             pods.flat_map(|pod| self.entries_admitting(&pod)).collect();
-        let redis = Pod::of(self.set, &self.redis);
+        let redis = PolicyPod::for_workload(self.set, &self.redis);
 
         let mut places = Vec::new();
         for policy in redis.policies(self.set, Direction::Ingress) {

@@ -5,19 +5,22 @@
 
 use crate::{
     base::redact::{
-        names::{Kind, mentions},
+        names::{SecretKind, mentions},
         placeholder::is_placeholder,
     },
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Place, Workload, applications::Usage, json,
-        roles::Password,
+        ManifestSet, Object, ObjectIndex, ObjectKey, Place, Workload, applications::RedisUsage,
+        json, roles::Password,
     },
     plan::spec::declare,
-    rules::Facts,
+    rules::ManifestFacts,
     scenario::steps::{
-        Failure, Premise, Step, World, caveat, stage::Stage, world::runtime::Instance,
+        Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
+        world::runtime::ServerInstance,
     },
-    survival::login::stranger::{Admission, Stranger, Users, WRONG_PASSWORD},
+    survival::login::stranger::{
+        AclUsers, PasswordlessUser, UnauthenticatedAccess, WRONG_PASSWORD,
+    },
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
@@ -54,16 +57,16 @@ struct SecretKeyRank {
 impl PasswordSource {
     fn rank(&self) -> SecretKeyRank {
         SecretKeyRank {
-            lacks_password_name: !mentions(&self.key, &[Kind::Password]),
+            lacks_password_name: !mentions(&self.key, &[SecretKind::Password]),
             is_for_sentinel: self.key.to_lowercase().contains("sentinel"),
         }
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Finds the entry of a Secret that holds the password, and that the Redis pod reads as a
     /// variable or a file.
-    fn password_source(&self) -> Step<PasswordSource> {
+    fn password_source(&self) -> StepResult<PasswordSource> {
         let role = self.redis()?.role;
         let set = self.set()?;
         let mut candidates: Vec<PasswordSource> = Vec::new();
@@ -103,7 +106,7 @@ impl Stage {
     }
 
     /// Fails unless the Redis pod mounts the password as a file that other users cannot read.
-    fn password_is_mounted_privately(&self) -> Step {
+    fn password_is_mounted_privately(&self) -> StepResult {
         let PasswordSource { secret, key, .. } = self.password_source()?;
         let object = self.redis_object()?;
         let modes = Workload::of(&object)
@@ -199,8 +202,8 @@ fn modes_in_volume(volume: &Value, secret: &str, key: &str) -> Vec<u64> {
 /// users no access. Fix: Mount the Secret as a volume with `defaultMode: 0400`, and give the pod an
 /// `fsGroup`.
 #[then("the password's Secret is mounted with a restricted mode")]
-async fn the_secret_is_mounted(world: &mut World) -> Step {
-    world.asks_one_workload()?;
+async fn the_secret_is_mounted(world: &mut World) -> StepResult {
+    world.record_other_workloads_unchecked()?;
     world.stage.password_is_mounted_privately()
 }
 
@@ -208,11 +211,14 @@ async fn the_secret_is_mounted(world: &mut World) -> Step {
 /// `<password>`, however it is spelt. Fix: Generate a password, and keep its Secret out of the
 /// repository.
 #[then("the password is not a placeholder")]
-async fn the_password_is_no_placeholder(world: &mut World) -> Step {
+async fn the_password_is_no_placeholder(world: &mut World) -> StepResult {
     let PasswordSource { secret, pointer, value, .. } = world.stage.password_source()?;
     let written = world.stage.written()?;
     let written_secret = written.get(&secret);
-    world.premise(Premise::AtLeastOne("password in the manifests"), written_secret.is_some());
+    world.require_premise(
+        Premise::AtLeastOne("password in the manifests"),
+        written_secret.is_some(),
+    );
 
     if let Some(object) = written_secret
         && is_placeholder(&value)
@@ -229,7 +235,7 @@ async fn the_password_is_no_placeholder(world: &mut World) -> Step {
 /// with replicas: Set `masterauth` to it too. Fix with ACL users: Give every client a password.
 /// Then give the ACL user `default` one, without `nopass`.
 #[then("every Redis refuses clients without the password")]
-async fn every_redis_refuses(world: &mut World) -> Step {
+async fn every_redis_refuses(world: &mut World) -> StepResult {
     world.password_is_required().await?;
 
     let mut failures = Vec::new();
@@ -241,32 +247,32 @@ async fn every_redis_refuses(world: &mut World) -> Step {
 
 /// Tries each named ACL user that may need no password, and returns a failure for each that can use
 /// keys. A user that gets in but cannot use keys, such as one for probes, only gets a caveat.
-async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failure>> {
+async fn try_named_users(world: &mut World, member: &ServerInstance) -> StepResult<Vec<Failure>> {
     let client = world.client().await?;
-    let users = Users::of(&client, &member.endpoint, &member.server.config).await?;
-    if let Some(reason) = &users.silence {
+    let users = AclUsers::fetch(&client, &member.endpoint, &member.server.config).await?;
+    if let Some(reason) = &users.no_answer {
         return Err(no_answer(member, reason));
     }
     if !users.are_listed && member.server.config.setting("aclfile").is_some() {
-        world.not_asked(
+        world.record_not_checked(
             "the users of the ACL file".into(),
             "were not tried, because Redis does not answer ACL LIST",
         );
     }
 
     let mut failures = Vec::new();
-    for stranger in &users.strangers {
+    for stranger in &users.passwordless {
         let Some(user) = &stranger.user else { continue };
         match stranger.try_keys(&client, &member.endpoint).await? {
-            Admission::Refused => {}
-            Admission::Restricted => {
+            UnauthenticatedAccess::Refused => {}
+            UnauthenticatedAccess::Restricted => {
                 caveat::add(
                     world,
                     format!("except for the ACL user {user}"),
                     format!("{user} needs no password, and may not use keys"),
                 );
             }
-            Admission::UsesKeys => {
+            UnauthenticatedAccess::UsesKeys => {
                 let message =
                     format!("{} lets the ACL user {user} in with any password", member.name);
                 let place = world.stage.place_of_setting(&["aclfile", "user"]);
@@ -276,34 +282,36 @@ async fn try_named_users(world: &mut World, member: &Instance) -> Step<Vec<Failu
                 );
                 failures.push(Failure::violated(message).pointing_to(place).fixed_by(fix));
             }
-            Admission::Unknown(reason) => return Err(no_answer(member, &reason)),
+            UnauthenticatedAccess::Unknown(reason) => return Err(no_answer(member, &reason)),
         }
     }
     Ok(failures)
 }
 
-fn no_answer(member: &Instance, reason: &str) -> Failure {
+fn no_answer(member: &ServerInstance, reason: &str) -> Failure {
     Failure::broken(format!("{} does not answer: {reason}", member.name))
 }
 
 impl World {
     /// Fails if the user `default` gets in without its password.
-    pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> Step {
+    pub(in crate::scenario::steps) async fn password_is_required(&mut self) -> StepResult {
         const LOGINS: [(&str, Option<&str>); 2] =
             [("without a password", None), ("with a wrong password", Some(WRONG_PASSWORD))];
 
         let client = self.client().await?;
-        let default_user = Stranger::default();
+        let default_user = PasswordlessUser::default();
         let mut failures = Vec::new();
         for member in self.every_redis().await? {
             for (login, password) in LOGINS {
                 let admission =
                     default_user.try_keys_with(&client, &member.endpoint, password).await?;
                 let reaction = match admission {
-                    Admission::Refused => continue,
-                    Admission::Unknown(reason) => return Err(no_answer(&member, &reason)),
-                    Admission::Restricted => "lets a client in",
-                    Admission::UsesKeys => "answers GET",
+                    UnauthenticatedAccess::Refused => continue,
+                    UnauthenticatedAccess::Unknown(reason) => {
+                        return Err(no_answer(&member, &reason));
+                    }
+                    UnauthenticatedAccess::Restricted => "lets a client in",
+                    UnauthenticatedAccess::UsesKeys => "answers GET",
                 };
 
                 let message = format!("{} {reaction} {login}", member.name);
@@ -320,8 +328,8 @@ impl World {
 /// The password must be a Secret that is mounted as a private file, and no readable copy of it may
 /// exist in the container.
 #[then("the password is in a file that other users cannot read")]
-async fn the_password_is_in_a_file(world: &mut World) -> Step {
-    world.asks_one_workload()?;
+async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
+    world.record_other_workloads_unchecked()?;
     world.stage.password_is_mounted_privately()?;
 
     let redis = world.stage.redis()?;
@@ -350,7 +358,7 @@ async fn the_password_is_in_a_file(world: &mut World) -> Step {
 
 /// Returns the violation for world-readable files that contain the password. `copies` has their
 /// paths and must not be empty.
-fn readable_copies(stage: &Stage, workload: &Object, copies: &[&str]) -> Failure {
+fn readable_copies(stage: &ScenarioStage, workload: &Object, copies: &[&str]) -> Failure {
     let message = format!(
         "the password is also in {}, which every user of the container can read",
         copies.join(", ")
@@ -397,7 +405,7 @@ declare!(runs_with_an_awkward_password: StartsRedis);
 /// Puts a password with quotes, spaces and `$` into the Secret of the manifests, applies them and
 /// waits until Redis is ready.
 #[given("Redis runs with a password full of special characters")]
-async fn runs_with_an_awkward_password(world: &mut World) -> Step {
+async fn runs_with_an_awkward_password(world: &mut World) -> StepResult {
     runs_with_the_password(world, SPECIAL_CHARACTERS_PASSWORD).await
 }
 
@@ -405,7 +413,7 @@ declare!(runs_with_a_base64_password: StartsRedis);
 /// Puts a password with `/`, `+` and `=` into the Secret of the manifests, applies them and waits
 /// until Redis is ready.
 #[given("Redis runs with a base64 password")]
-async fn runs_with_a_base64_password(world: &mut World) -> Step {
+async fn runs_with_a_base64_password(world: &mut World) -> StepResult {
     runs_with_the_password(world, BASE64_PASSWORD).await
 }
 
@@ -432,7 +440,7 @@ fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
 }
 
 /// Applies the manifests with this password, and waits until Redis is ready.
-async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
+async fn runs_with_the_password(world: &mut World, password: &str) -> StepResult {
     world.stage.evidence().secret(password);
     world
         .stage
@@ -459,13 +467,13 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> Step {
 
 /// Returns the location of the first `sed` command of a Redis or Sentinel that cannot insert this
 /// password.
-fn find_sed_that_breaks(stage: &Stage, password: &str) -> Step<Option<Place>> {
+fn find_sed_that_breaks(stage: &ScenarioStage, password: &str) -> StepResult<Option<Place>> {
     let set = stage.set()?;
     let roles = stage.roles()?;
     let redis = stage.redis()?.role;
-    let index = Index::of(&set);
-    let usage = Usage::default();
-    let facts = Facts::new(&index, &roles, &redis, &usage);
+    let index = ObjectIndex::new(&set);
+    let usage = RedisUsage::default();
+    let facts = ManifestFacts::new(&index, &roles, &redis, &usage);
 
     let breaking_line = roles
         .servers()
@@ -477,7 +485,7 @@ fn find_sed_that_breaks(stage: &Stage, password: &str) -> Step<Option<Place>> {
 /// Whether the line inserts a password with a command such as `sed "s/…/$PASSWORD/"`, and this
 /// password contains the delimiter of that command or `&`.
 fn is_sed_that_breaks(line: &str, password: &str) -> bool {
-    if !line.contains("sed ") || !mentions(line, &[Kind::Password]) {
+    if !line.contains("sed ") || !mentions(line, &[SecretKind::Password]) {
         return false;
     }
 

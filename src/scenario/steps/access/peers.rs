@@ -4,17 +4,18 @@
 //! requirements document gives it. It never takes them from a NetworkPolicy.
 
 use super::{
-    others::{Admission, Relation, relations},
-    visitors::{Connection, Peer},
+    others::{RedisIngress, Relation, relations},
+    visitors::{ExpectedConnection, PolicyPeer},
 };
 use crate::{
     manifest::{
-        Index, ManifestSet, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME, selector,
+        ManifestSet, ObjectIndex, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME,
+        selector,
     },
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Failure, Premise, StepResult, World,
         access::visitors,
-        stage::{variants::access::client_workloads, workload::Redis},
+        stage::{variants::access::client_workloads, workload::RedisUnderTest},
     },
 };
 use cucumber::then;
@@ -24,7 +25,7 @@ use std::collections::BTreeMap;
 /// The labels that usually hold the name of an application.
 const NAME_LABELS: [&str; 3] = ["app", "app.kubernetes.io/name", "app.kubernetes.io/component"];
 
-impl Peer {
+impl PolicyPeer {
     fn for_workload(workload: &Workload<'_>) -> Self {
         Self {
             namespace: workload.object.namespace().into(),
@@ -49,9 +50,9 @@ impl Peer {
 }
 
 /// Connections that must fail: from an unrelated pod in Redis' namespace, and from one in another.
-fn unrelated_connections(redis: &Redis, port: u16) -> [Connection; 2] {
-    [redis.workload.namespace.as_str(), "unrelated"].map(|namespace| Connection {
-        from: Peer::new(namespace, "app", "unrelated"),
+fn unrelated_connections(redis: &RedisUnderTest, port: u16) -> [ExpectedConnection; 2] {
+    [redis.workload.namespace.as_str(), "unrelated"].map(|namespace| ExpectedConnection {
+        from: PolicyPeer::new(namespace, "app", "unrelated"),
         port,
         allowed: false,
     })
@@ -71,18 +72,18 @@ fn find_workload<'set>(set: &'set ManifestSet, name: &str) -> Option<Workload<'s
     set.workloads().find(|workload| workload.lasts() && has_name(workload, name))
 }
 
-fn peer_of_workload(set: &ManifestSet, name: &str) -> Option<Peer> {
-    find_workload(set, name).map(|workload| Peer::for_workload(&workload))
+fn peer_of_workload(set: &ManifestSet, name: &str) -> Option<PolicyPeer> {
+    find_workload(set, name).map(|workload| PolicyPeer::for_workload(&workload))
 }
 
 /// Returns a peer for the workload of each Redis, Sentinel and exporter.
-fn server_peers(set: &ManifestSet, roles: &Roles) -> Vec<Peer> {
+fn server_peers(set: &ManifestSet, roles: &Roles) -> Vec<PolicyPeer> {
     let server_keys = roles.servers().map(|server| &server.id.workload);
     let exporter_keys = roles.exporters.iter().map(|exporter| &exporter.id.workload);
     server_keys
         .chain(exporter_keys)
         .filter_map(|key| Workload::of(set.get(key)?))
-        .map(|workload| Peer::for_workload(&workload))
+        .map(|workload| PolicyPeer::for_workload(&workload))
         .collect()
 }
 
@@ -91,7 +92,7 @@ fn server_peers(set: &ManifestSet, roles: &Roles) -> Vec<Peer> {
 async fn connections_of_other_applications(
     world: &mut World,
     application: &str,
-) -> Step<Vec<Connection>> {
+) -> StepResult<Vec<ExpectedConnection>> {
     let set = world.stage.whole_set().await?;
     let workloads = relations(world, &set)?;
     let application_key = find_workload(&set, application).map(|workload| workload.object.key());
@@ -111,9 +112,9 @@ async fn connections_of_other_applications(
         }
     }
 
-    let index = Index::of(&set);
-    let admission = Admission::of(&index, &world.stage.redis()?.role.server)?;
-    Ok(admission.forbidden(world, &others))
+    let index = ObjectIndex::new(&set);
+    let admission = RedisIngress::new(&index, &world.stage.redis()?.role.server)?;
+    Ok(admission.connections_to_refuse(world, &others))
 }
 
 /// Returns the labels that a selector requires, each with a value that it accepts.
@@ -129,7 +130,10 @@ fn wanted_labels(selector: &Value) -> BTreeMap<String, String> {
 }
 
 /// Returns the ingress rules of Redis' policies, each with its location.
-fn ingress_rules<'set>(set: &'set ManifestSet, redis: &Redis) -> Vec<(Place, &'set Value)> {
+fn ingress_rules<'set>(
+    set: &'set ManifestSet,
+    redis: &RedisUnderTest,
+) -> Vec<(Place, &'set Value)> {
     let mut rules = Vec::new();
     for policy in redis.role.policies.iter().filter_map(|key| set.get(key)) {
         for (pointer, rule) in policy.items_at("/spec/ingress") {
@@ -143,7 +147,11 @@ fn ingress_rules<'set>(set: &'set ManifestSet, redis: &Redis) -> Vec<(Place, &'s
 ///
 /// Returns `None` if the entry is meant for one of the `expected` pods or for Prometheus, is an
 /// address range, or selects namespaces by other labels without naming one.
-fn unexpected_pod(entry: &Value, own_namespace: &str, expected: &[Peer]) -> Option<Peer> {
+fn unexpected_pod(
+    entry: &Value,
+    own_namespace: &str,
+    expected: &[PolicyPeer],
+) -> Option<PolicyPeer> {
     let mut namespace_labels = wanted_labels(&entry["namespaceSelector"]);
     let namespace = match namespace_labels.remove(NAMESPACE_NAME) {
         Some(name) => name,
@@ -165,7 +173,7 @@ fn unexpected_pod(entry: &Value, own_namespace: &str, expected: &[Peer]) -> Opti
     }
 
     labels.entry("app".into()).or_insert_with(|| "unrelated".into());
-    Some(Peer { namespace, labels, workload: None })
+    Some(PolicyPeer { namespace, labels, workload: None })
 }
 
 /// Returns the location of the rule that opens the exporter's port to pods other than the `known`
@@ -173,7 +181,7 @@ fn unexpected_pod(entry: &Value, own_namespace: &str, expected: &[Peer]) -> Opti
 fn rule_for_scrapers<'rule>(
     rules: &'rule [(Place, &Value)],
     port: u16,
-    known: &[Peer],
+    known: &[PolicyPeer],
 ) -> Option<&'rule Place> {
     for (place, rule) in rules {
         let admits_unknown_pods =
@@ -191,7 +199,7 @@ fn may_open_port(rule: &Value, port: u16) -> bool {
     ports.is_empty() || ports.iter().any(|entry| entry["port"] == port || entry["port"].is_string())
 }
 
-fn may_select_unknown_pods(entry: &Value, known: &[Peer]) -> bool {
+fn may_select_unknown_pods(entry: &Value, known: &[PolicyPeer]) -> bool {
     entry.get("namespaceSelector").is_some()
         || !known.iter().any(|pod| pod.matches(&entry["podSelector"]))
 }
@@ -199,12 +207,12 @@ fn may_select_unknown_pods(entry: &Value, known: &[Peer]) -> bool {
 /// Connects with the labels of each workload that uses Redis. The other workloads of the manifests
 /// and unrelated pods must be kept out.
 #[then("only the workloads that use Redis reach it")]
-async fn only_its_clients_reach_redis(world: &mut World) -> Step {
+async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
     let set = world.stage.whole_set().await?;
     let redis = world.stage.redis()?;
     let port = redis.role.server.entrance().0;
-    let index = Index::of(&set);
-    let admission = Admission::of(&index, &redis.role.server)?;
+    let index = ObjectIndex::new(&set);
+    let admission = RedisIngress::new(&index, &redis.role.server)?;
     let clients: Vec<_> = client_workloads(&set, &redis, world.stage.built_ins())?
         .iter()
         .map(|client| client.object.key())
@@ -215,24 +223,24 @@ async fn only_its_clients_reach_redis(world: &mut World) -> Step {
     for (workload, relation) in relations(world, &set)? {
         if clients.contains(&workload.object.key()) && relation != Relation::ClientOfAnother {
             for from in admission.pods_of(&workload) {
-                connections.push(Connection { from, port, allowed: true });
+                connections.push(ExpectedConnection { from, port, allowed: true });
             }
         } else if !matches!(relation, Relation::Part | Relation::Client) {
             others.push((workload, relation));
         }
     }
-    world.premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
+    world.require_premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
 
     connections.extend(unrelated_connections(&redis, port));
-    connections.extend(admission.forbidden(world, &others));
-    admission.state_unknown_peers(world);
+    connections.extend(admission.connections_to_refuse(world, &others));
+    admission.report_unknown_peers(world);
     visitors::try_connections(world, connections).await
 }
 
 /// This application must reach Redis, Prometheus the exporter, and unrelated pods nothing. Labels
 /// are their workloads', or their names.
 #[then(expr = "only {string} and Prometheus reach the Redis pods")]
-async fn only_it_and_prometheus_reach_redis(world: &mut World, application: String) -> Step {
+async fn only_it_and_prometheus_reach_redis(world: &mut World, application: String) -> StepResult {
     let set = world.stage.set()?;
     let redis = world.stage.redis()?;
     let roles = world.stage.roles()?;
@@ -240,10 +248,11 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let rules = ingress_rules(&set, &redis);
 
     let client = peer_of_workload(&set, &application)
-        .unwrap_or_else(|| Peer::named(namespace, &application));
+        .unwrap_or_else(|| PolicyPeer::named(namespace, &application));
     let deployed_prometheus = peer_of_workload(&set, "prometheus");
     let is_prometheus_deployed = deployed_prometheus.is_some();
-    let prometheus = deployed_prometheus.unwrap_or_else(|| Peer::named("monitoring", "prometheus"));
+    let prometheus =
+        deployed_prometheus.unwrap_or_else(|| PolicyPeer::named("monitoring", "prometheus"));
     let note = format!("{application} is played by {client}, and Prometheus by {prometheus}");
     world.stage.note(note);
     let mut expected = server_peers(&set, &roles);
@@ -251,7 +260,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
 
     let ports = RedisPodPorts::new(&redis, &roles);
     let mut connections = forbidden_connections(&redis, &ports, &rules, &expected);
-    connections.push(Connection { from: client.clone(), port: ports.redis, allowed: true });
+    connections.push(ExpectedConnection { from: client.clone(), port: ports.redis, allowed: true });
     connections.extend(connections_of_other_applications(world, &application).await?);
     let redis_result = visitors::try_connections(world, connections).await;
     match &redis_result {
@@ -262,7 +271,8 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     }
 
     let Some(exporter_port) = ports.exporter else { return redis_result };
-    let scrape = Connection { from: prometheus.clone(), port: exporter_port, allowed: true };
+    let scrape =
+        ExpectedConnection { from: prometheus.clone(), port: exporter_port, allowed: true };
     let mut scrape_result = visitors::try_connections(world, vec![scrape]).await;
     // The document does not say where Prometheus runs, so a rule may admit the real one.
     if scrape_result.as_ref().is_err_and(Failure::is_violation)
@@ -282,7 +292,7 @@ struct RedisPodPorts {
 }
 
 impl RedisPodPorts {
-    fn new(redis: &Redis, roles: &Roles) -> Self {
+    fn new(redis: &RedisUnderTest, roles: &Roles) -> Self {
         let sentinels = roles
             .sentinels
             .iter()
@@ -308,18 +318,18 @@ impl RedisPodPorts {
 /// Returns the connections that must fail: from unrelated pods to every port, and to Redis from
 /// the pods that the rules admit besides the `expected` ones.
 fn forbidden_connections(
-    redis: &Redis,
+    redis: &RedisUnderTest,
     ports: &RedisPodPorts,
     rules: &[(Place, &Value)],
-    expected: &[Peer],
-) -> Vec<Connection> {
+    expected: &[PolicyPeer],
+) -> Vec<ExpectedConnection> {
     let mut connections = Vec::new();
     for port in ports.all() {
         connections.extend(unrelated_connections(redis, port));
     }
     for entry in rules.iter().flat_map(|(_, rule)| json::list(rule, "/from")) {
         if let Some(from) = unexpected_pod(entry, &redis.workload.namespace, expected) {
-            connections.push(Connection { from, port: ports.redis, allowed: false });
+            connections.push(ExpectedConnection { from, port: ports.redis, allowed: false });
         }
     }
     connections
@@ -329,17 +339,17 @@ fn forbidden_connections(
 /// Sentinel.
 async fn warn_unless_sentinels_are_reached(
     world: &mut World,
-    client: &Peer,
+    client: &PolicyPeer,
     ports: &[u16],
-) -> Step {
+) -> StepResult {
     let connections = ports
         .iter()
-        .map(|&port| Connection { from: client.clone(), port, allowed: true })
+        .map(|&port| ExpectedConnection { from: client.clone(), port, allowed: true })
         .collect();
     visitors::try_connections(world, connections).await.or_else(|failure| world.warn(failure))
 }
 
-fn scrape_warning(prometheus: &Peer, port: u16, rule: &Place) -> Failure {
+fn scrape_warning(prometheus: &PolicyPeer, port: u16, rule: &Place) -> Failure {
     let message = format!(
         "{prometheus} does not reach port {port}; check that this rule admits your Prometheus"
     );
@@ -361,7 +371,7 @@ mod tests {
     )]
     fn each_other_peer_of_the_policy_is_tried(#[case] peer: Value, #[case] expected: Option<&str>) {
         assert_eq!(
-            unexpected_pod(&peer, "a", &[Peer::named("a", "shop")])
+            unexpected_pod(&peer, "a", &[PolicyPeer::named("a", "shop")])
                 .map(|pod| pod.to_string())
                 .as_deref(),
             expected
@@ -379,8 +389,12 @@ mod tests {
     ) {
         let rule = json!({ "from": [peer], "ports": [{ "port": port }] });
         assert_eq!(
-            rule_for_scrapers(&[(Place::default(), &rule)], 9121, &[Peer::named("a", "shop")])
-                .is_some(),
+            rule_for_scrapers(
+                &[(Place::default(), &rule)],
+                9121,
+                &[PolicyPeer::named("a", "shop")]
+            )
+            .is_some(),
             expected
         );
     }

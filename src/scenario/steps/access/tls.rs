@@ -1,26 +1,26 @@
 //! Steps that give Redis a certificate, turn TLS on, and check that no server answers without it.
 
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::Place,
     plan::spec::declare,
     scenario::{
         runbook::Block,
         steps::{
-            Failure, Step, World,
+            Failure, StepResult, World,
             redis::settings,
             runbook,
             runbook::{CERTIFICATE_PROCEDURE, the_runbook_is_carried_out},
             stage::{
-                Stage,
-                invented::supply,
+                ScenarioStage,
+                invented::supply_advice,
                 variants::{access::TLS_SECRET, configure},
             },
             words::unescaped,
-            world::runtime::Instance,
+            world::runtime::ServerInstance,
         },
     },
-    survival::traffic::{Answer, Client, Endpoint, Verify, was_not_sent},
+    survival::traffic::{Answer, Client, Endpoint, TlsVerification, was_not_sent},
 };
 use cucumber::{given, then, when};
 use std::collections::BTreeSet;
@@ -35,14 +35,14 @@ const CERTIFICATE_FILES_SCRIPT: &str = "\
 /// The state of a listening socket in `/proc/net/tcp`.
 const TCP_LISTEN: &str = "0A";
 
-impl Stage {
+impl ScenarioStage {
     /// Applies only the namespaces of the manifests, so that a runbook can create objects in them
     /// before the rest is applied.
-    pub(in crate::scenario::steps) async fn only_namespaces_are_there(&mut self) -> Step {
+    pub(in crate::scenario::steps) async fn apply_only_namespaces(&mut self) -> StepResult {
         let set = self.rendered(".").await?;
-        let mut namespaces = self.namespaces_in_no_file(&set.objects).await?;
+        let mut namespaces = self.missing_namespaces(&set.objects).await?;
         namespaces.extend(set.of_kind("Namespace").cloned());
-        self.keep_set(set);
+        self.replace_set(set);
         self.target().await?.apply(&namespaces).await?;
         Ok(())
     }
@@ -51,8 +51,8 @@ impl Stage {
 /// Creates a self-signed certificate and its key as files with these names, for the commands of a
 /// later step.
 #[given(expr = "a certificate for Redis is in {string}, and its key in {string}")]
-async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> Step {
-    world.stage.only_namespaces_are_there().await?;
+async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> StepResult {
+    world.stage.apply_only_namespaces().await?;
     let folder = world.stage.evidence().folder().to_owned();
     for file in [&certificate, &key] {
         let may_leave_folder = file.starts_with('/') || file.contains("..");
@@ -64,7 +64,7 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
     // The key must not stay among the evidence, so its file is temporary.
     let key_file = TempPath::try_from_path(folder.join(&key))
         .map_err(|error| Failure::broken(error.to_string()))?;
-    world.data.passing.push(key_file);
+    world.data.files_to_delete.push(key_file);
 
     let block = script_block(&world.stage, CERTIFICATE_FILES_SCRIPT.to_owned());
     runbook::run_block(
@@ -78,7 +78,7 @@ async fn a_certificate_is_in(world: &mut World, certificate: String, key: String
 }
 
 /// Wraps a script in a runbook block that has the location of the scenario.
-fn script_block(stage: &Stage, script: String) -> Block {
+fn script_block(stage: &ScenarioStage, script: String) -> Block {
     Block {
         place: stage.case.scenario.place.clone(),
         heading: String::new(),
@@ -92,7 +92,7 @@ declare!(redis_has_a_certificate: RunsRunbook);
 /// Runs the runbook's `tls-certificates`. Without one, generates a self-signed certificate in the
 /// Secret `redis-tls`.
 #[given("Redis has a certificate")]
-async fn redis_has_a_certificate(world: &mut World) -> Step {
+async fn redis_has_a_certificate(world: &mut World) -> StepResult {
     match the_runbook_is_carried_out(world, CERTIFICATE_PROCEDURE.into()).await {
         Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {
             generate_certificate_secret(world).await
@@ -103,7 +103,7 @@ async fn redis_has_a_certificate(world: &mut World) -> Step {
 
 /// Creates the TLS Secret, with a self-signed certificate for the Services of Redis and Sentinel
 /// and for the pods behind them.
-async fn generate_certificate_secret(world: &mut World) -> Step {
+async fn generate_certificate_secret(world: &mut World) -> StepResult {
     let namespace = world.stage.redis()?.workload.namespace;
     let roles = world.stage.roles()?;
     let services: BTreeSet<&str> = roles
@@ -127,7 +127,12 @@ async fn generate_certificate_secret(world: &mut World) -> Step {
 
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
                  tls-certificates` to README.md)";
-    world.stage.assumed.add(Assumption::new(Kind::Invented, Effect::Hinders, "certificate", doubt));
+    world.stage.assumed.add(Assumption::new(
+        AssumptionKind::Invented,
+        VerdictEffect::Hinders,
+        "certificate",
+        doubt,
+    ));
     let note = format!("the Secret {TLS_SECRET} holds a generated certificate, also as ca.crt");
     world.stage.note(note);
 
@@ -150,14 +155,14 @@ async fn generate_certificate_secret(world: &mut World) -> Step {
 
 /// Applies the overlay `tls` without a CA certificate, which the Secret does not contain.
 #[when("TLS is turned on without a CA certificate")]
-async fn tls_is_turned_on_with_that_secret(world: &mut World) -> Step {
+async fn tls_is_turned_on_with_that_secret(world: &mut World) -> StepResult {
     world.stage.apply_changed("tls", |_, set| configure(set, &[("tls-ca-cert-file", "")])).await
 }
 
 /// Redis must stop, and its log must contain this text.
 #[then(expr = "Redis does not start, and logs {string}")]
-async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> Step {
-    settings::redis_ends_with(world, &unescaped(&words)).await
+async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> StepResult {
+    settings::await_exit_with_log(world, &unescaped(&words)).await
 }
 
 /// Returns the listening ports in the text of `/proc/net/tcp` and `/proc/net/tcp6`.
@@ -179,16 +184,16 @@ fn parse_listening_port(line: &str) -> Option<u16> {
 /// Tries every open port of each Redis and Sentinel. Clients must get an answer with TLS and none
 /// without.
 #[then("no Redis and no Sentinel answers without TLS")]
-async fn nobody_answers_without_tls(world: &mut World) -> Step {
+async fn nobody_answers_without_tls(world: &mut World) -> StepResult {
     let client = world.client().await?;
     let place = world.stage.place_of_setting(&["port", "tls-port"]);
-    let service_host = world.run().await?.service().await?.map(|service| service.host);
+    let service_host = world.run().await?.service_endpoint().await?.map(|service| service.host);
     let generated_certificate = world.stage.set()?.generated_certificate();
     // A built-in guarantee also covers the certificate that its document makes.
     if let Some(holder) = &generated_certificate
         && world.stage.case.is_built_in()
     {
-        return Err(Failure::absent(supply(holder)));
+        return Err(Failure::absent(supply_advice(holder)));
     }
 
     let mut failures = Vec::new();
@@ -214,13 +219,16 @@ async fn nobody_answers_without_tls(world: &mut World) -> Step {
 
 /// Returns an endpoint that checks the name in the certificate, as applications do. The name is
 /// the pod's own, or else that of the Service. Without either, the endpoint is unchanged.
-fn endpoint_with_verified_name(instance: &Instance, service_host: Option<String>) -> Endpoint {
+fn endpoint_with_verified_name(
+    instance: &ServerInstance,
+    service_host: Option<String>,
+) -> Endpoint {
     let namespace = &instance.container.namespace;
     let pod_host =
         instance.host.as_ref().map(|host| format!("{host}.{namespace}.svc.cluster.local"));
     let endpoint = instance.endpoint.clone();
     match pod_host.or(service_host) {
-        Some(host) => Endpoint { verify: Verify::Full, ..endpoint }.certified_as(host),
+        Some(host) => Endpoint { verify: TlsVerification::Full, ..endpoint }.certified_as(host),
         None => endpoint,
     }
 }
@@ -228,10 +236,10 @@ fn endpoint_with_verified_name(instance: &Instance, service_host: Option<String>
 /// Sends `PING` to the endpoint. Returns a failure if the server does not answer over TLS.
 async fn tls_failure(
     client: &Client,
-    instance: &Instance,
+    instance: &ServerInstance,
     endpoint: &Endpoint,
     place: Option<&Place>,
-) -> Step<Option<Failure>> {
+) -> StepResult<Option<Failure>> {
     let reply = client.command(endpoint, &["PING"]).await?;
     // Our client prefers a plain port to the TLS port. If a server has both, the scan of its ports
     // reports the plain one.
@@ -257,12 +265,13 @@ async fn tls_failure(
 async fn plain_port_failures(
     world: &mut World,
     client: &Client,
-    instance: &Instance,
+    instance: &ServerInstance,
     place: Option<&Place>,
-) -> Step<Vec<Failure>> {
+) -> StepResult<Vec<Failure>> {
     let name = &instance.container;
     let endpoint = &instance.endpoint;
-    let sockets = world.stage.ask(&instance.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?;
+    let sockets =
+        world.stage.exec_stdout(&instance.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?;
     let ports = listening_ports(&sockets);
     if !ports.contains(&endpoint.port) {
         return Err(Failure::broken(format!(

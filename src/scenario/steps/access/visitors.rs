@@ -3,22 +3,22 @@
 //! A step starts a "visitor": a pod with the namespace and labels of another workload, so that the
 //! policies treat it as that workload. It then connects from the visitor to Redis, or the reverse.
 
-use super::ingress::Attempt;
+use super::ingress::IngressAttempt;
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::pause,
     },
     manifest::{
-        Index, Place, Workload,
-        network_policy::{Direction, Pod, not_evaluated},
+        ObjectIndex, Place, Workload,
+        network_policy::{Direction, PolicyPod, plugin_policy_message},
     },
     scenario::steps::{
-        Failure, Premise, Step, World,
-        manifests::pods::lone_pod,
-        phrase::rows,
-        stage::{Stage, obstacles::missing_image},
-        world::runtime::Instance,
+        Failure, Premise, StepResult, World,
+        manifests::pods::standalone_pod,
+        phrase::table_rows,
+        stage::{ScenarioStage, obstacles::missing_image},
+        world::runtime::ServerInstance,
     },
     survival::{
         fault::Canary,
@@ -58,14 +58,14 @@ struct Visitor {
 
 /// A pod as network policies see it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Peer {
+pub(super) struct PolicyPeer {
     pub(super) namespace: String,
     pub(super) labels: BTreeMap<String, String>,
     /// The workload that the pod stands for, if messages must name it.
     pub(super) workload: Option<String>,
 }
 
-impl Peer {
+impl PolicyPeer {
     /// A pod with the single label `name: value`.
     pub(super) fn new(namespace: &str, name: &str, value: &str) -> Self {
         Self {
@@ -76,7 +76,7 @@ impl Peer {
     }
 
     /// Parses a label as feature files write it: `app: catalog-api`.
-    fn parse(namespace: &str, label: &str) -> Step<Self> {
+    fn parse(namespace: &str, label: &str) -> StepResult<Self> {
         let (name, value) = label
             .split_once(": ")
             .ok_or_else(|| Failure::broken(format!("{label:?} is no label")))?;
@@ -88,7 +88,7 @@ impl Peer {
     }
 }
 
-impl fmt::Display for Peer {
+impl fmt::Display for PolicyPeer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(workload) = &self.workload {
             return write!(f, "a pod with the labels of {workload}");
@@ -100,8 +100,8 @@ impl fmt::Display for Peer {
 }
 
 /// A connection to each Redis pod, and whether the policies must allow it or block it.
-pub(super) struct Connection {
-    pub(super) from: Peer,
+pub(super) struct ExpectedConnection {
+    pub(super) from: PolicyPeer,
     pub(super) port: u16,
     pub(super) allowed: bool,
 }
@@ -126,9 +126,9 @@ impl Reachability {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Starts a pod with the peer's namespace and labels. The pod also accepts connections.
-    async fn start_visitor(&mut self, peer: &Peer) -> Step<Visitor> {
+    async fn start_visitor(&mut self, peer: &PolicyPeer) -> StepResult<Visitor> {
         let target = self.target().await?;
         let namespace = peer.namespace.as_str();
         let peer_hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(peer);
@@ -142,9 +142,10 @@ impl Stage {
             "name": "visitor", "image": CLIENT_IMAGE, "args": [GREETER],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
-        let pod = lone_pod(namespace, &pod_name, &json!(peer.labels), VISITOR_UID, container_spec);
+        let pod =
+            standalone_pod(namespace, &pod_name, &json!(peer.labels), VISITOR_UID, container_spec);
 
-        let mut objects = self.namespaces_in_no_file(std::slice::from_ref(&pod)).await?;
+        let mut objects = self.missing_namespaces(std::slice::from_ref(&pod)).await?;
         if let [new_namespace] = &mut objects[..] {
             // Policies from before Kubernetes labelled namespaces select them by this label.
             new_namespace.json["metadata"]["labels"] = json!({ "name": namespace });
@@ -166,22 +167,23 @@ impl Stage {
 /// Skips the step if a network plugin's own kind of policy selects Redis or one of the peers. A run
 /// does not enforce such policies, so its connections would prove nothing.
 async fn require_standard_policies(
-    stage: &Stage,
+    stage: &ScenarioStage,
     redis_direction: Direction,
-    peers: impl IntoIterator<Item = &Peer>,
-) -> Step {
+    peers: impl IntoIterator<Item = &PolicyPeer>,
+) -> StepResult {
     let manifests =
         stage.case.subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-    let index = Index::of(&manifests);
+    let index = ObjectIndex::new(&manifests);
     let redis = stage.redis_object()?;
-    let mut plugin_policy = Workload::of(&redis)
-        .and_then(|redis| Pod::of(&index, &redis).plugin_policy(&index, redis_direction));
+    let mut plugin_policy = Workload::of(&redis).and_then(|redis| {
+        PolicyPod::for_workload(&index, &redis).plugin_policy(&index, redis_direction)
+    });
 
     let peer_direction =
         if redis_direction == Direction::Ingress { Direction::Egress } else { Direction::Ingress };
     for peer in peers {
         let labels = peer.json_labels();
-        let pod = Pod {
+        let pod = PolicyPod {
             namespace: &peer.namespace,
             labels: &labels,
             namespace_labels: None,
@@ -191,7 +193,7 @@ async fn require_standard_policies(
     }
 
     let Some(policy) = plugin_policy else { return Ok(()) };
-    Err(Failure::skipped(not_evaluated(policy)).standing_at([policy.place.clone()]))
+    Err(Failure::skipped(plugin_policy_message(policy)).standing_at([policy.place.clone()]))
 }
 
 /// Sends `PING` from a client pod, and retries until a connection opens or the deadline passes.
@@ -200,7 +202,7 @@ async fn ping_until(
     host: &str,
     port: u16,
     deadline: Instant,
-) -> Step<Reachability> {
+) -> StepResult<Reachability> {
     loop {
         let reply =
             client.command_within(&Endpoint::new(host, port), &["PING"], ATTEMPT_LIMITS).await?;
@@ -221,7 +223,7 @@ async fn ping_from_redis(
     target: &dyn Target,
     from: &ContainerRef,
     to: &Endpoint,
-) -> Step<Reachability> {
+) -> StepResult<Reachability> {
     Ok(match ping_from(target, from, to).await? {
         Canary::Heard(output) if !output.contains("Could not connect to ") => {
             Reachability::Reached(output)
@@ -233,29 +235,36 @@ async fn ping_from_redis(
 /// Connects from pods with other labels. Needs a table: `namespace`, `label`, `port`,
 /// `comes through` (`yes` or `no`).
 #[then("new connections reach each Redis pod as listed")]
-async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> Step {
-    let mut rows = rows(step)?;
+async fn connections_come_through_as_listed(world: &mut World, step: &gherkin::Step) -> StepResult {
+    let mut rows = table_rows(step)?;
     let header = rows.remove(0);
     if header[..] != ["namespace", "label", "port", "comes through"] {
         return Err(Failure::broken(format!("the table has the columns {}", header.join(", "))));
     }
 
-    world.premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
-    let connections = rows.iter().map(|row| parse_connection(row)).collect::<Step<_>>()?;
+    world.require_premise(Premise::AtLeastOne("row in the table"), !rows.is_empty());
+    let connections = rows.iter().map(|row| parse_connection(row)).collect::<StepResult<_>>()?;
     try_connections(world, connections).await
 }
 
-fn parse_connection(row: &[String]) -> Step<Connection> {
+fn parse_connection(row: &[String]) -> StepResult<ExpectedConnection> {
     let [namespace, label, port, allowed] = row else {
         return Err(Failure::broken("a row has four cells"));
     };
     let port = port.parse().map_err(|_| Failure::broken(format!("{port:?} is no port")))?;
-    Ok(Connection { from: Peer::parse(namespace, label)?, port, allowed: allowed == "yes" })
+    Ok(ExpectedConnection {
+        from: PolicyPeer::parse(namespace, label)?,
+        port,
+        allowed: allowed == "yes",
+    })
 }
 
 /// Tries each connection against every Redis pod. Fails if the policies block an allowed one, or
 /// let a forbidden one through.
-pub(super) async fn try_connections(world: &mut World, connections: Vec<Connection>) -> Step {
+pub(super) async fn try_connections(
+    world: &mut World,
+    connections: Vec<ExpectedConnection>,
+) -> StepResult {
     world.stage.target().await?.capability(Capability::NetworkPolicies).await?;
     let peers = connections.iter().map(|connection| &connection.from);
     require_standard_policies(&world.stage, Direction::Ingress, peers).await?;
@@ -284,12 +293,12 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
     let redis_object = world.stage.redis_object()?;
     let redis = Workload::of(&redis_object)
         .ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
-    let index = Index::of(&set);
+    let index = ObjectIndex::new(&set);
     let mut failures = Vec::new();
     for connection in allowed.iter().chain(&forbidden) {
         let peer = &connection.from;
         let mismatch = find_mismatch(&visitors[peer], connection, &redis_pods, deadline).await?;
-        let attempt = Attempt {
+        let attempt = IngressAttempt {
             set: &index,
             redis,
             namespace: &peer.namespace,
@@ -301,8 +310,11 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
         }
 
         let Some(message) = mismatch else { continue };
-        let mut failure =
-            if connection.allowed { attempt.kept_out(&message) } else { attempt.let_in(&message) };
+        let mut failure = if connection.allowed {
+            attempt.blocked_failure(&message)
+        } else {
+            attempt.admitted_failure(&message)
+        };
         if failure.places().is_empty() {
             failure = failure.pointing_to(place.clone());
         }
@@ -318,9 +330,9 @@ pub(super) async fn try_connections(world: &mut World, connections: Vec<Connecti
 
 /// Starts one visitor for each distinct peer, in the order of the connections.
 async fn start_visitors<'c>(
-    stage: &mut Stage,
-    connections: impl Iterator<Item = &'c Connection>,
-) -> Step<BTreeMap<&'c Peer, Visitor>> {
+    stage: &mut ScenarioStage,
+    connections: impl Iterator<Item = &'c ExpectedConnection>,
+) -> StepResult<BTreeMap<&'c PolicyPeer, Visitor>> {
     let mut visitors = BTreeMap::new();
     for connection in connections {
         if let Entry::Vacant(entry) = visitors.entry(&connection.from) {
@@ -335,11 +347,11 @@ async fn start_visitors<'c>(
 /// `None` if there are none.
 async fn find_mismatch(
     visitor: &Visitor,
-    connection: &Connection,
-    redis_pods: &[Instance],
+    connection: &ExpectedConnection,
+    redis_pods: &[ServerInstance],
     deadline: Instant,
-) -> Step<Option<String>> {
-    let Connection { from, port, allowed } = connection;
+) -> StepResult<Option<String>> {
+    let ExpectedConnection { from, port, allowed } = connection;
     // The network may learn of a new pod late, so an allowed connection is retried.
     let deadline = if *allowed { deadline } else { Instant::now() };
     let pings = redis_pods
@@ -371,7 +383,7 @@ fn added_label_assumption(namespace: &str) -> Assumption {
         "the policy needs {label} on that namespace; the run added it, and neither a file nor \
          Kubernetes does"
     );
-    Assumption::new(Kind::Invented, Effect::Helps, label, text)
+    Assumption::new(AssumptionKind::Invented, VerdictEffect::Helps, label, text)
 }
 
 /// Starts a pod with this label, such as `app: web`, in this namespace. Network policies must keep
@@ -379,8 +391,8 @@ fn added_label_assumption(namespace: &str) -> Assumption {
 /// and rules only for DNS and the Redis pods. Fix otherwise: Limit the egress of the Redis pods to
 /// DNS and each other, in every policy that selects them.
 #[then(expr = "no Redis pod reaches a pod in namespace {string} with the label {string}")]
-async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> Step {
-    let peer = Peer::parse(&namespace, &label)?;
+async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -> StepResult {
+    let peer = PolicyPeer::parse(&namespace, &label)?;
     require_standard_policies(&world.stage, Direction::Egress, [&peer]).await?;
     let visitor = world.stage.start_visitor(&peer).await?;
     let target = world.stage.target().await?;
@@ -418,9 +430,9 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     Failure::all(failures)
 }
 
-impl Stage {
+impl ScenarioStage {
     /// The location of a field of Redis' policy, or of its workload if it has no policy.
     fn place_of_policy(&self, field: &str) -> Option<Place> {
-        self.place_around(|redis| redis.role.policies.clone(), field)
+        self.place_in_related_object(|redis| redis.role.policies.clone(), field)
     }
 }

@@ -2,11 +2,11 @@
 //! not run, or Redis has lost its keys.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{ManifestSet, Object, Workload, json::every_text, roles::has_words},
     plan::spec::Property,
     scenario::steps::{
-        Circumstance, Failure, Step, World, needs_applications,
+        Circumstance, Failure, StepResult, World, needs_applications,
         stage::{
             live::{is_terminating, pods_of},
             obstacles::missing_image,
@@ -46,7 +46,7 @@ pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Fail
 async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     let step = world.stage.case.scenario.steps.get(world.step);
     let ignores_data = step.is_some_and(|step| {
-        Property::InjectsFault.is_of(step) || Property::IgnoresData.is_of(step)
+        Property::InjectsFault.applies_to(step) || Property::IgnoresData.applies_to(step)
     });
     if ignores_data || failure.cause().is_some() || failure.is_due_to(Circumstance::Late) {
         return failure;
@@ -62,7 +62,7 @@ async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
 }
 
 /// Returns the failure of the first workload that does not run and may have caused `failure`.
-async fn failed_dependency(world: &mut World, failure: &Failure) -> Step<Option<Failure>> {
+async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<Option<Failure>> {
     let set = world.stage.set()?;
     let roles = world.stage.roles()?;
     let target = world.stage.target().await?;
@@ -108,12 +108,12 @@ async fn start_failure(
     world: &mut World,
     target: &dyn Target,
     workload: &Workload<'_>,
-) -> Step<Option<Failure>> {
+) -> StepResult<Option<Failure>> {
     let key = workload.object.key();
     let left_out = &world.stage.applied()?.without_program;
     if let Some(container) = left_out.iter().find(|container| container.owner == key) {
         let text = format!("{} did not run", workload.object.subject());
-        let assumption = Assumption::hindering(Kind::StandIn, &container.image, text);
+        let assumption = Assumption::hindering(AssumptionKind::StandIn, &container.image, text);
         let failure = missing_image(container, &key.name).within(&assumption.text);
         return Ok(Some(failure.held_against(Some(assumption))));
     }
@@ -121,7 +121,8 @@ async fn start_failure(
     let pods = pods_of(target, &key).await?;
     for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
         if let Some(crash) = find_crash(pod) {
-            let failure = world.stage.not_started(workload.object, &key_of(pod).name, &crash).await;
+            let failure =
+                world.stage.diagnose_failed_start(workload.object, &key_of(pod).name, &crash).await;
             return Ok(Some(failure));
         }
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// The state that the application steps share within a scenario.
 #[derive(Debug, Default)]
-pub(super) struct Applications {
+pub(super) struct ApplicationState {
     /// The workloads that a step has started and waited for.
     pub(super) started: BTreeSet<ObjectKey>,
 }

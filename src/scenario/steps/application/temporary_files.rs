@@ -4,7 +4,7 @@
 use crate::{
     manifest::{Workload, json::text},
     plan::spec::Property,
-    scenario::steps::{Step, World, caveat},
+    scenario::steps::{StepResult, World, caveat},
     targets::{ContainerRef, Target, TargetError},
 };
 use cucumber::gherkin;
@@ -19,7 +19,7 @@ pub(super) async fn qualify_kill(
     world: &mut World,
     workload: &Workload<'_>,
     container: &ContainerRef,
-) -> Step {
+) -> StepResult {
     let mut later_steps = world.stage.case.scenario.steps.iter().skip(world.step + 1);
     if !later_steps.any(sends_request_to_application) {
         return Ok(());
@@ -39,7 +39,7 @@ pub(super) async fn qualify_kill(
 }
 
 fn sends_request_to_application(step: &gherkin::Step) -> bool {
-    Property::SendsRequest.is_of(step) && !Property::SendsRedisCommand.is_of(step)
+    Property::SendsRequest.applies_to(step) && !Property::SendsRedisCommand.applies_to(step)
 }
 
 fn is_writable_empty_dir(workload: &Workload<'_>, mount: &Value) -> bool {

@@ -5,7 +5,7 @@ use crate::{
     manifest::Workload,
     plan::spec::declare,
     scenario::steps::{
-        Step, World, earlier_logs, faults,
+        StepResult, World, earlier_logs, faults,
         stage::{
             live::{container_in, is_terminating, pods_of, restarts},
             names,
@@ -13,7 +13,7 @@ use crate::{
     },
     survival::{
         fault::{Deletion, delete_pod, kill_container},
-        run::FaultKind,
+        run::RedisFaultKind,
     },
     targets::{ContainerRef, Kill, status::ContainerStatus},
 };
@@ -25,10 +25,10 @@ declare!(the_workload_is_ready: NeedsApplications, Names(1, "workload"));
 /// Waits until all pods of this Deployment, StatefulSet, DaemonSet or Pod are ready.
 #[given(expr = "the workload {string} is ready")]
 #[then(expr = "the workload {string} is ready")]
-async fn the_workload_is_ready(world: &mut World, name: String) -> Step {
+async fn the_workload_is_ready(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
-    start(world, &workload).await?;
+    ensure_started(world, &workload).await?;
     world.stage.ready_pods(&workload.object.key(), |_| Ok(true)).await.map(drop)
 }
 
@@ -36,15 +36,15 @@ declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "w
 /// Deletes all pods of the workload at once, waits until they are gone, and waits until new ones
 /// are ready.
 #[when(expr = "the workload {string} is restarted")]
-async fn the_workload_is_restarted(world: &mut World, name: String) -> Step {
+async fn the_workload_is_restarted(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
     let (workload, _) = names::workload(&set, &name)?;
-    let old_pods = running(world, &workload).await?;
+    let old_pods = running_pods(world, &workload).await?;
     let target = world.stage.target().await?;
 
-    let was_injected = inject_if_redis(world, &workload, None, FaultKind::Delete).await?;
+    let was_injected = inject_if_redis(world, &workload, None, RedisFaultKind::Delete).await?;
     if !was_injected {
-        faults::a_fault_begins(world, &format!("{name} is restarted"));
+        faults::record_fault_start(world, &format!("{name} is restarted"));
         let deletions =
             old_pods.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder));
         try_join_all(deletions).await?;
@@ -61,20 +61,21 @@ declare!(the_workload_is_killed: InjectsFault, NeedsApplications, Names(1, "work
 /// Sends SIGKILL to the container in each pod of the workload, and waits until it has restarted and
 /// is ready.
 #[when(expr = "the workload {string} is killed")]
-async fn the_workload_is_killed(world: &mut World, name: String) -> Step {
+async fn the_workload_is_killed(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, &name)?;
-    let old_pods = running(world, &workload).await?;
+    let old_pods = running_pods(world, &workload).await?;
     let target = world.stage.target().await?;
     let victims: Vec<ContainerRef> =
         old_pods.iter().map(|pod| container_in(pod, container)).collect();
 
-    let was_injected = inject_if_redis(world, &workload, Some(container), FaultKind::Kill).await?;
+    let was_injected =
+        inject_if_redis(world, &workload, Some(container), RedisFaultKind::Kill).await?;
     if !was_injected {
         if let Some(first) = victims.first() {
             temporary_files::qualify_kill(world, &workload, first).await?;
         }
-        faults::a_fault_begins(world, &format!("{name} is killed"));
+        faults::record_fault_start(world, &format!("{name} is killed"));
         let kills =
             victims.iter().map(|victim| kill_container(target.as_ref(), victim, Kill::Kill));
         try_join_all(kills).await?;
@@ -89,8 +90,8 @@ async fn inject_if_redis(
     world: &mut World,
     workload: &Workload<'_>,
     container: Option<&str>,
-    kind: FaultKind,
-) -> Step<bool> {
+    kind: RedisFaultKind,
+) -> StepResult<bool> {
     let Some(run) = world.engine.run.clone() else { return Ok(false) };
     let mut victims = run.poll().await?.members;
     let key = workload.object.key().to_string();
@@ -115,7 +116,10 @@ async fn inject_if_redis(
 
 /// Starts a workload the first time that a step names it: scales it up if it has no replicas, and
 /// waits until it is ready. Does nothing while a fault keeps the workload stopped.
-pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Workload<'_>) -> Step {
+pub(in crate::scenario::steps) async fn ensure_started(
+    world: &mut World,
+    workload: &Workload<'_>,
+) -> StepResult {
     let key = workload.object.key();
     if world.fault.stopped.contains_key(&key) {
         return Ok(());
@@ -125,7 +129,7 @@ pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Work
         return Ok(());
     }
 
-    world.stage.has_a_program(&key, &key.name)?;
+    world.stage.require_program(&key, &key.name)?;
     let target = world.stage.target().await?;
     if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
         let replicas = workload.replicas().unwrap_or(1).max(1);
@@ -141,31 +145,31 @@ pub(in crate::scenario::steps) async fn start(world: &mut World, workload: &Work
 
 /// Starts the workload if needed, and returns its running pods, at least one. They need not be
 /// ready any more, because Redis may be down on purpose.
-pub(in crate::scenario::steps) async fn running(
+pub(in crate::scenario::steps) async fn running_pods(
     world: &mut World,
     workload: &Workload<'_>,
-) -> Step<Vec<Value>> {
-    start(world, workload).await?;
+) -> StepResult<Vec<Value>> {
+    ensure_started(world, workload).await?;
     let key = workload.object.key();
     let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;
     pods.retain(|pod| !is_terminating(pod) && pod["status"]["phase"] == "Running");
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
-/// Like [`running`], but also accepts the pods of a one-shot Compose service that has completed.
+/// Like [`running_pods`], but also accepts the pods of a one-shot Compose service that has completed.
 /// Such a service is never ready, but it has a log.
-pub(in crate::scenario::steps) async fn running_or_completed(
+pub(in crate::scenario::steps) async fn running_or_completed_pods(
     world: &mut World,
     workload: &Workload<'_>,
-) -> Step<Vec<Value>> {
-    let failure = match running(world, workload).await {
+) -> StepResult<Vec<Value>> {
+    let failure = match running_pods(world, workload).await {
         Ok(pods) => return Ok(pods),
         Err(failure) => failure,
     };
 
     let pods = pods_of(world.stage.target().await?.as_ref(), &workload.object.key()).await?;
-    let has_completed =
-        !pods.is_empty() && pods.iter().all(|pod| ContainerStatus::only(pod).is_left_stopped());
+    let has_completed = !pods.is_empty()
+        && pods.iter().all(|pod| ContainerStatus::first_main(pod).is_left_stopped());
     if !has_completed {
         return Err(failure);
     }
@@ -180,7 +184,7 @@ async fn await_new_processes(
     workload: &Workload<'_>,
     old_pods: &[Value],
     killed_container: Option<&str>,
-) -> Step {
+) -> StepResult {
     let key = workload.object.key();
     let poller = faults::watch::RedisPoller::until_recovery(world);
     let wait =
@@ -212,7 +216,7 @@ fn has_new_process(pod: &Value, old_pods: &[Value], killed_container: Option<&st
 fn process_summary(pods: &[Value]) -> Value {
     let mut summary = Vec::new();
     for pod in pods {
-        let containers: Vec<_> = ContainerStatus::lasting(pod).collect();
+        let containers: Vec<_> = ContainerStatus::long_running(pod).collect();
         summary.push(json!({"uid": pod["metadata"]["uid"], "containers": containers}));
     }
     Value::Array(summary)

@@ -17,7 +17,7 @@ const REQUIRED_ANTI_AFFINITY: &str =
 
 /// The reason why pods run on different nodes. The variants go from the weakest to the strongest.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Separation {
+pub(super) enum PodSeparation {
     /// No rule keeps them apart.
     Chance,
     /// A rule that has no effect unless the nodes have this label.
@@ -28,9 +28,9 @@ pub(super) enum Separation {
     Required,
 }
 
-impl Separation {
+impl PodSeparation {
     /// Returns the weakest separation between any two of the pods.
-    pub(super) fn of_all(set: &ManifestSet, pods: &[Value]) -> Self {
+    pub(super) fn weakest_among(set: &ManifestSet, pods: &[Value]) -> Self {
         let mut weakest = Self::Required;
         for (index, pod) in pods.iter().enumerate() {
             for other in &pods[..index] {
@@ -38,7 +38,7 @@ impl Separation {
                     continue;
                 }
                 let strongest =
-                    Self::asked_by(set, pod, other).max(Self::asked_by(set, other, pod));
+                    Self::requested_by(set, pod, other).max(Self::requested_by(set, other, pod));
                 weakest = weakest.min(strongest);
             }
         }
@@ -46,7 +46,7 @@ impl Separation {
     }
 
     /// Returns the strongest rule by which `pod` avoids `other`.
-    pub(super) fn asked_by(set: &ManifestSet, pod: &Value, other: &Value) -> Self {
+    pub(super) fn requested_by(set: &ManifestSet, pod: &Value, other: &Value) -> Self {
         let terms = spreading_terms(pod).filter(|term| selects(set, term, pod, other));
         terms.map(|term| Self::from_term(term, pod)).max().unwrap_or(Self::Chance)
     }

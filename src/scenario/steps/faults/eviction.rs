@@ -5,11 +5,11 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{ObjectKey, Place, json::holds},
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, stage::Stage},
+    scenario::steps::{Failure, Premise, StepResult, World, stage::ScenarioStage},
     survival::{
         Event,
         fault::key_of,
-        run::{Run, Victim},
+        run::{SurvivalRun, Victim},
     },
     targets::{Capability, Target, TargetError},
 };
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 declare!(a_redis_is_evicted: InjectsFault);
 /// Evicts one Redis pod as a drain does, so that a PodDisruptionBudget can refuse it.
 #[when("a Redis is evicted")]
-async fn a_redis_is_evicted(world: &mut World) -> Step {
+async fn a_redis_is_evicted(world: &mut World) -> StepResult {
     world.stage.target().await?.capability(Capability::DisruptionBudgets).await?;
     world.steady_run().await?;
 
@@ -41,8 +41,8 @@ async fn a_redis_is_evicted(world: &mut World) -> Step {
     world.inject_with(Some(Event::NodeDrained), evict_one_redis).await
 }
 
-async fn evict_one_redis(run: &Run) -> Step {
-    let victim = run.choose(Victim::Redis).await?.swap_remove(0);
+async fn evict_one_redis(run: &SurvivalRun) -> StepResult {
+    let victim = run.choose_victims(Victim::Redis).await?.swap_remove(0);
     let pod = run.deployment.key(&victim);
     run.begin_fault(&[victim], "is evicted");
     Until::within(EVICTION_TIMEOUT)
@@ -51,7 +51,7 @@ async fn evict_one_redis(run: &Run) -> Step {
         .await
 }
 
-async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> Step<Look<()>> {
+async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<()>> {
     match target.evict(pod).await {
         Ok(()) => Ok(Look::Ready(())),
         Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
@@ -64,7 +64,7 @@ async fn try_eviction(target: &dyn Target, pod: &ObjectKey) -> Step<Look<()>> {
 /// with a budget of minAvailable: Raise `minAvailable` to one less than the number of pods that the
 /// budget selects. Fix otherwise: Give the budget `maxUnavailable: 1`.
 #[then("the eviction of a second Redis is refused")]
-async fn no_other_may_be_evicted(world: &mut World) -> Step {
+async fn no_other_may_be_evicted(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
     let first = last_victim(world.run().await?.as_ref())?.pod;
     let pods = world.stage.redis_pods().await?;
@@ -74,8 +74,8 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
         let message = format!("{first} was back before another one could be evicted");
         return Err(Failure::broken(message));
     }
-    world.premise(Premise::AtLeastOne("other Redis pod"), !others.is_empty());
-    world.asks_one_workload()?;
+    world.require_premise(Premise::AtLeastOne("other Redis pod"), !others.is_empty());
+    world.record_other_workloads_unchecked()?;
 
     for pod in others {
         let key = key_of(pod);
@@ -100,7 +100,7 @@ async fn no_other_may_be_evicted(world: &mut World) -> Step {
 /// Fix without a budget: Give the Redis pods a `PodDisruptionBudget` with `minAvailable: {1}`.
 /// Fix otherwise: Let one budget cover exactly the {2} Redis pods and keep {1} of them.
 #[then(expr = "the budget keeps {int} of {int} available")]
-async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> Step {
+async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32) -> StepResult {
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_budget();
     let [budget] = &redis.role.budgets[..] else {
@@ -120,7 +120,7 @@ async fn the_budget_keeps_available(world: &mut World, available: i32, all: i32)
 /// `PodDisruptionBudget` with `maxUnavailable: 1`. Fix otherwise: Give the budget
 /// `maxUnavailable: 1`.
 #[then(expr = "the budget keeps a majority of {int} available")]
-async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
+async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> StepResult {
     let budgets = world.stage.redis()?.role.budgets;
     let budget =
         budgets.first().ok_or_else(|| Failure::absent("no PodDisruptionBudget selects Redis"))?;
@@ -135,7 +135,7 @@ async fn the_budget_keeps_a_majority(world: &mut World, pods: i32) -> Step {
     let message =
         format!("{budget} keeps {kept} of {pods} pods, so a drain may evict the majority");
     let title = format!("the disruption budget keeps {kept} of {pods} pods, expected a majority");
-    let place = world.stage.place_around(|_| vec![budget.clone()], "/spec/minAvailable");
+    let place = world.stage.place_in_related_object(|_| vec![budget.clone()], "/spec/minAvailable");
     Err(Failure::violated(message).titled(&title).pointing_to(place))
 }
 
@@ -166,7 +166,7 @@ async fn poll_budget(
     target: &dyn Target,
     budget: &ObjectKey,
     is_expected: &impl Fn(&BudgetStatus) -> bool,
-) -> Step<Look<BudgetStatus>> {
+) -> StepResult<Look<BudgetStatus>> {
     let live: Option<PodDisruptionBudget> =
         target.get(budget).await?.map(serde_json::from_value).transpose()?;
     let status = live.and_then(|live| live.status).unwrap_or_default();
@@ -179,7 +179,7 @@ async fn poll_budget(
     )))
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Waits until the budget has an expected status, and returns it. `goal` describes that status
     /// in messages, such as `cover 3 pods`.
     async fn await_budget(
@@ -187,7 +187,7 @@ impl Stage {
         budget: &ObjectKey,
         goal: &str,
         is_expected: impl Fn(&BudgetStatus) -> bool,
-    ) -> Step<BudgetStatus> {
+    ) -> StepResult<BudgetStatus> {
         let poll = async |target: &dyn Target| poll_budget(target, budget, &is_expected).await;
         self.watch(self.default_timeout(), format!("{budget} to {goal}"), poll)
             .await
@@ -196,6 +196,6 @@ impl Stage {
 
     /// The location of Redis' budget, or of its workload if it has none.
     fn place_of_budget(&self) -> Option<Place> {
-        self.place_around(|redis| redis.role.budgets.clone(), "/spec")
+        self.place_in_related_object(|redis| redis.role.budgets.clone(), "/spec")
     }
 }

@@ -4,10 +4,10 @@ use crate::{
     base::wait::{Look, Until, pause},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Premise, Step, World,
+        Failure, Premise, StepResult, World,
         faults::{
-            a_fault_is_healed, fault_began, inject_fault, record::record_failover, recovery_is_due,
-            watch::updated_run,
+            fault_began, inject_fault, record::record_failover, record_fault_healing,
+            set_recovery_limit, watch::updated_run,
         },
         redis::sentinels,
         survival::{diagnose, unless_stalled},
@@ -15,10 +15,10 @@ use crate::{
     },
     survival::{
         effect::has_ended,
-        run::{FaultKind, Run, Victim, tracker},
+        run::{RedisFaultKind, SurvivalRun, Victim, tracker},
         topology::election_ms,
         traffic::{Comparison, Ledger, Observation},
-        view::{Member, Redis, Topology, View},
+        view::{HealthView, Member, RedisStatus, RedisTopology},
     },
 };
 use cucumber::{given, then, when};
@@ -38,17 +38,17 @@ const ELECTION_OVERHEAD: Duration = Duration::from_secs(2);
 /// A pause that a healthy Redis may have, such as for the fork of a large process or a slow disk.
 const USUAL_PAUSE: Duration = Duration::from_secs(2);
 /// How long clients may take to find the master. It allows for a few connections that time out.
-pub(in crate::scenario::steps) const RECONNECT: Duration = Duration::from_secs(20);
+pub(in crate::scenario::steps) const CLIENT_RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REJOIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the last master that a fault has hit, as it was before that fault.
-pub(super) fn old_master(run: &Run) -> Step<Member> {
+pub(super) fn old_master(run: &SurvivalRun) -> StepResult<Member> {
     run.old_masters().pop().ok_or_else(|| Failure::broken("no earlier step hit the master"))
 }
 
 /// Counts the Sentinels that have an address and are not terminating.
-fn sentinel_count(view: &View) -> usize {
+fn sentinel_count(view: &HealthView) -> usize {
     view.members
         .iter()
         .filter(|member| member.is_sentinel && !member.terminating && !member.ip.is_empty())
@@ -56,12 +56,12 @@ fn sentinel_count(view: &View) -> usize {
 }
 
 /// Whether most Sentinels name this Redis as master. Always true without Sentinels.
-fn is_elected(view: &View, member: &Member) -> bool {
-    view.topology() != Topology::Sentinel || view.votes(member) > sentinel_count(view) / 2
+fn is_elected(view: &HealthView, member: &Member) -> bool {
+    view.topology() != RedisTopology::Sentinel || view.votes(member) > sentinel_count(view) / 2
 }
 
 /// Returns the former replica that has taken over from the old master, if there is one.
-fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Member> {
+fn successor<'v>(run: &SurvivalRun, view: &'v HealthView, old: &'v Member) -> Option<&'v Member> {
     let observation = run.observation.borrow();
     let fault = observation.faults.iter().rfind(|fault| fault.master == old.pod)?;
     let before = observation.view_before(fault)?;
@@ -70,12 +70,17 @@ fn successor<'v>(run: &Run, view: &'v View, old: &'v Member) -> Option<&'v Membe
 }
 
 /// Whether a replica had taken over from the old master at the last poll.
-fn has_successor(run: &Run, old: &Member) -> bool {
+fn has_successor(run: &SurvivalRun, old: &Member) -> bool {
     successor(run, &run.view(), old).is_some()
 }
 
 /// Polls the deployment until `is_done` accepts what a poll shows. `goal` names it in messages.
-async fn await_view(run: &Run, wait: Until, goal: &str, is_done: impl Fn(&View) -> bool) -> Step {
+async fn await_view(
+    run: &SurvivalRun,
+    wait: Until,
+    goal: &str,
+    is_done: impl Fn(&HealthView) -> bool,
+) -> StepResult {
     let poll = || async {
         let view = run.poll().await?;
         Ok(if is_done(&view) { Look::Ready(()) } else { Look::NotYet(view.to_string()) })
@@ -84,17 +89,17 @@ async fn await_view(run: &Run, wait: Until, goal: &str, is_done: impl Fn(&View) 
 }
 
 /// Returns the longest time that the Sentinels' settings allow for a failover.
-async fn failover_limit(world: &mut World) -> Step<Duration> {
+async fn failover_limit(world: &mut World) -> StepResult<Duration> {
     // After a split vote the Sentinels try again, in twice `failover-timeout`.
     const ATTEMPTS: u64 = 2;
-    let monitor = sentinels::monitor(world).await?;
+    let monitor = sentinels::first_monitor(world).await?;
     let limit_ms = election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, ATTEMPTS);
     Ok(Duration::from_millis(limit_ms) + 2 * ELECTION_OVERHEAD)
 }
 
 /// Returns when the failover was caused. A command that asks for one may not have shown an effect
 /// yet.
-async fn failover_began(world: &mut World) -> Step<Instant> {
+async fn failover_began(world: &mut World) -> StepResult<Instant> {
     let run = updated_run(world).await?;
     if !run.has_faults() || world.fault.promoted.is_some() {
         tracker::count_as_fault(&run);
@@ -110,11 +115,11 @@ async fn failover_began(world: &mut World) -> Step<Instant> {
     }
 
     let is_replaced = old_master(&run).is_ok_and(|old| has_successor(&run, &old));
-    let Some(record) = world.fault.last_of_redis() else { return fault_began(world) };
+    let Some(record) = world.fault.last_redis_record() else { return fault_began(world) };
     // A healing cannot have caused a promotion that came before it.
-    let was_promoted_before_healing =
-        is_replaced && record.healed.is_some_and(|healed| healed.elapsed() < run.promoted_ago());
-    let began = if was_promoted_before_healing { record.began } else { record.clock() };
+    let was_promoted_before_healing = is_replaced
+        && record.healed.is_some_and(|healed| healed.elapsed() < run.time_since_promotion());
+    let began = if was_promoted_before_healing { record.began } else { record.recovery_start() };
     match began {
         Some(began) => Ok(began),
         None => fault_began(world),
@@ -123,7 +128,7 @@ async fn failover_began(world: &mut World) -> Step<Instant> {
 
 /// The state of a wait for a master after a fault.
 struct FailoverWait<'r> {
-    run: &'r Run,
+    run: &'r SurvivalRun,
     old: &'r Member,
     began: Instant,
     /// The old master may stay if it restarts within this time. `None` if it must be replaced.
@@ -134,7 +139,7 @@ struct FailoverWait<'r> {
 
 impl FailoverWait<'_> {
     /// Polls once. Is ready with a description of the outcome once there is an accepted master.
-    async fn poll_once(&self) -> Step<Look<String>> {
+    async fn poll_once(&self) -> StepResult<Look<String>> {
         let view = self.run.poll().await?;
         let old_pod = &self.old.pod;
         if let Some(new) = successor(self.run, &view, self.old) {
@@ -150,7 +155,7 @@ impl FailoverWait<'_> {
 
     /// Returns how long the old master took to restart, if that was soon enough and no failover can
     /// follow any more.
-    fn restart_time_if_still_master(&self, view: &View) -> Option<Duration> {
+    fn restart_time_if_still_master(&self, view: &HealthView) -> Option<Duration> {
         let detection_time = self.down_after? + ELECTION_OVERHEAD;
         let restarted = view
             .masters()
@@ -174,12 +179,12 @@ async fn await_new_master(
     began: Instant,
     limit: Duration,
     down_after: Option<Duration>,
-) -> Step {
+) -> StepResult {
     let run = world.run().await?;
     let old = old_master(&run)?;
     let failover =
         FailoverWait { run: &run, old: &old, began, down_after, back_after: OnceCell::new() };
-    let goal = if run.view().topology() == Topology::Sentinel {
+    let goal = if run.view().topology() == RedisTopology::Sentinel {
         "most Sentinels to name another master than"
     } else {
         "a replica to replace"
@@ -208,8 +213,13 @@ async fn await_new_master(
 }
 
 /// Fails if the new master was first seen more than `limit` after the fault.
-fn check_promotion_time(run: &Run, began: Instant, limit: Duration, outcome: &str) -> Step {
-    let took = began.elapsed().saturating_sub(run.promoted_ago());
+fn check_promotion_time(
+    run: &SurvivalRun,
+    began: Instant,
+    limit: Duration,
+    outcome: &str,
+) -> StepResult {
+    let took = began.elapsed().saturating_sub(run.time_since_promotion());
     if took <= limit {
         return Ok(());
     }
@@ -225,18 +235,24 @@ fn check_promotion_time(run: &Run, began: Instant, limit: Duration, outcome: &st
 
 /// Waits for a master for as long as the Sentinels' settings allow. The old one may stay if it
 /// restarts before they consider it down.
-async fn await_any_master(world: &mut World) -> Step {
+async fn await_any_master(world: &mut World) -> StepResult {
     // The leading Sentinel needs a little longer: it learns that the replicas follow from an INFO
     // that it sends once a second.
     let limit = failover_limit(world).await? + ELECTION_OVERHEAD;
     let down_after = sentinels::down_after_time(world).await?;
     let began = failover_began(world).await?;
-    recovery_is_due(world, began, limit, "the Sentinels' settings", world.stage.place_of_monitor());
+    set_recovery_limit(
+        world,
+        began,
+        limit,
+        "the Sentinels' settings",
+        world.stage.place_of_monitor(),
+    );
     await_new_master(world, began, limit, Some(down_after)).await
 }
 
 /// Fails if another Redis is made master within this time.
-async fn master_stays(world: &mut World, time: Duration) -> Step {
+async fn master_stays(world: &mut World, time: Duration) -> StepResult {
     let run = updated_run(world).await?;
     let master_at_fault = run.observation.borrow().faults.last().map(|fault| fault.master.clone());
     let master =
@@ -271,7 +287,12 @@ async fn master_stays(world: &mut World, time: Duration) -> Step {
 
 /// Returns another pod than `master` that calls itself master, or that a Sentinel names as master.
 /// `before` shows the deployment before any fault.
-fn find_rival(run: &Run, before: &View, view: &View, master: &str) -> Option<String> {
+fn find_rival(
+    run: &SurvivalRun,
+    before: &HealthView,
+    view: &HealthView,
+    master: &str,
+) -> Option<String> {
     for (member, redis) in view.redis().filter(|(member, _)| member.pod != master) {
         // A cluster has other masters for its other slots.
         let is_in_same_shard = before.masters().count() == 1 || member.pod == run.master().pod;
@@ -286,16 +307,16 @@ fn find_rival(run: &Run, before: &View, view: &View, master: &str) -> Option<Str
 /// Checks that `master` still exists at the end of a watch, and that most Sentinels name it.
 /// Sentinels on a busy machine may miss a poll, so it polls again while one does not answer.
 async fn confirm_master(
-    run: &Run,
-    before: &View,
-    mut view: View,
+    run: &SurvivalRun,
+    before: &HealthView,
+    mut view: HealthView,
     master: &str,
     watch_end: Instant,
-) -> Step {
+) -> StepResult {
     while !has_elected_redis(&view, master) {
         let has_silent_sentinel =
             view.members.iter().any(|member| member.is_sentinel && !member.answers());
-        if !has_silent_sentinel || watch_end.elapsed() > RECONNECT {
+        if !has_silent_sentinel || watch_end.elapsed() > CLIENT_RECONNECT_TIMEOUT {
             let message = format!("{master} is gone, or most Sentinels do not name it: {view}");
             return Err(Failure::broken(message));
         }
@@ -310,7 +331,7 @@ async fn confirm_master(
     Ok(())
 }
 
-fn has_elected_redis(view: &View, pod: &str) -> bool {
+fn has_elected_redis(view: &HealthView, pod: &str) -> bool {
     view.members
         .iter()
         .any(|member| member.pod == pod && !member.is_sentinel && is_elected(view, member))
@@ -318,17 +339,17 @@ fn has_elected_redis(view: &View, pod: &str) -> bool {
 
 /// Waits until a process other than the old master's is master and acknowledges the writes of the
 /// clients.
-async fn await_clients_on_new_master(world: &mut World, run: &Run) -> Step {
+async fn await_clients_on_new_master(world: &mut World, run: &SurvivalRun) -> StepResult {
     let old = old_master(run)?;
-    let settling = run.await_masters(Some(RECONNECT)).await?;
-    world.is_settled(run, "clients have not found a new master", settling).await?;
+    let settling = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
+    world.ensure_settled(run, "clients have not found a new master", settling).await?;
 
-    let wait = Until::within(RECONNECT).every(POLL_INTERVAL);
-    let has_new_master = |_: &View| run.master().run_id != old.run_id;
+    let wait = Until::within(CLIENT_RECONNECT_TIMEOUT).every(POLL_INTERVAL);
+    let has_new_master = |_: &HealthView| run.master().run_id != old.run_id;
     await_view(run, wait, "another master than the old one", has_new_master).await?;
 
-    let settling = run.await_masters(Some(RECONNECT)).await?;
-    world.is_settled(run, "clients have not found the new master", settling).await
+    let settling = run.await_masters(Some(CLIENT_RECONNECT_TIMEOUT)).await?;
+    world.ensure_settled(run, "clients have not found the new master", settling).await
 }
 
 declare!(another_is_master_within: IgnoresData);
@@ -338,9 +359,9 @@ declare!(another_is_master_within: IgnoresData);
 /// replica and automatic failover, so that clients need not wait for this Redis. Fix without
 /// failover, with replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "another Redis is master within {duration}")]
-async fn another_is_master_within(world: &mut World, limit: words::Duration) -> Step {
+async fn another_is_master_within(world: &mut World, limit: words::Duration) -> StepResult {
     let began = failover_began(world).await?;
-    recovery_is_due(world, began, limit.0, "the document", None);
+    set_recovery_limit(world, began, limit.0, "the document", None);
     if last_fault_missed_new_master(world.run().await?.as_ref()) {
         return Err(Failure::broken(
             "the master had changed before the last fault, which did not hit the new one",
@@ -350,7 +371,7 @@ async fn another_is_master_within(world: &mut World, limit: words::Duration) -> 
 }
 
 /// Whether the master at the time of the last fault is not the last master that a fault has hit.
-fn last_fault_missed_new_master(run: &Run) -> bool {
+fn last_fault_missed_new_master(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return false };
     old_master(run).is_ok_and(|old| old.pod != fault.master)
@@ -362,11 +383,11 @@ declare!(another_is_master: IgnoresData);
 /// `replica-priority` above 0.
 #[given("another Redis is master within the time that the Sentinel settings allow")]
 #[then("another Redis is master within the time that the Sentinel settings allow")]
-async fn another_is_master(world: &mut World) -> Step {
+async fn another_is_master(world: &mut World) -> StepResult {
     await_any_master(world).await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
-    world.premise(Premise::Failover, has_successor(&run, &old));
+    world.require_premise(Premise::Failover, has_successor(&run, &old));
     Ok(())
 }
 
@@ -374,7 +395,7 @@ declare!(there_is_a_master_again: IgnoresData);
 /// Either a replica takes over in time, or the old master restarts within `down-after-milliseconds`
 /// and stays master. Fix with `replica-priority 0`: Give a replica a `replica-priority` above 0.
 #[then("there is a master again within the time that the Sentinel settings allow")]
-async fn there_is_a_master_again(world: &mut World) -> Step {
+async fn there_is_a_master_again(world: &mut World) -> StepResult {
     await_any_master(world).await
 }
 
@@ -385,7 +406,7 @@ declare!(the_master_stays: Lasts, IgnoresData);
 /// `down-after-milliseconds` above the length of the fault. Fix with an interrupted master, with a
 /// cluster: Raise `cluster-node-timeout` above the length of the fault.
 #[then(expr = "the master stays the same for {duration}")]
-async fn the_master_stays(world: &mut World, time: words::Duration) -> Step {
+async fn the_master_stays(world: &mut World, time: words::Duration) -> StepResult {
     master_stays(world, time.0).await
 }
 
@@ -395,7 +416,7 @@ declare!(the_same_stays_master: IgnoresData);
 /// the Sentinels. Fix with an interrupted master: Raise `down-after-milliseconds` above the length
 /// of the fault.
 #[then("the same Redis stays master for twice as long as a failover takes")]
-async fn the_same_stays_master(world: &mut World) -> Step {
+async fn the_same_stays_master(world: &mut World) -> StepResult {
     let time = (sentinels::down_after_time(world).await? + ELECTION_OVERHEAD) * 2;
     master_stays(world, time).await
 }
@@ -404,14 +425,14 @@ declare!(the_master_stands_still: InjectsFault);
 /// Pauses the master for half of `down-after-milliseconds`, but at least 2 seconds, and then lets
 /// it continue.
 #[when("the master is frozen for half of down-after-milliseconds")]
-async fn the_master_stands_still(world: &mut World) -> Step {
+async fn the_master_stands_still(world: &mut World) -> StepResult {
     let freeze_time = (sentinels::down_after_time(world).await? / 2).max(USUAL_PAUSE);
-    inject_fault(world, Victim::Master, FaultKind::Freeze).await?;
+    inject_fault(world, Victim::Master, RedisFaultKind::Freeze).await?;
     let run = world.run().await?;
     let began = fault_began(world)?;
-    run.pass(freeze_time.saturating_sub(began.elapsed())).await?;
+    run.poll_for(freeze_time.saturating_sub(began.elapsed())).await?;
     run.heal().await?;
-    a_fault_is_healed(world, "it runs again");
+    record_fault_healing(world, "it runs again");
 
     // The Sentinels are right to replace a master that is silent for nearly all of
     // `down-after-milliseconds`.
@@ -429,17 +450,17 @@ async fn the_master_stands_still(world: &mut World) -> Step {
 declare!(every_sentinel_names_the_new_master: IgnoresData);
 /// Waits until the failover is over for all Sentinels, not only for most.
 #[then("every Sentinel names the new master")]
-async fn every_sentinel_names_the_new_master(world: &mut World) -> Step {
+async fn every_sentinel_names_the_new_master(world: &mut World) -> StepResult {
     let limit = failover_limit(world).await?;
     let run = updated_run(world).await?;
     let old = old_master(&run)?;
 
     let wait = Until::within(limit).every(POLL_INTERVAL);
-    let is_over = |view: &View| has_unanimous_successor(&run, view, &old);
+    let is_over = |view: &HealthView| has_unanimous_successor(&run, view, &old);
     await_view(&run, wait, "every Sentinel to name the new master", is_over).await
 }
 
-fn has_unanimous_successor(run: &Run, view: &View, old: &Member) -> bool {
+fn has_unanimous_successor(run: &SurvivalRun, view: &HealthView, old: &Member) -> bool {
     successor(run, view, old).is_some_and(|new| view.votes(new) == sentinel_count(view))
 }
 
@@ -447,7 +468,7 @@ declare!(clients_write_again: IgnoresData);
 /// Checks how long clients could not write. Needs clients that keep writing since before the
 /// failover.
 #[then("clients can write again within that time")]
-async fn clients_write_again(world: &mut World) -> Step {
+async fn clients_write_again(world: &mut World) -> StepResult {
     let limit = failover_limit(world).await?;
     let run = updated_run(world).await?;
     await_clients_on_new_master(world, &run).await?;
@@ -460,7 +481,7 @@ async fn clients_write_again(world: &mut World) -> Step {
 /// Reads back all acknowledged writes. Only the old master's last writes before the fault may be
 /// missing.
 #[then("no write is lost except the last ones to the old master")]
-async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
+async fn nothing_of_the_new_master_is_lost(world: &mut World) -> StepResult {
     let run = updated_run(world).await?;
     await_clients_on_new_master(world, &run).await?;
     let (ledger, comparison) = world.read_back(&run).await?;
@@ -476,7 +497,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         let title =
             format!("{lost_by_new_master} writes are lost that the new master had acknowledged");
         let message = format!("{title}: {comparison}");
-        return Err(diagnose::lost(world, &run, message).await.titled(&title));
+        return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
     let (lost_before_fault, _) = run.observation.borrow().loss();
@@ -484,11 +505,11 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
         let title =
             format!("{lost_before_fault} writes are lost that the replicas had before the fault");
         let message = format!("{title}: {comparison}");
-        return Err(diagnose::lost(world, &run, message).await.titled(&title));
+        return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
     // A lost master takes with it the writes that no replica had yet, and no earlier ones.
-    let window = alone_at_most(&run);
+    let window = max_unreplicated_time(&run);
     let lost_early = count_early_losses(&ledger, &comparison, &old_run_ids, window);
     if lost_early > 0 {
         let title = format!(
@@ -499,7 +520,7 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
              {comparison}",
             window.as_secs()
         );
-        return Err(diagnose::lost(world, &run, message).await.titled(&title));
+        return Err(diagnose::lost_writes_failure(world, &run, message).await.titled(&title));
     }
 
     if world.has_lost_all(&ledger, &comparison) {
@@ -514,13 +535,13 @@ async fn nothing_of_the_new_master_is_lost(world: &mut World) -> Step {
 /// Returns the run ids of the master processes in the pods that faults have hit, except for that
 /// of the current master. A pod can have several: it may have restarted, and acknowledged more
 /// writes before it was replaced.
-fn old_master_run_ids(run: &Run) -> BTreeSet<String> {
+fn old_master_run_ids(run: &SurvivalRun) -> BTreeSet<String> {
     let current_run_id = run.master().run_id;
     let old_masters = run.old_masters();
     let observation = run.observation.borrow();
 
     let mut run_ids = BTreeSet::new();
-    for (member, _) in observation.views.iter().flat_map(View::masters) {
+    for (member, _) in observation.views.iter().flat_map(HealthView::masters) {
         let was_hit = old_masters.iter().any(|old| old.pod == member.pod);
         if was_hit && member.run_id != current_run_id {
             run_ids.extend(member.run_id.clone());
@@ -567,14 +588,15 @@ declare!(the_old_master_comes_back: ChecksWrites);
 /// The old master must rejoin as a replica, and hold every acknowledged write. After a restart it
 /// must not be master in between.
 #[then("the old master rejoins as a replica and has every acknowledged write")]
-async fn the_old_master_comes_back(world: &mut World) -> Step {
-    let is_cluster = updated_run(world).await?.observation.borrow().topology == Topology::Cluster;
+async fn the_old_master_comes_back(world: &mut World) -> StepResult {
+    let is_cluster =
+        updated_run(world).await?.observation.borrow().topology == RedisTopology::Cluster;
     if is_cluster {
         return Box::pin(await_rejoin_of_shard(world)).await;
     }
 
     let ledger = world.ledger().await?;
-    let run = sentinels::agreed(world).await?;
+    let run = sentinels::await_agreed_master(world).await?;
     let old_pod = old_master(&run)?.pod;
     let roles = roles_over_time(&run).await?;
     if roles.masters().iter().all(|master| *master == old_pod) {
@@ -594,14 +616,14 @@ async fn the_old_master_comes_back(world: &mut World) -> Step {
     }
 
     world.stage.note(format!("{old_pod} follows again"));
-    sentinels::each_has(world, &run, &ledger).await
+    sentinels::require_all_writes(world, &run, &ledger).await
 }
 
 /// Checks that the old master of a Redis Cluster shard becomes a replica with every write.
 ///
 /// Such a replica redirects reads. It has the writes if its master has them, and it has reached
 /// that master's offset.
-async fn await_rejoin_of_shard(world: &mut World) -> Step {
+async fn await_rejoin_of_shard(world: &mut World) -> StepResult {
     let (_, comparison) = world.comparison().await?;
     let run = world.run().await?;
     let old = old_master(&run)?;
@@ -618,12 +640,12 @@ async fn await_rejoin_of_shard(world: &mut World) -> Step {
     if comparison.is_whole() {
         return Ok(());
     }
-    let failure = diagnose::lost(world, &run, comparison.to_string()).await;
+    let failure = diagnose::lost_writes_failure(world, &run, comparison.to_string()).await;
     Err(failure.titled(&comparison.summary()))
 }
 
 /// Whether the pod is a replica of this master and has reached its offset.
-fn has_caught_up(view: &View, pod: &str, master: &Redis) -> bool {
+fn has_caught_up(view: &HealthView, pod: &str, master: &RedisStatus) -> bool {
     let Some((_, replica)) = view.replicas().find(|(member, _)| member.pod == pod) else {
         return false;
     };
@@ -636,24 +658,24 @@ declare!(each_pod_is_deleted: InjectsFault);
 /// Deletes every pod as `kubectl delete pod` does and waits until Redis is ready again before the
 /// next one.
 #[when("each Redis pod is deleted, one after the other")]
-async fn each_pod_is_deleted(world: &mut World) -> Step {
+async fn each_pod_is_deleted(world: &mut World) -> StepResult {
     for instance in world.every_redis().await? {
-        let delete = async |run: &Run| delete_pod(run, &instance.name).await;
-        world.inject_with(Some(FaultKind::Delete.event()), delete).await?;
+        let delete = async |run: &SurvivalRun| delete_pod(run, &instance.name).await;
+        world.inject_with(Some(RedisFaultKind::Delete.event()), delete).await?;
         world.redis_becomes_ready(None).await?;
     }
     Ok(())
 }
 
-async fn delete_pod(run: &Run, pod: &str) -> Step {
+async fn delete_pod(run: &SurvivalRun, pod: &str) -> StepResult {
     let mut victims = run.view().members;
     victims.retain(|member| member.pod == pod);
-    Ok(run.inject_fault(FaultKind::Delete, &victims).await?)
+    Ok(run.inject_fault(RedisFaultKind::Delete, &victims).await?)
 }
 
 /// Returns the longest time for which a master may acknowledge writes that no replica gets. It
 /// follows from `min-replicas-max-lag`.
-pub(super) fn alone_at_most(run: &Run) -> Duration {
+pub(super) fn max_unreplicated_time(run: &SurvivalRun) -> Duration {
     let observation = run.observation.borrow();
     let setting = observation.shards[0].config.get("min-replicas-max-lag");
     let max_lag = setting.and_then(|lag| lag.parse().ok()).unwrap_or(DEFAULT_MAX_LAG_SECONDS);
@@ -661,7 +683,7 @@ pub(super) fn alone_at_most(run: &Run) -> Duration {
 }
 
 /// Stops observing the roles of the servers, and returns which of them was master when.
-pub(super) async fn roles_over_time(run: &Run) -> Step<Observation> {
+pub(super) async fn roles_over_time(run: &SurvivalRun) -> StepResult<Observation> {
     run.stop_observing().await?.ok_or_else(|| {
         Failure::broken("no earlier step injected a fault into a set with Sentinels")
     })

@@ -6,10 +6,10 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Step, World, world::runtime::Instance},
+    scenario::steps::{StepResult, World, world::runtime::ServerInstance},
     survival::{
         replies,
-        run::Run,
+        run::SurvivalRun,
         traffic::{Answer, Client, Endpoint},
     },
 };
@@ -17,12 +17,12 @@ use std::time::Duration;
 
 /// A bound up to this is waited for in real time. Linux writes a file back within about this time,
 /// so `appendfsync no` meets any longer one.
-pub(in crate::scenario::steps) const REAL_TIME: Duration = Duration::from_secs(30);
+pub(in crate::scenario::steps) const MAX_REAL_TIME_BOUND: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whether and how the settings of one Redis get a write to disk within a bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) enum Persistence {
+pub(in crate::scenario::steps) enum PersistenceInBound {
     /// The append-only file is on.
     AppendOnly,
     /// A save rule takes a snapshot in time after this many changes.
@@ -31,7 +31,7 @@ pub(in crate::scenario::steps) enum Persistence {
     TooLate(String),
 }
 
-impl Persistence {
+impl PersistenceInBound {
     /// Finds the rule that needs the fewest changes, among those that take a snapshot within the
     /// bound. `save` holds pairs of seconds and changes, such as `3600 1 300 100`. `changes_made`
     /// is how many changes the clients of the scenario make within the bound.
@@ -58,9 +58,9 @@ impl World {
     /// the persistence of each master, or `None` if `SAVE` is disabled.
     pub(in crate::scenario::steps) async fn persist_early(
         &mut self,
-        run: &Run,
+        run: &SurvivalRun,
         bound: Duration,
-    ) -> Step<Option<Vec<Persistence>>> {
+    ) -> StepResult<Option<Vec<PersistenceInBound>>> {
         let masters = self.every_master().await?;
         // After a fault a replica may be down.
         let instances = if run.has_faults() { masters.clone() } else { self.every_redis().await? };
@@ -68,7 +68,7 @@ impl World {
         let mut master_persistence = Vec::new();
         for redis in &instances {
             let persistence = read_persistence(self, run, redis, bound).await?;
-            if matches!(persistence, Persistence::Snapshot { .. }) {
+            if matches!(persistence, PersistenceInBound::Snapshot { .. }) {
                 let is_save_allowed = save_snapshot(self, &redis.endpoint).await?;
                 if !is_save_allowed {
                     return Ok(None);
@@ -84,22 +84,26 @@ impl World {
 
 async fn read_persistence(
     world: &mut World,
-    run: &Run,
-    redis: &Instance,
+    run: &SurvivalRun,
+    redis: &ServerInstance,
     bound: Duration,
-) -> Step<Persistence> {
+) -> StepResult<PersistenceInBound> {
     let append_only = world.setting_of(redis, "appendonly").await?;
     if append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
-        return Ok(Persistence::AppendOnly);
+        return Ok(PersistenceInBound::AppendOnly);
     }
 
     let save = world.setting_of(redis, "save").await?.unwrap_or_default();
     let changes = changes_to_save(world, run, &redis.endpoint).await?;
-    Ok(Persistence::from_save_rules(&save, bound, changes))
+    Ok(PersistenceInBound::from_save_rules(&save, bound, changes))
 }
 
 /// Returns how many changes count for a save rule, or `u64::MAX` if Redis does not report that.
-async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step<u64> {
+async fn changes_to_save(
+    world: &mut World,
+    run: &SurvivalRun,
+    redis: &Endpoint,
+) -> StepResult<u64> {
     let info = world.reply(redis, &["INFO", "persistence"]).await?.text().unwrap_or_default();
     // Clients that keep writing may reach any number.
     if run.write_progress().is_some() {
@@ -114,7 +118,7 @@ async fn changes_to_save(world: &mut World, run: &Run, redis: &Endpoint) -> Step
 pub(in crate::scenario::steps) async fn save_snapshot(
     world: &mut World,
     redis: &Endpoint,
-) -> Step<bool> {
+) -> StepResult<bool> {
     let client = world.client().await?;
     Until::within(world.stage.default_timeout())
         .every(POLL_INTERVAL)
@@ -124,7 +128,7 @@ pub(in crate::scenario::steps) async fn save_snapshot(
 }
 
 /// One attempt of [`save_snapshot`]. It must be repeated while another snapshot is in progress.
-async fn try_save(client: &Client, redis: &Endpoint) -> Step<Look<bool>> {
+async fn try_save(client: &Client, redis: &Endpoint) -> StepResult<Look<bool>> {
     Ok(match client.command(redis, &["SAVE"]).await?.answer {
         Answer::Value(_) => Look::Ready(true),
         Answer::Refused(reason) if !reason.contains("in progress") => {
@@ -152,9 +156,12 @@ mod tests {
         #[case] needs: Option<u64>,
     ) {
         let expected = needs.map_or_else(
-            || Persistence::TooLate(save.into()),
-            |changes| Persistence::Snapshot { changes },
+            || PersistenceInBound::TooLate(save.into()),
+            |changes| PersistenceInBound::Snapshot { changes },
         );
-        assert_eq!(Persistence::from_save_rules(save, Duration::from_mins(15), made), expected);
+        assert_eq!(
+            PersistenceInBound::from_save_rules(save, Duration::from_mins(15), made),
+            expected
+        );
     }
 }

@@ -10,15 +10,15 @@ use super::{
     watch::unfinished_rollout,
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{Object, ObjectKey, Workload},
     plan::spec::Property,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, StepResult, World},
     survival::{
         Event,
-        observation::{Observation, Shard},
-        persistence::{Persistence, Storage},
-        run::Run,
+        observation::{EventObservation, ShardRecord},
+        persistence::{PersistenceSetup, StorageKind},
+        run::SurvivalRun,
         view::Member,
     },
 };
@@ -26,16 +26,21 @@ use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
 /// Adds a caveat. `summary` is the short text on the line of the guarantee.
-pub(in crate::scenario::steps) fn qualify(
+pub(in crate::scenario::steps) fn add_caveat(
     world: &mut World,
     summary: &str,
     reason: impl Into<String>,
 ) {
-    world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, summary, reason));
+    world.stage.assumed.add(Assumption::new(
+        AssumptionKind::Caveat,
+        VerdictEffect::Helps,
+        summary,
+        reason,
+    ));
 }
 
 /// Adds all caveats that apply to a scenario whose steps have passed.
-pub(crate) async fn qualify_pass(world: &mut World) -> Step {
+pub(crate) async fn qualify_pass(world: &mut World) -> StepResult {
     Box::pin(retried::qualify_pass(world)).await?;
     qualify_same_node(world)?;
     if world.stage.case.tagged_event().is_some() {
@@ -44,7 +49,7 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     record::update(world);
 
     if let Some(reason) = unfinished_rollout(world).await? {
-        qualify(world, "before the end of the rollout", reason);
+        add_caveat(world, "before the end of the rollout", reason);
     } else if may_have_meant_restart(world) {
         if world.fault.records.values().any(FaultRecord::has_hit_anything) {
             qualify_spared_pods(world).await?;
@@ -56,16 +61,16 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
     if world.fault.has_read_stale_replica {
         let reason = "a replica answered before it had the data of its master; first wait with: \
                       Then Redis recovers within 60 seconds";
-        qualify(world, "before the replicas synchronised", reason);
+        add_caveat(world, "before the replicas synchronised", reason);
     }
 
     let mut checks =
         world.stage.case.scenario.steps.iter().filter(|step| step.ty == StepType::Then);
-    let may_check_data = checks.any(|step| !Property::IgnoresData.is_of(step));
+    let may_check_data = checks.any(|step| !Property::IgnoresData.applies_to(step));
     if may_check_data && world.engine.run.as_deref().is_some_and(relies_on_page_cache) {
         let reason = "the lost node kept the writes that Redis had not synced; test their loss \
                       with: When \"power-cut\" happens to it";
-        qualify(world, "without a power cut", reason);
+        add_caveat(world, "without a power cut", reason);
     }
     Ok(())
 }
@@ -75,13 +80,13 @@ pub(crate) async fn qualify_pass(world: &mut World) -> Step {
 fn may_have_meant_restart(world: &World) -> bool {
     let case = &world.stage.case;
     let is_backup =
-        case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.is_of(step));
+        case.scenario.steps.last().is_some_and(|step| Property::ChecksBackup.applies_to(step));
     world.fault.has_operation_before(world.step) && !is_backup && !case.is_built_in()
 }
 
 /// Adds a caveat if a new pod found the data only because the scheduler chose the node of the old
 /// one.
-fn qualify_same_node(world: &mut World) -> Step {
+fn qualify_same_node(world: &mut World) -> StepResult {
     let Some(run) = world.engine.run.clone() else { return Ok(()) };
     let masters = run.shard_masters();
     let observation = run.observation.borrow();
@@ -94,14 +99,18 @@ fn qualify_same_node(world: &mut World) -> Step {
     if !manifests.get(&run.plan.redis.server.id.workload).is_some_and(is_pinned_to_node) {
         let reason = "the pod stays on its node; on another node it would start without the data, \
                       which is on a hostPath";
-        qualify(world, "assuming that the pod stays on its node", reason);
+        add_caveat(world, "assuming that the pod stays on its node", reason);
     }
     Ok(())
 }
 
 /// Whether `master` is a new pod on the old one's node, with no other source for its data than a
 /// hostPath.
-fn found_data_on_node(observation: &Observation, shard: &Shard, master: &Member) -> bool {
+fn found_data_on_node(
+    observation: &EventObservation,
+    shard: &ShardRecord,
+    master: &Member,
+) -> bool {
     let before = &observation.before.view;
     if before.replicas().next().is_some() {
         return false;
@@ -138,13 +147,13 @@ fn is_pinned_to_node(object: &Object) -> bool {
 
 /// Adds a caveat for each workload whose old pods outlived an operation that may have been meant to
 /// replace them.
-async fn qualify_spared_pods(world: &mut World) -> Step {
+async fn qualify_spared_pods(world: &mut World) -> StepResult {
     let spared: Vec<ObjectKey> =
         world.fault.requests.keys().filter(|key| world.fault.has_spared(key)).cloned().collect();
     for workload in &spared {
         let again = if world.fault.has_ended_since(workload, 0) { " again" } else { "" };
         let reason = format!("{workload} answered from the pods that it had before");
-        qualify(world, &format!("{} did not restart{again}", workload.name), reason);
+        add_caveat(world, &format!("{} did not restart{again}", workload.name), reason);
     }
 
     let target = world.stage.target().await?;
@@ -156,7 +165,7 @@ async fn qualify_spared_pods(world: &mut World) -> Step {
         let reason = format!(
             "`partition`, `paused` or `OnDelete` kept {workload} from replacing all its pods"
         );
-        qualify(world, "with old pods left", reason);
+        add_caveat(world, "with old pods left", reason);
     }
     Ok(())
 }
@@ -171,20 +180,20 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World
 
     if world.fault.has_hit_redis_since(step) {
         if world.fault.awaiting_recovery().is_none() {
-            qualify(
+            add_caveat(
                 world,
                 "Redis did not restart again",
                 "the commands since the check of the last fault ended no Redis",
             );
         }
     } else if world.fault.records.range(step..).any(|(_, record)| record.has_hit_anything()) {
-        qualify(
+        add_caveat(
             world,
             "Redis did not restart",
             "the steps before the check ended no Redis, and no master changed",
         );
     } else {
-        qualify(
+        add_caveat(
             world,
             "nothing restarted",
             "the steps before the check ended no process, and no master changed",
@@ -193,7 +202,7 @@ pub(in crate::scenario::steps) fn qualify_unless_redis_was_hit(world: &mut World
 }
 
 /// Fails if a check of the data would read a pod that should have been replaced.
-pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut World) -> Step {
+pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut World) -> StepResult {
     match unfinished_rollout(world).await? {
         Some(reason) => Err(Failure::skipped(format!("only the old pods could be read: {reason}"))),
         None => Ok(()),
@@ -202,9 +211,9 @@ pub(in crate::scenario::steps) async fn require_finished_rollout(world: &mut Wor
 
 /// Whether a master has read its data from a node that was stopped, and would have lost some of it
 /// at a power cut.
-fn relies_on_page_cache(run: &Run) -> bool {
+fn relies_on_page_cache(run: &SurvivalRun) -> bool {
     let tracker = run.tracker.borrow();
-    let pods_on_stopped_nodes = &tracker.on_stopped_nodes;
+    let pods_on_stopped_nodes = &tracker.pods_on_stopped_nodes;
     if pods_on_stopped_nodes.is_empty() {
         return false;
     }
@@ -241,31 +250,31 @@ pub(in crate::scenario::steps) fn qualify_total_loss(world: &mut World) {
     if observation.shards.iter().any(|shard| would_keep_a_snapshot(shard, event)) {
         let reason = "the fault came before a save rule took a snapshot; older writes would \
                       survive on the volume";
-        qualify(world, "only before the first snapshot", reason);
+        add_caveat(world, "only before the first snapshot", reason);
     }
 }
 
 /// Whether the shard persists only by snapshots, and an existing one would survive this event,
 /// which gives Redis no chance to save.
-fn would_keep_a_snapshot(shard: &Shard, event: Event) -> bool {
+fn would_keep_a_snapshot(shard: &ShardRecord, event: Event) -> bool {
     let persistence = &shard.persistence;
     let is_on_volume =
-        persistence.storage != Storage::BesideClaim && !persistence.has_misplaced_volume;
+        persistence.storage != StorageKind::BesideClaim && !persistence.has_misplaced_volume;
     // A snapshot survives wherever an append-only file would.
-    let with_append_only = Persistence { append_only: true, ..persistence.clone() };
-    let keeps_files =
-        persistence.source.is_some() || (is_on_volume && with_append_only.promise(event).is_some());
+    let with_append_only = PersistenceSetup { append_only: true, ..persistence.clone() };
+    let keeps_files = persistence.source.is_some()
+        || (is_on_volume && with_append_only.guarantee(event).is_some());
     let has_only_snapshots = persistence.snapshots && !persistence.append_only;
     has_only_snapshots && keeps_files && !event.spec().graceful
 }
 
 /// Adds a caveat to a check of recovery if the run restarted a Compose service that Docker would
 /// leave stopped.
-pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> Step {
+pub(super) fn qualify_restart_without_policy(world: &mut World, run: &SurvivalRun) -> StepResult {
     let observation = run.observation.borrow();
     let Some(fault) = observation.faults.last() else { return Ok(()) };
     let was_started_on_purpose = !fault.stops.is_empty()
-        || world.fault.last_of_redis().is_some_and(|record| record.healed.is_some());
+        || world.fault.last_redis_record().is_some_and(|record| record.healed.is_some());
     let has_restarted = run
         .view()
         .redis()
@@ -275,7 +284,7 @@ pub(super) fn qualify_restart_without_policy(world: &mut World, run: &Run) -> St
     }
 
     if world.stage.redis_object()?.missing_restart_policy().is_some() {
-        qualify(
+        add_caveat(
             world,
             "restarted by the test",
             "Docker leaves this Redis stopped; set `restart: unless-stopped`",
@@ -291,19 +300,19 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case::of_the_pod(Storage::HostPath, None, true, true)]
-    #[case::behind_a_claim(Storage::Claim, Some("disk"), true, true)]
-    #[case::another_claim(Storage::Claim, None, true, false)]
-    #[case::the_same_pod(Storage::HostPath, None, false, false)]
+    #[case::of_the_pod(StorageKind::HostPath, None, true, true)]
+    #[case::behind_a_claim(StorageKind::Claim, Some("disk"), true, true)]
+    #[case::another_claim(StorageKind::Claim, None, true, false)]
+    #[case::the_same_pod(StorageKind::HostPath, None, false, false)]
     fn a_new_pod_finds_a_host_path_by_chance(
-        #[case] storage: Storage,
+        #[case] storage: StorageKind,
         #[case] host_volume: Option<&str>,
         #[case] is_new: bool,
         #[case] expected: bool,
     ) {
         let json = std::fs::read("fixtures/survival/observations/control-single.pod-deleted.json")
             .expect("recorded");
-        let observation: Observation = serde_json::from_slice(&json).expect("an observation");
+        let observation: EventObservation = serde_json::from_slice(&json).expect("an observation");
         let mut shard = observation.shards[0].clone();
         shard.persistence.storage = storage;
         shard.persistence.host_volume = host_volume.map(str::to_owned);

@@ -1,7 +1,7 @@
 //! Steps that inject and heal faults through the scenario's run, and the record of what each step
 //! did.
 //!
-//! The "run" ([`Run`]) polls Redis and its Sentinels throughout a scenario, and injects the faults
+//! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the faults
 //! that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals it.
 
 mod apart;
@@ -22,24 +22,24 @@ pub(super) mod watch;
 mod workload;
 
 use crate::{
-    base::assumption::Topic,
+    base::assumption::VerdictTopic,
     manifest::Place,
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, survival::workers, words},
+    scenario::steps::{Failure, StepResult, World, survival::workers, words},
     survival,
     survival::{
         fault::FaultError,
-        run::{FaultKind, Run, Victim},
+        run::{RedisFaultKind, SurvivalRun, Victim},
     },
     verdicts::history::{Limit, Span},
 };
 use cucumber::{given, when};
-pub(super) use failover::RECONNECT;
-pub(super) use long_bound::{Persistence, REAL_TIME, save_snapshot};
+pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
+pub(super) use long_bound::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(crate) use record::{
-    Timeline, a_fault_begins, a_fault_is_healed, record_healing_of_redis, record_item,
+    FaultTimeline, record_fault_healing, record_fault_start, record_healing_of_redis, record_item,
 };
-pub(super) use recovery::{Downtime, await_delayed_refusal, is_ready_within};
+pub(super) use recovery::{Downtime, await_delayed_refusal, check_ready_within};
 use std::time::{Duration, Instant};
 
 impl From<FaultError> for Failure {
@@ -62,8 +62,8 @@ impl World {
     pub(crate) async fn inject_with<T>(
         &mut self,
         similar_event: Option<survival::Event>,
-        inject: impl AsyncFnOnce(&Run) -> Step<T>,
-    ) -> Step<T> {
+        inject: impl AsyncFnOnce(&SurvivalRun) -> StepResult<T>,
+    ) -> StepResult<T> {
         let run = self.steady_run().await?;
         Box::pin(workers::watch_listeners(self)).await?;
         self.age_writes(&run).await?;
@@ -73,7 +73,7 @@ impl World {
         self.record_faults(&run);
         record::keep_last_recovery(self, &run);
         if similar_event.is_some_and(|event| event.spec().graceful) {
-            self.stage.assumed.touch(Topic::Stop);
+            self.stage.assumed.touch(VerdictTopic::Stop);
         }
         self.engine.is_after_event = false;
 
@@ -83,9 +83,9 @@ impl World {
     }
 
     /// Ends the lasting faults of the run, and starts the workloads that steps have stopped.
-    pub(super) async fn heal(&mut self) -> Step {
+    pub(super) async fn heal(&mut self) -> StepResult {
         let run = self.run().await?;
-        a_fault_is_healed(self, "the fault is healed");
+        record_fault_healing(self, "the fault is healed");
         if self.fault.stopped.is_empty() || run.has_lasting_fault() {
             Box::pin(run.heal()).await?;
             run.tracker.borrow_mut().record_healing();
@@ -96,10 +96,14 @@ impl World {
 }
 
 /// Injects a fault into Redis or its Sentinels, and reports where it differed from a real one.
-pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultKind) -> Step {
+pub(super) async fn inject_fault(
+    world: &mut World,
+    victim: Victim,
+    kind: RedisFaultKind,
+) -> StepResult {
     let is_built_in = world.stage.case.is_built_in();
     let mut similar_kind = kind;
-    if kind == FaultKind::Stop {
+    if kind == RedisFaultKind::Stop {
         // The built-in documents expect that the pod stays away. A team's scenario may be about the
         // operator that replaces it.
         if is_built_in && world.stage.redis_object()?.made_for().is_some() {
@@ -108,20 +112,21 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
                  --event failover`",
             ));
         }
-        world.stage.assumed.touch(Topic::Stop);
+        world.stage.assumed.touch(VerdictTopic::Stop);
         // A Compose service that is stopped keeps its container.
         if world.stage.redis()?.of_compose {
-            similar_kind = FaultKind::Kill;
+            similar_kind = RedisFaultKind::Kill;
         }
     }
 
     // The built-in documents are about Kubernetes, and ask for no restart policy.
     let follows_restart_policy = !is_built_in;
-    let inject = async |run: &Run| hit_victims(run, victim, kind, follows_restart_policy).await;
+    let inject =
+        async |run: &SurvivalRun| hit_victims(run, victim, kind, follows_restart_policy).await;
     let outcome = world.inject_with(Some(similar_kind.event()), inject).await?;
 
     if outcome.was_graceful {
-        world.not_asked(
+        world.record_not_checked(
             "a crash".into(),
             "was not tested: this cluster can only end the pod gracefully",
         );
@@ -131,7 +136,8 @@ pub(super) async fn inject_fault(world: &mut World, victim: Victim, kind: FaultK
     }
 
     // A team's guarantee of recovery depends on its restart policy.
-    let ends_process = matches!(kind, FaultKind::Kill | FaultKind::Terminate | FaultKind::LoseNode);
+    let ends_process =
+        matches!(kind, RedisFaultKind::Kill | RedisFaultKind::Terminate | RedisFaultKind::LoseNode);
     let needs_restart = ends_process && follows_restart_policy && !outcome.stays_down;
     let missing_policy = world.stage.redis_object()?.missing_restart_policy();
     if needs_restart && let Some(place) = missing_policy {
@@ -155,17 +161,17 @@ struct InjectionOutcome {
 }
 
 async fn hit_victims(
-    run: &Run,
+    run: &SurvivalRun,
     victim: Victim,
-    kind: FaultKind,
+    kind: RedisFaultKind,
     follows_restart_policy: bool,
-) -> Step<InjectionOutcome> {
+) -> StepResult<InjectionOutcome> {
     let may_be_recovering = run.has_faults() && !run.has_lasting_fault();
     if matches!(victim, Victim::Redis | Victim::Master) && may_be_recovering {
         run.await_masters(None).await?;
     }
 
-    let victims = run.choose(victim).await?;
+    let victims = run.choose_victims(victim).await?;
     let stays_down =
         follows_restart_policy && Box::pin(run.end_without_restart(kind, &victims)).await?;
     if !stays_down {
@@ -181,7 +187,7 @@ async fn hit_victims(
 
 /// Records how long recovery may take, which the report shows beside the time that it took.
 /// `source` says where the limit comes from, such as `the document`.
-fn recovery_is_due(
+fn set_recovery_limit(
     world: &mut World,
     since: Instant,
     limit: Duration,
@@ -194,7 +200,7 @@ fn recovery_is_due(
 }
 
 /// Returns when the last fault took effect or was healed. Fails if there was no fault.
-fn fault_began(world: &World) -> Step<Instant> {
+fn fault_began(world: &World) -> StepResult<Instant> {
     world.fault.began().ok_or_else(|| Failure::broken("no earlier step injected a fault"))
 }
 
@@ -202,9 +208,13 @@ declare!(a_victim_is_hit: InjectsFault);
 /// Injects the fault and waits for proof that it happened. A victim that is frozen, stopped or
 /// isolated stays so until it is healed.
 #[when(expr = "{victim} is {fault}")]
-async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words::Fault) -> Step {
+async fn a_victim_is_hit(
+    world: &mut World,
+    victim: words::Victim,
+    fault: words::Fault,
+) -> StepResult {
     let kind = match (victim.0, fault.0) {
-        (Victim::Redis, FaultKind::Isolate) => FaultKind::Disconnect,
+        (Victim::Redis, RedisFaultKind::Isolate) => RedisFaultKind::Disconnect,
         (_, kind) => kind,
     };
     inject_fault(world, victim.0, kind).await
@@ -213,7 +223,7 @@ async fn a_victim_is_hit(world: &mut World, victim: words::Victim, fault: words:
 declare!(redis_refuses_connections: InjectsFault, Lasts);
 /// Stops all Redis and Sentinel pods, keeps them away for this long, and starts new ones.
 #[when(expr = "Redis refuses connections for {duration}")]
-async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> Step {
+async fn redis_refuses_connections(world: &mut World, time: words::Duration) -> StepResult {
     world
         .inject_with(Some(survival::Event::AllPodsDeleted), async |run| {
             Ok(Box::pin(run.stop_for(time.0)).await?)
@@ -225,7 +235,7 @@ declare!(redis_comes_back_empty: InjectsFault);
 /// Deletes the data files of every Redis, kills them, and waits until they are back. It does not
 /// run on an existing cluster.
 #[when("Redis comes back empty")]
-async fn redis_comes_back_empty(world: &mut World) -> Step {
+async fn redis_comes_back_empty(world: &mut World) -> StepResult {
     world.grounds.data_was_deleted = true;
     world.grounds.files_were_deleted = true;
     world.inject_with(None, async |run| Ok(Box::pin(run.restart_empty()).await?)).await
@@ -234,9 +244,9 @@ async fn redis_comes_back_empty(world: &mut World) -> Step {
 declare!(the_fault_lasts: Lasts);
 /// Waits, so that the fault has time to show its effect.
 #[when(expr = "the fault lasts for {duration}")]
-async fn the_fault_lasts(world: &mut World, time: words::Duration) -> Step {
+async fn the_fault_lasts(world: &mut World, time: words::Duration) -> StepResult {
     fault_began(world)?;
-    Ok(world.run().await?.pass(time.0).await?)
+    Ok(world.run().await?.poll_for(time.0).await?)
 }
 
 declare!(time_has_passed: Lasts, OnlyWaits);
@@ -245,10 +255,10 @@ declare!(time_has_passed: Lasts, OnlyWaits);
 #[when(expr = "{duration} have passed")]
 #[given(expr = "{duration} has passed")]
 #[when(expr = "{duration} has passed")]
-async fn time_has_passed(world: &mut World, time: words::Duration) -> Step {
+async fn time_has_passed(world: &mut World, time: words::Duration) -> StepResult {
     match &world.engine.run {
         // The run keeps its clients on the master meanwhile.
-        Some(run) => run.pass(time.0).await?,
+        Some(run) => run.poll_for(time.0).await?,
         None => crate::base::wait::pause(time.0).await,
     }
     Ok(())
@@ -258,6 +268,6 @@ declare!(the_fault_is_healed: Heals);
 /// Ends every fault that lasts: frozen processes continue, the network works, and stopped pods,
 /// workloads and nodes come back.
 #[when("the fault is healed")]
-async fn the_fault_is_healed(world: &mut World) -> Step {
+async fn the_fault_is_healed(world: &mut World) -> StepResult {
     world.heal().await
 }

@@ -5,14 +5,15 @@ use crate::{
     manifest::json,
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World, faults::inject_fault, redis::sentinels, stage::workload::Redis, words,
+        Failure, StepResult, World, faults::inject_fault, redis::sentinels,
+        stage::workload::RedisUnderTest, words,
     },
     survival,
     survival::{
         Event, fault,
-        fault::{FaultError, NODE_MONITOR},
-        run::{FaultKind, Run},
-        view::{Member, State},
+        fault::{FaultError, NODE_MONITOR_TIMEOUT},
+        run::{RedisFaultKind, SurvivalRun},
+        view::{Member, MemberState},
     },
     targets::{ContainerRef, Process, Target},
 };
@@ -23,12 +24,12 @@ use std::time::Duration;
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the Redis that the last fault hit, as it was before that fault.
-pub(super) fn last_victim(run: &Run) -> Step<Member> {
+pub(super) fn last_victim(run: &SurvivalRun) -> StepResult<Member> {
     find_last_victim(run)
         .ok_or_else(|| Failure::broken("no earlier step injected a fault into a Redis"))
 }
 
-fn find_last_victim(run: &Run) -> Option<Member> {
+fn find_last_victim(run: &SurvivalRun) -> Option<Member> {
     let observation = run.observation.borrow();
     let fault = observation.faults.last()?;
     let members = &observation.view_before(fault)?.members;
@@ -38,19 +39,19 @@ fn find_last_victim(run: &Run) -> Option<Member> {
 declare!(the_node_is_lost: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Stops the node without warning. It stays off until the fault is healed.
 #[when(expr = "the node of {victim} is lost")]
-async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> Step {
-    inject_fault(world, victim.0, FaultKind::LoseNode).await
+async fn the_node_is_lost(world: &mut World, victim: words::Victim) -> StepResult {
+    inject_fault(world, victim.0, RedisFaultKind::LoseNode).await
 }
 
 declare!(the_node_is_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Evicts the node's pods as `kubectl drain` does. It takes no pods until the fault is healed.
 #[when(expr = "the node of {victim} is drained")]
-async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> Step {
+async fn the_node_is_drained(world: &mut World, victim: words::Victim) -> StepResult {
     require_evictable_pods(world)?;
-    inject_fault(world, victim.0, FaultKind::DrainNode).await
+    inject_fault(world, victim.0, RedisFaultKind::DrainNode).await
 }
 
-fn require_evictable_pods(world: &World) -> Step {
+fn require_evictable_pods(world: &World) -> StepResult {
     let redis = world.stage.redis()?;
     if redis.workload.kind == "DaemonSet" || redis.of_compose {
         return Err(Failure::skipped("a drain evicts neither a DaemonSet nor a Compose service"));
@@ -61,7 +62,7 @@ fn require_evictable_pods(world: &World) -> Step {
 /// The volume is tied to the lost node, so the new pod must wait for it. With a StatefulSet there
 /// may be no new pod yet.
 #[then("the new pod is Pending because its volume is on another node")]
-async fn the_replacement_is_pending(world: &mut World) -> Step {
+async fn the_replacement_is_pending(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let redis = world.stage.redis()?;
     let old = last_victim(&run)?;
@@ -76,8 +77,8 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
         return Err(volume_not_bound(&redis, &message));
     }
 
-    let toleration = fault::toleration(&run.deployment.pod(&old).json);
-    let limit = toleration + NODE_MONITOR + world.stage.default_timeout();
+    let toleration = fault::unreachable_toleration(&run.deployment.pod(&old).json);
+    let limit = toleration + NODE_MONITOR_TIMEOUT + world.stage.default_timeout();
     let goal = format!("a pod of {} that waits for a volume on {}", redis.workload, old.node);
     let wait = Until::within(limit).on(run.target().changes());
     let reason = wait.met(goal, || poll_replacement(&run, &redis, &old)).await?;
@@ -86,10 +87,14 @@ async fn the_replacement_is_pending(world: &mut World) -> Step {
 }
 
 /// Polls once for the reason why the old pod is not replaced. Fails if a new pod is ready.
-async fn poll_replacement(run: &Run, redis: &Redis, old: &Member) -> Step<Look<String>> {
+async fn poll_replacement(
+    run: &SurvivalRun,
+    redis: &RedisUnderTest,
+    old: &Member,
+) -> StepResult<Look<String>> {
     let view = run.poll().await?;
     for member in view.members.iter().filter(|member| member.workload == old.workload) {
-        if let State::Unschedulable(reason) = &member.state
+        if let MemberState::Unschedulable(reason) = &member.state
             && reason.contains("node affinity")
         {
             return Ok(Look::Ready(reason.clone()));
@@ -105,7 +110,7 @@ async fn poll_replacement(run: &Run, redis: &Redis, old: &Member) -> Step<Look<S
             )));
         }
 
-        if !is_old_pod && member.ready && matches!(member.state, State::Redis(_)) {
+        if !is_old_pod && member.ready && matches!(member.state, MemberState::Redis(_)) {
             let message = format!(
                 "{} is ready on {}: its volume is not bound to the node that it had",
                 member.pod, member.node
@@ -116,7 +121,7 @@ async fn poll_replacement(run: &Run, redis: &Redis, old: &Member) -> Step<Look<S
     Ok(Look::NotYet(view.to_string()))
 }
 
-fn volume_not_bound(redis: &Redis, message: &str) -> Failure {
+fn volume_not_bound(redis: &RedisUnderTest, message: &str) -> Failure {
     Failure::violated_at(redis.role.data.place.clone(), message)
         .titled("the volume of Redis is not bound to its node")
 }
@@ -125,22 +130,22 @@ declare!(the_nodes_are_drained: InjectsFault, NeedsNodes, DisturbsCluster);
 /// Drains each node and reopens it before the next. Then waits until every Redis is ready and all
 /// agree on one master.
 #[when("the nodes that run Redis are drained, one after the other")]
-async fn the_nodes_are_drained(world: &mut World) -> Step {
+async fn the_nodes_are_drained(world: &mut World) -> StepResult {
     require_evictable_pods(world)?;
     // A disruption budget may block a drain until the pod of the previous one is ready again.
     let limit = world.stage.start_limit()?;
-    let drain = async |run: &Run| drain_each_node(run, limit).await;
+    let drain = async |run: &SurvivalRun| drain_each_node(run, limit).await;
     world.inject_with(Some(Event::NodeDrained), drain).await?;
 
     world.redis_becomes_ready(None).await?;
-    sentinels::settled(world).await.map(drop)
+    sentinels::await_settled(world).await.map(drop)
 }
 
 /// Drains and reopens the node of each Redis. `limit` is how long a budget may block an eviction.
-async fn drain_each_node(run: &Run, limit: Duration) -> Step {
+async fn drain_each_node(run: &SurvivalRun, limit: Duration) -> StepResult {
     for member in run.view().members.iter().filter(|member| !member.is_sentinel) {
         match run.drain(member, limit).await {
-            Err(survival::Error::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
+            Err(survival::SurvivalError::Fault(error)) if matches!(*error, FaultError::Kept(_)) => {
                 let node = &member.node;
                 return Err(Failure::violated(format!(
                     "the drain of {node} does not end: {error}"
@@ -159,7 +164,7 @@ declare!(the_whole_cluster_is_restarted: InjectsFault, DisturbsCluster);
 /// Stops every pod at once, keeps only the volumes, and starts everything again. Clients stop
 /// writing before.
 #[when("the whole cluster is stopped and started")]
-async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
+async fn the_whole_cluster_is_restarted(world: &mut World) -> StepResult {
     world.inject_with(Some(Event::PodForceDeleted), restart_cluster).await?;
     // The client pod was stopped too.
     world.data.client = None;
@@ -167,7 +172,7 @@ async fn the_whole_cluster_is_restarted(world: &mut World) -> Step {
 }
 
 /// Restarts everything, and waits until the master's old process is gone.
-async fn restart_cluster(run: &Run) -> Step {
+async fn restart_cluster(run: &SurvivalRun) -> StepResult {
     let target = run.target();
     let container = run.deployment.container(&run.master());
     let old_process = target.process(&container).await?;

@@ -1,17 +1,17 @@
 //! Steps about links between Redis and Sentinel pods that are cut or lose packets.
 
-use super::failover::{alone_at_most, old_master, roles_over_time};
+use super::failover::{max_unreplicated_time, old_master, roles_over_time};
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
-        faults::{a_fault_is_healed, fault_began},
+        Failure, StepResult, World,
+        faults::{fault_began, record_fault_healing},
         redis::sentinels,
     },
     survival::{
         Event,
-        run::{Run, Victim},
+        run::{SurvivalRun, Victim},
         traffic::{Answer, Endpoint, NOBODYS},
         view::Member,
     },
@@ -31,16 +31,21 @@ async fn inject_packet_loss(
     world: &mut World,
     loss: Loss,
     description: &str,
-    choose: impl AsyncFnOnce(&Run) -> Step<Vec<Member>>,
-) -> Step {
-    let inject = async |run: &Run| {
+    choose: impl AsyncFnOnce(&SurvivalRun) -> StepResult<Vec<Member>>,
+) -> StepResult {
+    let inject = async |run: &SurvivalRun| {
         let members = choose(run).await?;
         cut_links(run, &members, loss, description).await
     };
     world.inject_with(Some(Event::MasterIsolated), inject).await
 }
 
-async fn cut_links(run: &Run, members: &[Member], loss: Loss, description: &str) -> Step {
+async fn cut_links(
+    run: &SurvivalRun,
+    members: &[Member],
+    loss: Loss,
+    description: &str,
+) -> StepResult {
     let Some(in_second_pod) = members.iter().find(|member| member.uid != members[0].uid) else {
         return Err(Failure::skipped(format!("this step needs two pods: {}", run.view())));
     };
@@ -48,15 +53,15 @@ async fn cut_links(run: &Run, members: &[Member], loss: Loss, description: &str)
     run.begin_fault(members, description);
 
     // The link between the first two pods proves that packets are lost.
-    let witness = run.witness(&members[0], in_second_pod)?;
+    let witness = run.link_check(&members[0], in_second_pod)?;
     Ok(run.cut(&[], links, loss, Some(witness)).await?)
 }
 
 declare!(the_sentinels_are_cut_off: InjectsFault);
 /// Blocks the network between the pods of the Sentinels, so that they cannot agree on a failover.
 #[when("the Sentinels are cut off from each other")]
-async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
-    sentinels::monitor(world).await?;
+async fn the_sentinels_are_cut_off(world: &mut World) -> StepResult {
+    sentinels::first_monitor(world).await?;
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
 
@@ -70,7 +75,7 @@ async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
         "is cut off from the other Sentinels"
     };
 
-    let choose_sentinels = async |run: &Run| {
+    let choose_sentinels = async |run: &SurvivalRun| {
         Ok(run.view().members.into_iter().filter(|member| member.is_sentinel).collect())
     };
     inject_packet_loss(world, Loss::Every, description, choose_sentinels).await
@@ -79,22 +84,24 @@ async fn the_sentinels_are_cut_off(world: &mut World) -> Step {
 declare!(packets_are_lost: InjectsFault);
 /// Makes the network between these pods unreliable: with 10, one packet in ten is lost at random.
 #[when(expr = "one packet in {int} is lost between the Redis and Sentinels")]
-async fn packets_are_lost(world: &mut World, packets: u16) -> Step {
+async fn packets_are_lost(world: &mut World, packets: u16) -> StepResult {
     let loss = NonZeroU16::new(packets)
         .map(Loss::OneIn)
         .ok_or_else(|| Failure::broken("there is no packet in 0"))?;
     let description = format!("loses one packet in {packets}");
-    inject_packet_loss(world, loss, &description, async |run: &Run| Ok(run.view().members)).await
+    inject_packet_loss(world, loss, &description, async |run: &SurvivalRun| Ok(run.view().members))
+        .await
 }
 
 declare!(one_sentinel_is_cut_off: InjectsFault);
 /// Blocks the network between the master and one Sentinel in another pod. The other Sentinels still
 /// reach the master.
 #[when("one Sentinel is cut off from the healthy master")]
-async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
-    sentinels::monitor(world).await?;
-    let choose_pair = async |run: &Run| {
-        Ok([run.choose(Victim::Sentinel).await?, run.choose(Victim::Master).await?].concat())
+async fn one_sentinel_is_cut_off(world: &mut World) -> StepResult {
+    sentinels::first_monitor(world).await?;
+    let choose_pair = async |run: &SurvivalRun| {
+        Ok([run.choose_victims(Victim::Sentinel).await?, run.choose_victims(Victim::Master).await?]
+            .concat())
     };
     inject_packet_loss(world, Loss::Every, "is cut off from the other", choose_pair).await
 }
@@ -103,13 +110,13 @@ async fn one_sentinel_is_cut_off(world: &mut World) -> Step {
 /// Fix without `min-replicas-to-write`: Set `min-replicas-to-write 1`. This needs two replicas.
 /// Fix with `min-replicas-max-lag 0`: Set `min-replicas-max-lag` to a few seconds.
 #[then("the isolated master refuses writes after min-replicas-max-lag")]
-async fn it_stops_acknowledging(world: &mut World) -> Step {
+async fn it_stops_acknowledging(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let began = fault_began(world)?;
     let old = old_master(&run)?;
     let endpoint = run.deployment.endpoint(&old)?;
 
-    let limit = alone_at_most(&run).saturating_sub(began.elapsed());
+    let limit = max_unreplicated_time(&run).saturating_sub(began.elapsed());
     let wait = Until::within(limit).every(POLL_INTERVAL);
     let goal = format!("{} to refuse writes", old.pod);
     let refusal = match wait.met(goal, || poll_write_refusal(&run, &endpoint)).await {
@@ -132,7 +139,7 @@ async fn it_stops_acknowledging(world: &mut World) -> Step {
 
 /// Tries one write. Is ready with the error once Redis refuses it as an isolated master or as a
 /// replica.
-async fn poll_write_refusal(run: &Run, endpoint: &Endpoint) -> Step<Look<String>> {
+async fn poll_write_refusal(run: &SurvivalRun, endpoint: &Endpoint) -> StepResult<Look<String>> {
     // The key does not exist, so this write changes nothing.
     let reply = run.deployment.client.command(endpoint, &["UNLINK", NOBODYS]).await?;
     Ok(match &reply.answer {
@@ -151,7 +158,7 @@ async fn poll_write_refusal(run: &Run, endpoint: &Endpoint) -> Step<Look<String>
 /// `min-replicas-max-lag` of less than {1} seconds. Fix otherwise: Set `min-replicas-max-lag` to a
 /// shorter time, above 0.
 #[then(expr = "two masters accepted writes at the same time for at most {int} seconds")]
-async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
+async fn never_were_two_writable(world: &mut World, seconds: u64) -> StepResult {
     let roles = roles_over_time(world.run().await?.as_ref()).await?;
     let masters = roles.masters();
     if masters.len() < 2 {
@@ -177,8 +184,8 @@ async fn never_were_two_writable(world: &mut World, seconds: u64) -> Step {
 declare!(the_partition_is_healed: Heals);
 /// Heals the faults of the network only. A pod that is frozen or stopped stays so.
 #[when("the network partition is healed")]
-async fn the_partition_is_healed(world: &mut World) -> Step {
-    a_fault_is_healed(world, "the network partition is healed");
+async fn the_partition_is_healed(world: &mut World) -> StepResult {
+    record_fault_healing(world, "the network partition is healed");
     let run = world.run().await?;
     run.heal_links().await?;
     run.tracker.borrow_mut().record_healing();

@@ -1,9 +1,9 @@
 //! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims hold their data.
 
-use super::apart::Separation;
+use super::apart::PodSeparation;
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::{Look, Until},
     },
     manifest::{
@@ -12,11 +12,11 @@ use crate::{
     },
     plan::spec::declare,
     scenario::steps::{
-        Failure, Premise, Step, World, caveat,
+        Failure, Premise, StepResult, World, caveat,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{is_terminating, last_event_of, pods_of, volume_at},
-            workload::Redis,
+            workload::RedisUnderTest,
         },
     },
     survival::{fault, fault::key_of},
@@ -38,7 +38,7 @@ const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// anti-affinity required. Fix otherwise: Correct the `labelSelector` or the `topologyKey` of the
 /// anti-affinity, so that it keeps Redis pods on different nodes.
 #[then("no two Redis run on the same node")]
-async fn no_two_on_the_same_node(world: &mut World) -> Step {
+async fn no_two_on_the_same_node(world: &mut World) -> StepResult {
     if world.stage.redis()?.of_compose {
         return Err(Failure::skipped("Compose has no nodes: it runs all services on one machine"));
     }
@@ -64,29 +64,29 @@ async fn no_two_on_the_same_node(world: &mut World) -> Step {
     }
     Failure::all(failures)?;
 
-    world.premise(Premise::AtLeastOne("second Redis pod"), pod_by_node.len() > 1);
+    world.require_premise(Premise::AtLeastOne("second Redis pod"), pod_by_node.len() > 1);
     world.stage.note(format!("{} Redis on as many nodes", pod_by_node.len()));
-    let separation = Separation::of_all(world.stage.set()?.as_ref(), &pods);
+    let separation = PodSeparation::weakest_among(world.stage.set()?.as_ref(), &pods);
     add_separation_caveat(world, separation);
     Ok(())
 }
 
 /// Adds a caveat unless the manifests require the pods to run on different nodes.
-fn add_separation_caveat(world: &mut World, separation: Separation) {
+fn add_separation_caveat(world: &mut World, separation: PodSeparation) {
     match separation {
-        Separation::Required => {}
-        Separation::Preference => {
+        PodSeparation::Required => {}
+        PodSeparation::Preference => {
             let reason = "no required anti-affinity keeps the Redis pods apart";
             caveat::add(world, "apart while enough nodes are free", reason);
         }
-        Separation::NodeLabel(key) => {
+        PodSeparation::NodeLabel(key) => {
             let reason = format!(
                 "the `topologyKey` that spreads the Redis pods is {key}, and not \
                  kubernetes.io/hostname"
             );
             caveat::add(world, format!("if the nodes differ in the label {key}"), reason);
         }
-        Separation::Chance => {
+        PodSeparation::Chance => {
             let reason = "no anti-affinity selects the other Redis pods, so two may share a node";
             caveat::add(world, "apart by chance", reason);
         }
@@ -98,8 +98,8 @@ fn add_separation_caveat(world: &mut World, separation: Separation) {
 /// Redis pods, with `topologyKey: kubernetes.io/hostname`. Fix otherwise: Let the `labelSelector`
 /// of the anti-affinity select the Redis pods.
 #[then("the manifests ask to spread the Redis pods")]
-async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
-    world.asks_one_workload()?;
+async fn the_manifests_ask_to_spread(world: &mut World) -> StepResult {
+    world.record_other_workloads_unchecked()?;
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_affinity();
@@ -113,10 +113,10 @@ async fn the_manifests_ask_to_spread(world: &mut World) -> Step {
     let namespace = object.namespace();
     pod["metadata"]["namespace"] = namespace.into();
     let set = world.stage.written()?;
-    match Separation::asked_by(&set, &pod, &pod) {
-        Separation::Required | Separation::Preference => {}
-        label @ Separation::NodeLabel(_) => add_separation_caveat(world, label),
-        Separation::Chance => {
+    match PodSeparation::requested_by(&set, &pod, &pod) {
+        PodSeparation::Required | PodSeparation::Preference => {}
+        label @ PodSeparation::NodeLabel(_) => add_separation_caveat(world, label),
+        PodSeparation::Chance => {
             let message = format!(
                 "the anti-affinity is for other namespaces than {namespace}, where Redis runs"
             );
@@ -142,7 +142,7 @@ declare!(a_cluster_with_nodes: NeedsNodes);
 /// Requires a target with at least this many nodes. On a smaller one the scenario counts as not
 /// tested.
 #[given(expr = "a cluster with {int} nodes")]
-async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
+async fn a_cluster_with_nodes(world: &mut World, count: u32) -> StepResult {
     let target = world.stage.target().await?;
     target.capability(Capability::Nodes(count)).await?;
 
@@ -153,8 +153,8 @@ async fn a_cluster_with_nodes(world: &mut World, count: u32) -> Step {
              {count} nodes are schedulable"
         );
         world.stage.assumed.add(Assumption::new(
-            Kind::MoreNodes,
-            Effect::Helps,
+            AssumptionKind::MoreNodes,
+            VerdictEffect::Helps,
             format!("{nodes} nodes"),
             text,
         ));
@@ -169,7 +169,7 @@ fn accepts_pods(node: &Value) -> bool {
 declare!(only_so_many_take_pods: NeedsNodes, DisturbsCluster);
 /// Closes all other nodes for new pods, as `kubectl cordon` does. Running pods stay where they are.
 #[when(expr = "only {int} nodes are schedulable")]
-async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
+async fn only_so_many_take_pods(world: &mut World, count: usize) -> StepResult {
     let target = world.stage.target().await?;
     let nodes_needed = u32::try_from(count).unwrap_or(u32::MAX) + 1;
     target.capability(Capability::Nodes(nodes_needed)).await?;
@@ -183,7 +183,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
 
     // If nothing is applied yet, no pod has used the extra nodes.
     if world.stage.applied().is_err() {
-        world.stage.assumed.withdraw(Kind::MoreNodes);
+        world.stage.assumed.withdraw(AssumptionKind::MoreNodes);
     }
     Ok(())
 }
@@ -191,7 +191,7 @@ async fn only_so_many_take_pods(world: &mut World, count: usize) -> Step {
 declare!(every_node_takes_pods: NeedsNodes);
 /// Reopens the nodes that an earlier step closed, as `kubectl uncordon` does.
 #[when("every node is schedulable again")]
-async fn every_node_takes_pods(world: &mut World) -> Step {
+async fn every_node_takes_pods(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
     for node in std::mem::take(&mut world.data.cordoned) {
         fault::uncordon_node(target.as_ref(), &node).await?;
@@ -205,14 +205,14 @@ async fn every_node_takes_pods(world: &mut World) -> Step {
 /// `/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution`: Make the preferred
 /// anti-affinity required.
 #[then("a Redis pod is Pending because of its anti-affinity")]
-async fn a_redis_waits_for_a_node(world: &mut World) -> Step {
+async fn a_redis_waits_for_a_node(world: &mut World) -> StepResult {
     let result = await_pending(world, &["anti-affinity", "topology spread"]).await;
     result.map_err(|failure| failure.pointing_to(world.stage.place_of_affinity()))
 }
 
 /// The pod must be Pending, and an event must name the missing PersistentVolumeClaim.
 #[then("the Redis pod waits for its claim")]
-async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
+async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?;
     let Some(claim) = redis.claim() else {
         let message = format!("Redis mounts no claim at {}", redis.role.data.dir);
@@ -226,11 +226,11 @@ async fn the_redis_pod_waits_for_its_claim(world: &mut World) -> Step {
 }
 
 /// Waits for a Redis pod that the scheduler refuses with one of these texts.
-async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
+async fn await_pending(world: &mut World, reasons: &[&str]) -> StepResult {
     let redis = world.stage.redis()?;
     let goal =
         format!("a pod of {} that is Pending because of {}", redis.workload, reasons.join(" or "));
-    let target = world.stage.standing().cloned().ok_or_else(|| {
+    let target = world.stage.existing_target().cloned().ok_or_else(|| {
         Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
     })?;
     let wait = Until::within(PENDING_TIMEOUT)
@@ -241,7 +241,7 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
     // apart from the wait's own result.
     let wait_result = world
         .stage
-        .while_these_start(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
+        .await_unless_start_fails(std::slice::from_ref(&redis.workload), async { Ok(wait.await) })
         .await
         .map_err(Failure::blocked)?;
     let refusal = wait_result?;
@@ -251,7 +251,11 @@ async fn await_pending(world: &mut World, reasons: &[&str]) -> Step {
 
 /// Polls once for a pod whose last event has one of the texts, and is ready with that event. Fails
 /// if every pod has a node.
-async fn poll_pending(target: &dyn Target, redis: &Redis, reasons: &[&str]) -> Step<Look<String>> {
+async fn poll_pending(
+    target: &dyn Target,
+    redis: &RedisUnderTest,
+    reasons: &[&str],
+) -> StepResult<Look<String>> {
     let replicas = redis.role.server.replicas.unwrap_or(1);
     let pods = pods_of(target, &redis.workload).await?;
     let (scheduled, pending): (Vec<_>, Vec<_>) =
@@ -280,20 +284,20 @@ async fn poll_pending(target: &dyn Target, redis: &Redis, reasons: &[&str]) -> S
 /// Checks the PersistentVolumeClaim of each Redis pod: its size, such as `10Gi`, and its storage
 /// class.
 #[then(expr = "each Redis has a claim of its own for {string} in the class {string}")]
-async fn each_has_a_claim(world: &mut World, size: String, class: String) -> Step {
+async fn each_has_a_claim(world: &mut World, size: String, class: String) -> StepResult {
     check_claims(world, &size, Some(&class)).await
 }
 
 /// Checks the size of each Redis pod's PersistentVolumeClaim, such as `10Gi`. Any storage class
 /// will do.
 #[then(expr = "each Redis has a claim of its own for {string}")]
-async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> Step {
+async fn each_has_a_claim_of_any_class(world: &mut World, size: String) -> StepResult {
     check_claims(world, &size, None).await
 }
 
 /// Checks that each Redis pod has a claim of its own, with this size and class. Remembers the
 /// claims for a later comparison.
-async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Step {
+async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> StepResult {
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_data();
     let own_claim_fix = format!(
@@ -333,9 +337,9 @@ async fn check_claims(world: &mut World, size: &str, class: Option<&str>) -> Ste
     }
     Failure::all(failures)?;
 
-    world.premise(Premise::AtLeastOne("Redis pod"), !claim_ids.is_empty());
+    world.require_premise(Premise::AtLeastOne("Redis pod"), !claim_ids.is_empty());
     world.data.claims = claim_ids;
-    world.asks_one_workload()
+    world.record_other_workloads_unchecked()
 }
 
 /// How a claim differs from the expected size and storage class.
@@ -409,8 +413,8 @@ fn place_in_claim_template(
 /// Compares the claims with those of an earlier check. A new claim with the same name does not
 /// count.
 #[then("each Redis has the same claim as before")]
-async fn each_has_the_claim_that_it_had(world: &mut World) -> Step {
-    world.premise_of_change();
+async fn each_has_the_claim_that_it_had(world: &mut World) -> StepResult {
+    world.require_earlier_change();
     let redis = world.stage.redis()?;
     let target = world.stage.target().await?;
     let pods = world.stage.redis_pods().await?;
@@ -433,7 +437,7 @@ fn claim_id(claim: &Value) -> String {
 }
 
 /// Returns the claim on which the Redis of a live pod keeps its data, if it uses one.
-fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
+fn claim_of(pod: &Value, redis: &RedisUnderTest) -> Option<ObjectKey> {
     let volume = volume_at(pod, &redis.container, &redis.role.data.mount_path)?;
     let name = volume.pointer("/persistentVolumeClaim/claimName")?.as_str()?.to_owned();
     Some(ObjectKey {
@@ -443,7 +447,7 @@ fn claim_of(pod: &Value, redis: &Redis) -> Option<ObjectKey> {
     })
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the location of Redis' `podAntiAffinity`, or where it would be added.
     fn place_of_affinity(&self) -> Option<Place> {
         let object = self.redis_object().ok()?;

@@ -6,9 +6,9 @@ use crate::{
         ManifestSet, Object, ObjectKey,
         json::{holds, text},
     },
-    scenario::steps::{Step, stage::live::is_terminating},
+    scenario::steps::{StepResult, stage::live::is_terminating},
     survival::fault::key_of,
-    targets::{RESTARTS, Target, is_of, permanent_obstacle, status::ContainerStatus},
+    targets::{RESTARTS, Target, permanent_obstacle, pod_belongs_to, status::ContainerStatus},
 };
 use serde_json::Value;
 use std::{
@@ -51,7 +51,7 @@ struct WatchedResource {
 
 impl WatchedWorkload {
     /// Whether its controller or its operator is going to delete a pod.
-    async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> Step<bool> {
+    async fn is_outdated(&mut self, target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
         if let Some(resource) = &mut self.operator
             && generation_of(target, &resource.key).await? != resource.generation
         {
@@ -73,7 +73,7 @@ impl WatchedWorkload {
 }
 
 /// A workload whose old pods have not all gone.
-pub(super) struct Rollout {
+pub(super) struct UnfinishedRollout {
     pub(super) workload: ObjectKey,
     /// How many old pods are left, and how many of them are terminating.
     pub(super) progress: (usize, usize),
@@ -88,13 +88,13 @@ impl PodWatch {
         target: &dyn Target,
         set: &ManifestSet,
         stopped: Vec<ObjectKey>,
-    ) -> Step<Self> {
+    ) -> StepResult<Self> {
         let mut workloads: BTreeMap<_, _> =
             stopped.into_iter().map(|key| (key, WatchedWorkload::default())).collect();
         for pod in target.list("Pod", None).await? {
             let key = workload_of(&pod);
             let is_running = !is_terminating(&pod)
-                && ContainerStatus::lasting(&pod).any(|status| status.is_running());
+                && ContainerStatus::long_running(&pod).any(|status| status.is_running());
             if is_running && key.kind != "Job" && set.get(&key).is_some() {
                 workloads.entry(key).or_default().old_pods.push(pod);
             }
@@ -120,7 +120,7 @@ impl PodWatch {
     }
 
     /// Updates which processes have ended and how long no pod was ready. Returns all live pods.
-    pub(super) async fn poll(&mut self, target: &dyn Target) -> Step<Vec<Value>> {
+    pub(super) async fn poll(&mut self, target: &dyn Target) -> StepResult<Vec<Value>> {
         let pods = target.list("Pod", None).await?;
         let now = Instant::now();
         for (key, workload) in &mut self.0 {
@@ -128,7 +128,7 @@ impl PodWatch {
 
             let has_ready_pod = pods
                 .iter()
-                .any(|pod| is_of(pod, key) && !is_terminating(pod) && holds(pod, "Ready"));
+                .any(|pod| pod_belongs_to(pod, key) && !is_terminating(pod) && holds(pod, "Ready"));
             if has_ready_pod {
                 workload.unready_at = None;
             } else if let Some(previous_poll) = workload.unready_at.replace(now) {
@@ -155,7 +155,7 @@ impl PodWatch {
 
     /// Returns the workloads that the step changed, and whose controller leaves pods of the old
     /// version running.
-    pub(super) async fn held_back(&self, target: &dyn Target) -> Step<Vec<ObjectKey>> {
+    pub(super) async fn held_back(&self, target: &dyn Target) -> StepResult<Vec<ObjectKey>> {
         let mut held_back = Vec::new();
         for (key, workload) in &self.0 {
             if !matches!(key.kind.as_str(), "Deployment" | "StatefulSet") {
@@ -171,7 +171,10 @@ impl PodWatch {
     }
 
     /// Polls, and returns the first rollout that the step has begun and that is not over.
-    pub(super) async fn rollout(&mut self, target: &dyn Target) -> Step<Option<Rollout>> {
+    pub(super) async fn rollout(
+        &mut self,
+        target: &dyn Target,
+    ) -> StepResult<Option<UnfinishedRollout>> {
         // A controller counts a pod as replaced only after it has deleted it, so the pods are read
         // last.
         let mut outdated = Vec::new();
@@ -185,7 +188,7 @@ impl PodWatch {
         for (key, workload) in &self.0 {
             let (old_pods, new_pods): (Vec<&Value>, Vec<&Value>) = pods
                 .iter()
-                .filter(|pod| is_of(pod, key))
+                .filter(|pod| pod_belongs_to(pod, key))
                 .partition(|pod| find_same_pod(pod, &workload.old_pods).is_some());
             let terminating = old_pods.iter().filter(|pod| is_terminating(pod)).count();
             if terminating == 0 && !outdated.contains(key) {
@@ -197,7 +200,7 @@ impl PodWatch {
             } else {
                 None
             };
-            return Ok(Some(Rollout {
+            return Ok(Some(UnfinishedRollout {
                 workload: key.clone(),
                 progress: (old_pods.len(), terminating),
                 obstacle: obstacle.map(|obstacle| obstacle.words),
@@ -207,7 +210,7 @@ impl PodWatch {
     }
 }
 
-async fn generation_of(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
+async fn generation_of(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     Ok(target.get(key).await?.unwrap_or_default()["metadata"]["generation"].clone())
 }
 
@@ -246,8 +249,8 @@ fn has_ended(old: &Value, live_pods: &[Value]) -> bool {
     if is_terminating(pod) {
         return true;
     }
-    ContainerStatus::lasting(old).filter(ContainerStatus::is_running).any(|before| {
-        let status = ContainerStatus::of(pod, before.name);
+    ContainerStatus::long_running(old).filter(ContainerStatus::is_running).any(|before| {
+        let status = ContainerStatus::for_container(pod, before.name);
         status.restarts > before.restarts || !status.is_running()
     })
 }

@@ -5,10 +5,10 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{json::list, roles::ServicePort},
     scenario::steps::{
-        Circumstance, Failure, Premise, Step, World,
-        faults::{fault_began, recovery::is_ready_within_limit_of, watch::updated_run},
+        Circumstance, Failure, Premise, StepResult, World,
+        faults::{fault_began, recovery::check_ready_within_limit_from, watch::updated_run},
     },
-    survival::{run::Run, view::Member},
+    survival::{run::SurvivalRun, view::Member},
     targets::Target,
 };
 use cucumber::then;
@@ -22,7 +22,7 @@ const RESTART_BACKOFF: Duration = Duration::from_secs(10);
 const MIN_SLACK: Duration = Duration::from_secs(2);
 
 /// Whether the victim's container has been restarted or replaced.
-async fn has_restarted(run: &Run, victim: &Member) -> Step<bool> {
+async fn has_restarted(run: &SurvivalRun, victim: &Member) -> StepResult<bool> {
     let view = run.poll().await?;
     let current = view
         .members
@@ -46,7 +46,7 @@ fn serves(slices: &[Value], service: &str, address: &Value) -> bool {
 
 /// Returns the longest time that a probe of Redis may take to see a failure, or `None` if there is
 /// no such probe. `name` is its field, such as `livenessProbe`.
-fn probe_limit(world: &World, name: &str) -> Step<Option<Duration>> {
+fn probe_limit(world: &World, name: &str) -> StepResult<Option<Duration>> {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let Some(probe) = object.json.pointer(&format!("{}/{name}", redis.container_pointer())) else {
@@ -92,7 +92,7 @@ fn with_slack(limit: Duration) -> Duration {
 /// `/readinessProbe/tcpSocket`: Let the `readinessProbe` send a command: a frozen Redis still
 /// accepts connections.
 #[then("the pod leaves the Service within the time that its readiness probe allows")]
-async fn it_leaves_the_service(world: &mut World) -> Step {
+async fn it_leaves_the_service(world: &mut World) -> StepResult {
     let Some(limit) = probe_limit(world, "readinessProbe")? else {
         let failure = Failure::violated(
             "there is no readiness probe, so that a frozen Redis is still in the Service",
@@ -116,7 +116,7 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
         None => fault_began(world)?,
     };
     let victim = last_victim(&run)?;
-    if !run.is_held(&victim) {
+    if !run.is_under_lasting_fault(&victim) {
         return Err(Failure::broken("no earlier step froze or isolated Redis"));
     }
 
@@ -139,12 +139,12 @@ async fn it_leaves_the_service(world: &mut World) -> Step {
 /// container was restarted.
 async fn poll_endpoints(
     target: &dyn Target,
-    run: &Run,
+    run: &SurvivalRun,
     victim: &Member,
     address: &Value,
     namespace: &str,
     service: &str,
-) -> Step<Look<()>> {
+) -> StepResult<Look<()>> {
     // This is read first. A restarted container has left the Service because of its liveness probe,
     // whatever its readiness was.
     let was_restarted = has_restarted(run, victim).await?;
@@ -165,7 +165,7 @@ async fn poll_endpoints(
 /// Adds the title, location and fix to the failure of a pod that did not leave its Service.
 fn blame_readiness_probe(
     world: &World,
-    run: &Run,
+    run: &SurvivalRun,
     victim: &Member,
     mut failure: Failure,
 ) -> Failure {
@@ -190,12 +190,12 @@ fn blame_readiness_probe(
 
 /// Returns how long the container has to stop after this probe fails: the grace period of the
 /// probe, or else that of the pod.
-fn probe_grace_period(world: &World, probe: &str) -> Step<Duration> {
+fn probe_grace_period(world: &World, probe: &str) -> StepResult<Duration> {
     let redis = world.stage.redis()?;
     let pointer = format!("{}/{probe}/terminationGracePeriodSeconds", redis.container_pointer());
     match world.stage.redis_object()?.at(&pointer).and_then(Value::as_u64) {
         Some(seconds) => Ok(Duration::from_secs(seconds)),
-        None => world.stage.grace(),
+        None => world.stage.redis_grace_period(),
     }
 }
 
@@ -204,7 +204,7 @@ fn probe_grace_period(world: &World, probe: &str) -> Step<Duration> {
 /// runs `redis-cli ping` and fails without an answer. Fix with `/livenessProbe/tcpSocket`: Let the
 /// `livenessProbe` send a command: a frozen Redis still accepts connections.
 #[then("the container is restarted within the time that its liveness probe and grace period allow")]
-async fn it_is_restarted(world: &mut World) -> Step {
+async fn it_is_restarted(world: &mut World) -> StepResult {
     let Some(limit) = probe_limit(world, "livenessProbe")? else {
         let failure = Failure::violated(
             "there is no liveness probe, so that nothing restarts a frozen Redis",
@@ -217,10 +217,10 @@ async fn it_is_restarted(world: &mut World) -> Step {
     let since = fault_began(world)?;
     let victim = last_victim(&run)?;
     // Any other fault restarts the container without the probe.
-    let is_frozen_or_isolated = run.is_held(&victim) && !run.has_stopped_pods();
+    let is_frozen_or_isolated = run.is_under_lasting_fault(&victim) && !run.has_stopped_pods();
     let refuses_writes = world.data.refusing_since.is_some();
     let may_fail_probe = is_frozen_or_isolated || refuses_writes;
-    world.premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
+    world.require_premise(Premise::AtLeastOne("frozen or isolated Redis"), may_fail_probe);
 
     let timeout = with_slack(limit).saturating_sub(since.elapsed());
     Until::within(timeout)
@@ -232,7 +232,7 @@ async fn it_is_restarted(world: &mut World) -> Step {
     Ok(())
 }
 
-async fn poll_restart(run: &Run, victim: &Member) -> Step<Look<()>> {
+async fn poll_restart(run: &SurvivalRun, victim: &Member) -> StepResult<Look<()>> {
     if has_restarted(run, victim).await? {
         Ok(Look::Ready(()))
     } else {
@@ -243,7 +243,7 @@ async fn poll_restart(run: &Run, victim: &Member) -> Step<Look<()>> {
 /// The Redis that was isolated must still be the same process. A failing liveness probe would have
 /// restarted it.
 #[then("Redis was not restarted")]
-async fn redis_was_not_restarted(world: &mut World) -> Step {
+async fn redis_was_not_restarted(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let victim = last_victim(&run)?;
     if has_restarted(&run, &victim).await? {
@@ -256,9 +256,10 @@ async fn redis_was_not_restarted(world: &mut World) -> Step {
 /// The time counts from the last fault. The limit follows from the probes and
 /// `terminationGracePeriodSeconds` of each Redis that it hit.
 #[then("Redis is ready within the time that its probes and grace period allow")]
-async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
-    world.premise_of_change();
-    let mut limit = world.stage.start_limit()? + world.stage.grace()? + RESTART_BACKOFF;
+async fn redis_is_ready_in_its_own_time(world: &mut World) -> StepResult {
+    world.require_earlier_change();
+    let mut limit =
+        world.stage.start_limit()? + world.stage.redis_grace_period()? + RESTART_BACKOFF;
     if world.engine.run.is_some() {
         let run = updated_run(world).await?;
         let pods_hit = run.observation.borrow().faults.last().map_or(1, |fault| fault.pods.len());
@@ -271,7 +272,8 @@ async fn redis_is_ready_in_its_own_time(world: &mut World) -> Step {
             limit += probe_limit(world, "livenessProbe")?.map(with_slack).unwrap_or_default();
         }
     }
-    is_ready_within_limit_of(world, limit, "the probes and grace period of its manifests").await
+    check_ready_within_limit_from(world, limit, "the probes and grace period of its manifests")
+        .await
 }
 
 #[cfg(test)]

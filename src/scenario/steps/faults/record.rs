@@ -10,8 +10,8 @@ use crate::{
     manifest::ObjectKey,
     scenario::steps::World,
     survival::{
-        observation::Fault,
-        run::{Run, tracker::Health},
+        observation::InjectedFault,
+        run::{SurvivalRun, tracker::Health},
     },
     verdicts::history::{Contents, Event, EventKind, Limit},
 };
@@ -36,7 +36,7 @@ pub(super) struct FaultRecord {
     pub(super) began: Option<Instant>,
     /// When a step healed the fault.
     pub(super) healed: Option<Instant>,
-    pub(super) on_redis: Impact,
+    pub(super) on_redis: RedisImpact,
     /// The faults that the step injected before its last one.
     pub(super) earlier: Vec<EarlierFault>,
     pub(super) pods: PodWatch,
@@ -61,7 +61,7 @@ pub(super) struct EarlierFault {
 
 /// The effect of a step on the Redis and Sentinels of the scenario.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Impact {
+pub(super) enum RedisImpact {
     #[default]
     None,
     /// They were unhealthy for a time, but kept their processes and roles.
@@ -72,20 +72,20 @@ pub(super) enum Impact {
 
 impl FaultRecord {
     /// Returns the moment from which recovery counts: the fault or its healing, whichever is later.
-    pub(super) fn clock(&self) -> Option<Instant> {
+    pub(super) fn recovery_start(&self) -> Option<Instant> {
         self.healed.max(self.began)
     }
 
     /// Whether the step hit Redis, injected a fault into an application, or ended any process.
     pub(super) fn has_hit_anything(&self) -> bool {
-        let hit_application = self.began.is_some() && self.on_redis == Impact::None;
-        self.on_redis == Impact::Hit || hit_application || self.pods.ended().next().is_some()
+        let hit_application = self.began.is_some() && self.on_redis == RedisImpact::None;
+        self.on_redis == RedisImpact::Hit || hit_application || self.pods.ended().next().is_some()
     }
 }
 
 /// The faults and healings of one scenario.
 #[derive(Debug, Default)]
-pub(crate) struct Timeline {
+pub(crate) struct FaultTimeline {
     /// The record of each step, by its index.
     pub(super) records: BTreeMap<usize, FaultRecord>,
     /// Each fault, each healing and each recovery, in order, for reports.
@@ -112,11 +112,11 @@ pub(crate) struct Timeline {
     pub(super) restarts_before: BTreeMap<String, u64>,
 }
 
-impl Timeline {
+impl FaultTimeline {
     /// Returns when the last fault took effect or was healed. Without a fault, returns when the
     /// last operation was run.
     pub(crate) fn began(&self) -> Option<Instant> {
-        let last_fault = self.records.values().filter_map(FaultRecord::clock).max();
+        let last_fault = self.records.values().filter_map(FaultRecord::recovery_start).max();
         last_fault.or_else(|| self.records.values().rfind(|record| record.is_operation)?.acted)
     }
 
@@ -160,7 +160,7 @@ impl Timeline {
 
     /// Whether a fault of this step or a later one has hit Redis.
     pub(in crate::scenario::steps) fn has_hit_redis_since(&self, step: usize) -> bool {
-        self.records.range(step..).any(|(_, record)| record.on_redis == Impact::Hit)
+        self.records.range(step..).any(|(_, record)| record.on_redis == RedisImpact::Hit)
     }
 
     /// Whether the last fault before the workload's last request was an operation that left its
@@ -190,8 +190,8 @@ impl Timeline {
     }
 
     /// Returns the record of the last step that had any effect on Redis.
-    pub(super) fn last_of_redis(&mut self) -> Option<&mut FaultRecord> {
-        self.records.values_mut().rfind(|record| record.on_redis != Impact::None)
+    pub(super) fn last_redis_record(&mut self) -> Option<&mut FaultRecord> {
+        self.records.values_mut().rfind(|record| record.on_redis != RedisImpact::None)
     }
 
     /// Returns the fault that a check of recovery is about.
@@ -201,7 +201,7 @@ impl Timeline {
     pub(super) fn awaiting_recovery(&mut self) -> Option<&mut FaultRecord> {
         let last_operation =
             self.records.iter().rfind(|(_, record)| record.is_operation).map(|(step, _)| *step);
-        let record = self.last_of_redis()?;
+        let record = self.last_redis_record()?;
         if let Some(check) = record.checked_by
             && last_operation.is_some_and(|operation| check < operation)
         {
@@ -218,7 +218,7 @@ pub(super) fn current(world: &mut World) -> &mut FaultRecord {
 
 impl World {
     /// Adds to the records what the run has seen since the last call.
-    pub(in crate::scenario::steps) fn record_faults(&mut self, run: &Run) {
+    pub(in crate::scenario::steps) fn record_faults(&mut self, run: &SurvivalRun) {
         let observation = run.observation.borrow();
         let already_recorded =
             std::mem::replace(&mut self.fault.recorded_faults, observation.faults.len());
@@ -228,9 +228,9 @@ impl World {
             self.fault.promoted = None;
         }
 
-        self.stage.assumed.extend(run.lookup_of_stopped_name());
-        self.stage.assumed.extend(run.addresses_after_reboot());
-        self.stage.assumed.extend(run.addresses_after_down());
+        self.stage.assumed.extend(run.dns_lookup_assumption());
+        self.stage.assumed.extend(run.reboot_address_assumption());
+        self.stage.assumed.extend(run.down_address_assumption());
 
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {
@@ -241,7 +241,8 @@ impl World {
         {
             let record = self.fault.records.entry(step).or_default();
             record.began = effect.began;
-            record.on_redis = if effect.pods.is_empty() { Impact::Disturbed } else { Impact::Hit };
+            record.on_redis =
+                if effect.pods.is_empty() { RedisImpact::Disturbed } else { RedisImpact::Hit };
         }
         if let Some(healed) = tracker.health.healed.take() {
             record_healing_of_redis(self, healed);
@@ -249,7 +250,7 @@ impl World {
     }
 
     /// Adds the recovery of Redis to the events, if there was a fault.
-    pub(in crate::scenario::steps) fn redis_is_back(&mut self) {
+    pub(in crate::scenario::steps) fn record_redis_recovery(&mut self) {
         if self.fault.began().is_some() {
             add_event(self, EventKind::Ready, "Redis is ready again", Duration::ZERO);
         }
@@ -257,9 +258,14 @@ impl World {
 }
 
 /// Records that the run has injected these faults. The last of them took effect at `began`.
-fn record_injection(record: &mut FaultRecord, run: &Run, began: Instant, faults: &[Fault]) {
+fn record_injection(
+    record: &mut FaultRecord,
+    run: &SurvivalRun,
+    began: Instant,
+    faults: &[InjectedFault],
+) {
     record.began = Some(began);
-    record.on_redis = Impact::Hit;
+    record.on_redis = RedisImpact::Hit;
     for earlier in faults.iter().rev().skip(1) {
         if let Some(began) = Instant::now().checked_sub(fault_age(run, earlier)) {
             record.earlier.push(EarlierFault { began, health: Health::default() });
@@ -267,7 +273,7 @@ fn record_injection(record: &mut FaultRecord, run: &Run, began: Instant, faults:
     }
 }
 
-fn fault_age(run: &Run, fault: &Fault) -> Duration {
+fn fault_age(run: &SurvivalRun, fault: &InjectedFault) -> Duration {
     Duration::from_millis(run.deployment.now_ms().saturating_sub(fault.at_ms))
 }
 
@@ -279,26 +285,26 @@ pub(super) fn update(world: &mut World) {
 }
 
 /// Saves the recovery from the current step's last fault, before the step injects another one.
-pub(super) fn keep_last_recovery(world: &mut World, run: &Run) {
+pub(super) fn keep_last_recovery(world: &mut World, run: &SurvivalRun) {
     let record = current(world);
-    if let Some(began) = record.clock() {
+    if let Some(began) = record.recovery_start() {
         record.earlier.push(EarlierFault { began, health: run.tracker.borrow().health });
     }
 }
 
 /// Completes the record of the action that caused a failover, once a step has seen the new master.
-pub(super) fn record_failover(world: &mut World, run: &Run, began: Instant) {
+pub(super) fn record_failover(world: &mut World, run: &SurvivalRun, began: Instant) {
     world.record_faults(run);
 
     let mut tracker = run.tracker.borrow_mut();
     if let Some((step, _)) = tracker.watched_fault() {
         let record = world.fault.records.entry(step).or_default();
         record.began.get_or_insert(began);
-        record.on_redis = Impact::Hit;
+        record.on_redis = RedisImpact::Hit;
     }
     tracker.forget_action();
 
-    if let Some(record) = world.fault.last_of_redis() {
+    if let Some(record) = world.fault.last_redis_record() {
         record.is_timed = true;
     }
 }
@@ -306,7 +312,7 @@ pub(super) fn record_failover(world: &mut World, run: &Run, began: Instant) {
 /// Records that the current step lets Redis come back. Its recovery counts from `healed`.
 pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
     current(world).is_healing = true;
-    if let Some(record) = world.fault.last_of_redis() {
+    if let Some(record) = world.fault.last_redis_record() {
         record.healed = Some(healed);
         record.is_timed = false;
         record.checked_by = None;
@@ -314,13 +320,13 @@ pub(crate) fn record_healing_of_redis(world: &mut World, healed: Instant) {
 }
 
 /// Records a fault that the run does not inject, such as the restart of an application.
-pub(crate) fn a_fault_begins(world: &mut World, description: &str) {
+pub(crate) fn record_fault_start(world: &mut World, description: &str) {
     current(world).began = Some(Instant::now());
     add_event(world, EventKind::Fault, description, Duration::ZERO);
 }
 
 /// Records that the current step heals a fault.
-pub(crate) fn a_fault_is_healed(world: &mut World, description: &str) {
+pub(crate) fn record_fault_healing(world: &mut World, description: &str) {
     current(world).is_healing = true;
     add_event(world, EventKind::Healed, description, Duration::ZERO);
 }

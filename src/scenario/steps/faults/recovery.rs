@@ -5,22 +5,22 @@
 //! problem, and the first one since which all is well.
 
 use super::{
-    failover::alone_at_most,
+    failover::max_unreplicated_time,
     milder,
-    record::{EarlierFault, FaultRecord, Impact},
+    record::{EarlierFault, FaultRecord, RedisImpact},
     watch::updated_run,
 };
 use crate::{
     manifest::ObjectKey,
     plan::spec::declare,
     scenario::steps::{
-        Circumstance, Failure, Premise, Step, World, faults::recovery_is_due,
+        Circumstance, Failure, Premise, StepResult, World, faults::set_recovery_limit,
         survival::unless_stalled, words,
     },
     survival::{
         effect::Recovery,
-        observation::Settling,
-        run::{Goal, Run, tracker::Health},
+        observation::SettledState,
+        run::{SurvivalRun, WaitGoal, tracker::Health},
     },
 };
 use cucumber::then;
@@ -38,7 +38,7 @@ const POLL_GAP: Duration = Duration::from_secs(2);
 fn start_clock(world: &mut World) -> Option<Instant> {
     let record = world.fault.awaiting_recovery()?;
     record.is_timed = true;
-    record.clock()
+    record.recovery_start()
 }
 
 /// Returns the timeout of a wait for the recovery. If polls have already seen the recovery, the
@@ -55,7 +55,7 @@ fn time_taken(
     began: Instant,
     limit: Duration,
     problem: &str,
-) -> Step<Duration> {
+) -> StepResult<Duration> {
     let at_most = recovery.held_since.unwrap_or_else(Instant::now).saturating_duration_since(began);
     let at_least = recovery.missed_at.unwrap_or(began).saturating_duration_since(began);
     if at_most <= limit {
@@ -83,9 +83,9 @@ fn time_earlier_faults(
     select_recovery: fn(&Health) -> Recovery,
     limit: Duration,
     problem: &str,
-) -> Step {
+) -> StepResult {
     let Some(record) = world.fault.awaiting_recovery() else { return Ok(()) };
-    let last_fault = record.clock().unwrap_or_else(Instant::now);
+    let last_fault = record.recovery_start().unwrap_or_else(Instant::now);
     for EarlierFault { began, health } in record.earlier.clone() {
         let recovery = select_recovery(&health);
         let deadline = began + limit;
@@ -97,7 +97,7 @@ fn time_earlier_faults(
         } else if last_fault > deadline {
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
-            milder::qualify(world, "timing only the last fault", reason);
+            milder::add_caveat(world, "timing only the last fault", reason);
         }
     }
     Ok(())
@@ -105,16 +105,16 @@ fn time_earlier_faults(
 
 /// Whether polls have shown more than a busy machine causes: a process that ended, a new role, or a
 /// problem that outlasted one poll.
-fn is_evident(impact: Impact, recovery: Recovery) -> bool {
-    impact == Impact::Hit || !recovery.missed_for.is_zero()
+fn is_evident(impact: RedisImpact, recovery: Recovery) -> bool {
+    impact == RedisImpact::Hit || !recovery.missed_for.is_zero()
 }
 
-fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
+fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     world.record_faults(run);
     let recovered = run.tracker.borrow().health.recovered;
     let Some(record) = world.fault.awaiting_recovery() else { return };
     if !is_evident(record.on_redis, recovered) {
-        milder::qualify(
+        milder::add_caveat(
             world,
             "nothing restarted",
             "Redis missed a single poll; no process ended, and no master changed",
@@ -124,19 +124,19 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &Run) {
 
 /// Fails unless Redis is ready this long after its fault. Without a fault, the time counts from
 /// now.
-pub(in crate::scenario::steps) async fn is_ready_within(
+pub(in crate::scenario::steps) async fn check_ready_within(
     world: &mut World,
     limit: Duration,
-) -> Step {
-    is_ready_within_limit_of(world, limit, "the document").await
+) -> StepResult {
+    check_ready_within_limit_from(world, limit, "the document").await
 }
 
-/// Like [`is_ready_within`]. `source` tells the report where the limit comes from.
-pub(super) async fn is_ready_within_limit_of(
+/// Like [`check_ready_within`]. `source` tells the report where the limit comes from.
+pub(super) async fn check_ready_within_limit_from(
     world: &mut World,
     limit: Duration,
     source: &str,
-) -> Step {
+) -> StepResult {
     if world.engine.run.is_none() {
         return world.redis_becomes_ready(Some(limit)).await;
     }
@@ -148,7 +148,7 @@ pub(super) async fn is_ready_within_limit_of(
         return world.redis_becomes_ready(Some(limit)).await;
     };
 
-    recovery_is_due(world, began, limit, source, None);
+    set_recovery_limit(world, began, limit, source, None);
     world.redis_becomes_ready(Some(time_left(ready_so_far, began, limit))).await?;
 
     let run = world.run().await?;
@@ -161,7 +161,7 @@ pub(super) async fn is_ready_within_limit_of(
 
     qualify_unless_fault_is_evident(world, &run);
     milder::qualify_restart_without_policy(world, &run)?;
-    world.redis_is_back();
+    world.record_redis_recovery();
     world.stage.note(format!("ready and answering {:.1} s after the fault", took.as_secs_f64()));
     Ok(())
 }
@@ -170,8 +170,8 @@ declare!(redis_is_ready: IgnoresData);
 /// Every Redis pod is ready, and Redis answers through its Service. The time counts from the last
 /// fault or its healing, if there is one.
 #[then(expr = "Redis is ready within {duration}")]
-async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
-    is_ready_within(world, limit.0).await
+async fn redis_is_ready(world: &mut World, limit: words::Duration) -> StepResult {
+    check_ready_within(world, limit.0).await
 }
 
 /// Waits until a lasting fault is old enough for the master to refuse writes, if it leaves the
@@ -179,31 +179,34 @@ async fn redis_is_ready(world: &mut World, limit: words::Duration) -> Step {
 /// `min-replicas-max-lag`.
 pub(in crate::scenario::steps) async fn await_delayed_refusal(
     world: &mut World,
-    run: &Run,
-) -> Step {
-    let Some(record) = world.fault.last_of_redis() else { return Ok(()) };
+    run: &SurvivalRun,
+) -> StepResult {
+    let Some(record) = world.fault.last_redis_record() else { return Ok(()) };
     let Some(began) = record.began else { return Ok(()) };
     if run.has_lasting_fault() && may_lack_replicas(run) {
-        run.pass(alone_at_most(run).saturating_sub(began.elapsed())).await?;
+        run.poll_for(max_unreplicated_time(run).saturating_sub(began.elapsed())).await?;
     }
     Ok(())
 }
 
 /// Whether the fault spares the master, but may leave it fewer replicas than
 /// `min-replicas-to-write`.
-fn may_lack_replicas(run: &Run) -> bool {
+fn may_lack_replicas(run: &SurvivalRun) -> bool {
     let master = run.master();
-    if run.is_held(&master) {
+    if run.is_under_lasting_fault(&master) {
         return false;
     }
 
     let setting = run.observation.borrow().shards[0].config.get("min-replicas-to-write").cloned();
     let needed: usize = setting.and_then(|replicas| replicas.parse().ok()).unwrap_or(0);
     // A fault without victims cuts links between any of the pods.
-    let unaffected = if run.held_pods().is_empty() {
+    let unaffected = if run.pods_under_lasting_faults().is_empty() {
         0
     } else {
-        run.view().replicas_of(&master).filter(|(replica, _)| !run.is_held(replica)).count()
+        run.view()
+            .replicas_of(&master)
+            .filter(|(replica, _)| !run.is_under_lasting_fault(replica))
+            .count()
     };
     unaffected < needed
 }
@@ -214,7 +217,7 @@ declare!(redis_recovers: ChecksRecovery, IgnoresData);
 /// replicas: Add a replica and automatic failover. Fix with a lasting fault, without failover, with
 /// replicas: Add automatic failover, so that a replica takes over.
 #[then(expr = "Redis recovers within {duration}")]
-async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
+async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult {
     let limit = limit.0;
     let run = updated_run(world).await?;
     if !world.fault.has_acted_before(world.step) {
@@ -222,16 +225,16 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     }
 
     let clock = start_clock(world);
-    world.premise(Premise::Fault, clock.is_some());
+    world.require_premise(Premise::Fault, clock.is_some());
     let began = clock.unwrap_or_else(Instant::now);
-    recovery_is_due(world, began, limit, "the document", None);
+    set_recovery_limit(world, began, limit, "the document", None);
     await_delayed_refusal(world, &run).await?;
 
     let timeout = time_left(recovery_of(&run), began, limit);
     let settling = await_recovery(&run, timeout).await?;
     let problem = "Redis has not recovered";
     let message = format!("{problem} after {:.1} s", limit.as_secs_f64());
-    if let Err(failure) = world.is_settled(&run, &message, settling).await {
+    if let Err(failure) = world.ensure_settled(&run, &message, settling).await {
         let may_be_late = failure.is_violation() && world.stage.case.mutant.is_none();
         if may_be_late && recovers_in_overtime(&run).await {
             return Err(failure.due_to(Some(Circumstance::Late)));
@@ -244,31 +247,31 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> Step {
     if !run.has_lasting_fault() {
         time_earlier_faults(world, |health| health.recovered, limit, problem)
             .map_err(|late| unless_stalled(&run, late))?;
-        world.service_answers(&run, limit.saturating_sub(began.elapsed())).await?;
+        world.await_service_answer(&run, limit.saturating_sub(began.elapsed())).await?;
     }
 
     qualify_unless_fault_is_evident(world, &run);
     milder::qualify_restart_without_policy(world, &run)?;
-    world.redis_is_back();
+    world.record_redis_recovery();
     world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
     Ok(())
 }
 
 /// Returns what polls have seen of the recovery. During a lasting fault, a master that accepts
 /// writes is enough.
-fn recovery_of(run: &Run) -> Recovery {
+fn recovery_of(run: &SurvivalRun) -> Recovery {
     let health = run.tracker.borrow().health;
     if run.has_lasting_fault() { health.writable } else { health.recovered }
 }
 
-async fn await_recovery(run: &Run, limit: Duration) -> Step<Settling> {
+async fn await_recovery(run: &SurvivalRun, limit: Duration) -> StepResult<SettledState> {
     if run.has_lasting_fault() {
         return Ok(run.await_masters(Some(limit)).await?);
     }
-    Ok(run.await_goal(Goal::Recovered, Some(limit)).await?)
+    Ok(run.await_goal(WaitGoal::Recovered, Some(limit)).await?)
 }
 
-async fn recovers_in_overtime(run: &Run) -> bool {
+async fn recovers_in_overtime(run: &SurvivalRun) -> bool {
     await_recovery(run, OVERTIME).await.is_ok_and(|settling| settling.problems.is_empty())
 }
 
@@ -279,16 +282,16 @@ pub(in crate::scenario::steps) struct Downtime {
     /// The index of the step that caused the fault or healed it.
     pub(in crate::scenario::steps) step: usize,
     /// How long polls saw no master that answers.
-    pub(in crate::scenario::steps) of_master: Duration,
+    pub(in crate::scenario::steps) master: Duration,
     /// The same with the gaps between the polls, which can be seconds on a busy machine.
-    of_master_at_most: Duration,
+    master_at_most: Duration,
     /// How long each application had no ready pod.
-    pub(in crate::scenario::steps) of_workloads: BTreeMap<ObjectKey, Duration>,
+    pub(in crate::scenario::steps) workloads: BTreeMap<ObjectKey, Duration>,
 }
 
 impl Downtime {
     /// Leaves out an outage that still lasts, and one of the master that a step has already timed.
-    pub(in crate::scenario::steps) fn of_last_fault(world: &World) -> Self {
+    pub(in crate::scenario::steps) fn from_last_fault(world: &World) -> Self {
         let records = &world.fault.records;
         let Some((step, record)) = records.iter().rfind(|(_, record)| is_fault_or_healing(record))
         else {
@@ -296,27 +299,28 @@ impl Downtime {
         };
 
         let mut downtime =
-            Self { step: *step, of_workloads: record.pods.outages(), ..Self::default() };
-        downtime.of_workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
+            Self { step: *step, workloads: record.pods.outages(), ..Self::default() };
+        downtime.workloads.retain(|key, _| !world.fault.stopped.contains_key(key));
         let Some(run) = &world.engine.run else { return downtime };
         for server in &run.deployment.servers {
-            downtime.of_workloads.remove(&server.role.id.workload);
+            downtime.workloads.remove(&server.role.id.workload);
         }
 
-        let concerns_redis = record.on_redis != Impact::None || record.is_healing;
-        let last_redis_fault = records.values().rfind(|record| record.on_redis != Impact::None);
+        let concerns_redis = record.on_redis != RedisImpact::None || record.is_healing;
+        let last_redis_fault =
+            records.values().rfind(|record| record.on_redis != RedisImpact::None);
         let is_untimed = last_redis_fault.is_some_and(|record| !record.is_timed);
         if concerns_redis && !run.has_lasting_fault() && is_untimed {
             let reachable = run.tracker.borrow().health.reachable;
-            downtime.of_master = reachable.missed_for;
-            downtime.of_master_at_most = reachable.missed_at_most;
+            downtime.master = reachable.missed_for;
+            downtime.master_at_most = reachable.missed_at_most;
         }
         downtime
     }
 
     /// Returns the longest time that the master or any application may have been down.
     pub(in crate::scenario::steps) fn longest(&self) -> Duration {
-        self.of_workloads.values().copied().fold(self.of_master_at_most, Duration::max)
+        self.workloads.values().copied().fold(self.master_at_most, Duration::max)
     }
 }
 
@@ -329,11 +333,11 @@ mod tests {
     use super::*;
 
     #[rstest::rstest]
-    #[case::one_slow_poll(Impact::Disturbed, 0, false)]
-    #[case::a_pause(Impact::Disturbed, 2, true)]
-    #[case::a_restart_between_two_polls(Impact::Hit, 0, true)]
+    #[case::one_slow_poll(RedisImpact::Disturbed, 0, false)]
+    #[case::a_pause(RedisImpact::Disturbed, 2, true)]
+    #[case::a_restart_between_two_polls(RedisImpact::Hit, 0, true)]
     fn a_single_missed_poll_shows_no_fault(
-        #[case] impact: Impact,
+        #[case] impact: RedisImpact,
         #[case] missed_for: u64,
         #[case] expected: bool,
     ) {

@@ -2,17 +2,17 @@
 //! started it again after a crash. Without a restart policy, Docker would have left it stopped.
 
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{
         Object,
-        compose::{Condition, Restart},
+        compose::{DependencyCondition, Restart},
         json::text,
     },
     scenario::steps::{
-        Step, World,
-        stage::{Stage, live::pods_of},
+        StepResult, World,
+        stage::{ScenarioStage, live::pods_of},
     },
-    targets::status::{ContainerStatus, Exit},
+    targets::status::{ContainerExit, ContainerStatus},
 };
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ const SIGKILL_EXIT_CODE: i32 = 137;
 
 /// Records the restart count of each running application. It is called before each step, and
 /// does nothing once a fault has begun.
-pub(super) async fn note_running(world: &mut World) {
+pub(super) async fn record_restart_counts(world: &mut World) {
     if world.fault.began().is_some() {
         return;
     }
@@ -29,7 +29,7 @@ pub(super) async fn note_running(world: &mut World) {
     let pods = pods_without_policy(&world.stage).await.unwrap_or_default();
     world.fault.restarts_before.clear();
     for (_, pod) in &pods {
-        let status = ContainerStatus::only(pod);
+        let status = ContainerStatus::first_main(pod);
         if status.is_running() {
             let uid = text(pod, "/metadata/uid").to_owned();
             world.fault.restarts_before.insert(uid, status.restarts);
@@ -38,11 +38,11 @@ pub(super) async fn note_running(world: &mut World) {
 }
 
 /// Adds a caveat for each application that crashed and runs again.
-pub(super) async fn qualify_pass(world: &mut World) -> Step {
+pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
     let pods = pods_without_policy(&world.stage).await?;
     for (service, pod) in pods {
         if let Some(caveat) = restart_caveat(world, &service, &pod) {
-            world.stage.assumed.add(caveat.about(Topic::Applications));
+            world.stage.assumed.add(caveat.about(VerdictTopic::Applications));
         }
     }
     Ok(())
@@ -50,7 +50,7 @@ pub(super) async fn qualify_pass(world: &mut World) -> Step {
 
 /// Returns `None` unless the container of the pod crashed and runs again.
 fn restart_caveat(world: &World, service: &Object, pod: &Value) -> Option<Assumption> {
-    let status = ContainerStatus::only(pod);
+    let status = ContainerStatus::first_main(pod);
     let has_fault = world.fault.began().is_some();
     let exit = status.last_exit?;
     if !status.is_running() || !is_crash(&exit, has_fault) {
@@ -65,7 +65,11 @@ fn restart_caveat(world: &World, service: &Object, pod: &Value) -> Option<Assump
         world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
     // A crash after a fault takes the verdict away if a step has named the service. Any other crash
     // only qualifies the verdict.
-    let effect = if is_after_fault && is_named_by_step { Effect::Decides } else { Effect::Helps };
+    let effect = if is_after_fault && is_named_by_step {
+        VerdictEffect::Decides
+    } else {
+        VerdictEffect::Helps
+    };
 
     let name = service.written_name();
     let when = if is_after_fault { " after the fault" } else { "" };
@@ -80,12 +84,12 @@ fn restart_caveat(world: &World, service: &Object, pod: &Value) -> Option<Assump
         exit.code
     );
     let summary = format!("with {name} restarted by the test");
-    Some(Assumption::new(Kind::Caveat, effect, summary, reason))
+    Some(Assumption::new(AssumptionKind::Caveat, effect, summary, reason))
 }
 
 /// Whether the container ended by itself and was retried. A container that a fault killed is meant
 /// to start again.
-fn is_crash(exit: &Exit<'_>, has_fault: bool) -> bool {
+fn is_crash(exit: &ContainerExit<'_>, has_fault: bool) -> bool {
     let is_killed_by_fault =
         has_fault && exit.code == SIGKILL_EXIT_CODE && exit.reason != "OOMKilled";
     exit.is_retried && !is_killed_by_fault
@@ -94,19 +98,22 @@ fn is_crash(exit: &Exit<'_>, has_fault: bool) -> bool {
 /// Whether the service has a `condition` in `depends_on`. Docker waits for it, and the first start
 /// in a run does not.
 fn may_start_too_early(service: &Object) -> bool {
-    service.life().is_some_and(|life| {
-        life.depends_on.values().any(|dependency| dependency.condition != Condition::Started)
+    service.compose_lifecycle().is_some_and(|life| {
+        life.depends_on
+            .values()
+            .any(|dependency| dependency.condition != DependencyCondition::Started)
     })
 }
 
 /// Returns the pods of the applications that Docker never restarts, each after its service.
-async fn pods_without_policy(stage: &Stage) -> Step<Vec<(Object, Value)>> {
-    let Some(target) = stage.standing() else { return Ok(Vec::new()) };
+async fn pods_without_policy(stage: &ScenarioStage) -> StepResult<Vec<(Object, Value)>> {
+    let Some(target) = stage.existing_target() else { return Ok(Vec::new()) };
     let Ok(set) = stage.set() else { return Ok(Vec::new()) };
 
     let mut pods = Vec::new();
     for service in &set.objects {
-        let never_restarts = service.life().is_some_and(|life| life.restart == Restart::Never);
+        let never_restarts =
+            service.compose_lifecycle().is_some_and(|life| life.restart == Restart::Never);
         if !never_restarts {
             continue;
         }

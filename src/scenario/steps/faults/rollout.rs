@@ -1,20 +1,22 @@
 //! Steps about a rollout of Redis.
 
 use crate::{
-    base::assumption::Topic,
+    base::assumption::VerdictTopic,
     plan::spec::declare,
     rules::logs,
-    scenario::steps::{Failure, Step, World, faults::watch::updated_run, survival::inject_event},
-    survival::{Event, run::Run},
+    scenario::steps::{
+        Failure, StepResult, World, faults::watch::updated_run, survival::inject_event,
+    },
+    survival::{Event, run::SurvivalRun},
 };
 use cucumber::{then, when};
 
 declare!(redis_is_rolled_out: InjectsFault);
 /// Restarts Redis as `kubectl rollout restart` does, and waits until only new pods run.
 #[when("Redis is rolled out")]
-async fn redis_is_rolled_out(world: &mut World) -> Step {
+async fn redis_is_rolled_out(world: &mut World) -> StepResult {
     world.steady_run().await?;
-    world.stage.assumed.touch(Topic::Stop);
+    world.stage.assumed.touch(VerdictTopic::Stop);
     let injected = inject_event(world, Event::Rollout).await;
 
     // A stuck rollout is reported before any failure of the injection.
@@ -36,7 +38,7 @@ async fn redis_is_rolled_out(world: &mut World) -> Step {
 /// `strategy.type` to `Recreate`. Unsafe fix with several pods, without failover: Set
 /// `replicas: 1`.
 #[then("no two Redis served at the same time")]
-async fn never_did_two_redis_serve(world: &mut World) -> Step {
+async fn never_did_two_redis_serve(world: &mut World) -> StepResult {
     let run = updated_run(world).await?;
     if !run.has_faults() {
         return Err(Failure::broken("no earlier step rolled Redis out"));
@@ -50,7 +52,7 @@ async fn never_did_two_redis_serve(world: &mut World) -> Step {
 }
 
 /// Returns the evidence that two Redis served at the same time, from the polls or from their logs.
-fn find_overlap(run: &Run) -> Option<String> {
+fn find_overlap(run: &SurvivalRun) -> Option<String> {
     let observation = run.observation.borrow();
     if let Some(view) = observation.views.iter().find(|view| view.redis().count() > 1) {
         return Some(view.to_string());

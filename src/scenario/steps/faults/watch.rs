@@ -6,22 +6,22 @@
 
 use super::{
     pods::PodWatch,
-    record::{self, Impact},
+    record::{self, RedisImpact},
 };
 use crate::{
     base::wait::{Poll, pause, poll, watched},
     manifest::{ObjectKey, Workload},
-    plan::spec::{Property, has_function},
+    plan::spec::{Property, has_step_function},
     report::evidence::Evidence,
     scenario::steps::{
-        Step, World,
+        StepResult, World,
         stage::live::start_time,
         survival::workers,
-        words::{Check, Wait},
+        words::{StepCheck, Wait},
     },
     survival::{
         fault::grace_period,
-        run::{Goal, Run, tracker},
+        run::{SurvivalRun, WaitGoal, tracker},
     },
     targets::Target,
 };
@@ -42,16 +42,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(in crate::scenario::steps) async fn run_step(
     world: &mut World,
     step: &gherkin::Step,
-    call: impl AsyncFnOnce(&mut World) -> Step,
-) -> Step {
+    call: impl AsyncFnOnce(&mut World) -> StepResult,
+) -> StepResult {
     let index = world.step;
     let role = world.stage.case.scenario.steps.with_roles().nth(index).map(|(_, role)| role);
-    let is_passive = Property::OnlyWaits.is_of(step) || Property::KeepsAnswer.is_of(step);
+    let is_passive = Property::OnlyWaits.applies_to(step) || Property::KeepsAnswer.applies_to(step);
     if role == Some(StepType::When) && !is_passive {
         record::current(world).started = Some(Instant::now());
     }
 
-    Box::pin(super::retried::note_running(world)).await;
+    Box::pin(super::retried::record_restart_counts(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
         world.fault.records.entry(index).or_default().has_failed = true;
@@ -63,13 +63,13 @@ pub(in crate::scenario::steps) async fn run_step(
 async fn watch_step(
     world: &mut World,
     step: &gherkin::Step,
-    call: impl AsyncFnOnce(&mut World) -> Step,
-) -> Step {
+    call: impl AsyncFnOnce(&mut World) -> StepResult,
+) -> StepResult {
     // The engine itself watches an event of `verify PATH`.
     let is_watched = world.stage.applied().is_ok()
         && world.stage.case.tagged_event().is_none()
         && !world.has_only_files();
-    let target = match world.stage.standing() {
+    let target = match world.stage.existing_target() {
         Some(target) if is_watched => Arc::clone(target),
         _ => return call(world).await,
     };
@@ -97,35 +97,35 @@ async fn watch_step(
         run.tracker.borrow_mut().end_step();
     }
     if step.ty == StepType::Then
-        && let Some(record) = world.fault.last_of_redis()
+        && let Some(record) = world.fault.last_redis_record()
     {
         record.checked_by.get_or_insert(index);
     }
     if let Some(mut pods) = pods {
         log_failed_poll(&evidence, pods.poll(target.as_ref()).await);
-        record_pods(world, index, pods, Property::InjectsFault.is_of(step));
+        record_pods(world, index, pods, Property::InjectsFault.applies_to(step));
     }
     result
 }
 
 /// Waits for earlier rollouts, and takes the poll of Redis with which the effect of the step is
 /// compared.
-async fn prepare_step(world: &mut World, step: &gherkin::Step) -> Step {
+async fn prepare_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     record::update(world);
     if !runs_during_rollout(world, step) {
         let has_waited = await_rollouts(world).await?;
         let has_new_pods = has_waited && world.fault.stuck_rollout.is_none();
-        if Property::InjectsFault.is_of(step) && has_new_pods && world.engine.run.is_some() {
-            world.run().await?.await_goal(Goal::Recovered, None).await?;
+        if Property::InjectsFault.applies_to(step) && has_new_pods && world.engine.run.is_some() {
+            world.run().await?.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
 
-    if Property::AppliesManifests.is_of(step) {
+    if Property::AppliesManifests.applies_to(step) {
         prepare_operation(world).await?;
     }
 
-    let is_own_action = step.ty == StepType::When && !has_function(step);
-    if is_own_action || Property::AppliesManifests.is_of(step) {
+    let is_own_action = step.ty == StepType::When && !has_step_function(step);
+    if is_own_action || Property::AppliesManifests.applies_to(step) {
         poll_redis(world).await;
         watch_redis(world, &step.value);
     }
@@ -141,10 +141,10 @@ fn may_end_pods(step: &gherkin::Step) -> bool {
     // The run sees the effect of a Redis command itself. A fault of the cluster may take its API
     // server away.
     let unwatched = [KeepsAnswer, OnlyWaits, SendsRedisCommand, SendsHttpRequest, DisturbsCluster];
-    if unwatched.iter().any(|property| property.is_of(step)) {
+    if unwatched.iter().any(|property| property.applies_to(step)) {
         return false;
     }
-    step.ty == StepType::When || RunsRunbook.is_of(step) || SendsRequest.is_of(step)
+    step.ty == StepType::When || RunsRunbook.applies_to(step) || SendsRequest.applies_to(step)
 }
 
 /// Whether the step may be about a rollout itself: it waits, changes the rollout, or checks
@@ -153,17 +153,19 @@ fn runs_during_rollout(world: &World, step: &gherkin::Step) -> bool {
     use Property::{AppliesManifests, Heals, OnlyWaits, RunsDocString, RunsRunbook, SendsRequest};
 
     let about_rollouts = [OnlyWaits, Heals, AppliesManifests, RunsDocString, RunsRunbook];
-    if about_rollouts.iter().any(|property| property.is_of(step)) {
+    if about_rollouts.iter().any(|property| property.applies_to(step)) {
         return true;
     }
 
     // The check of a request is the step after it.
-    let check = if SendsRequest.is_of(step) {
+    let check = if SendsRequest.applies_to(step) {
         world.stage.case.scenario.steps.get(world.step + 1)
     } else {
         Some(step)
     };
-    check.and_then(|check| Check::of_step(&check.value)).is_some_and(|check| check.wait != Wait::No)
+    check
+        .and_then(|check| StepCheck::from_step_text(&check.value))
+        .is_some_and(|check| check.wait != Wait::No)
 }
 
 /// Stores the watched pods in the record of the step, and notes whether Redis was hit.
@@ -175,7 +177,7 @@ fn record_pods(world: &mut World, step: usize, pods: PodWatch, is_injected: bool
     let record = world.fault.records.entry(step).or_default();
     let is_unknown_to_run = record.began.is_some() && (is_injected || has_no_run);
     if has_redis_lost_pods && is_unknown_to_run {
-        record.on_redis = Impact::Hit;
+        record.on_redis = RedisImpact::Hit;
     }
 
     // A built-in fault or healing waits for as much as its step says.
@@ -206,7 +208,7 @@ fn log_failed_poll<T>(evidence: &Evidence, polled: Result<T, impl Display>) {
 
 /// Prepares for an operation, which is a step that is run for its effect, such as a runbook. Later
 /// checks need the listeners and the writes from before it.
-pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> Step {
+pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> StepResult {
     mark_operation(world);
     if world.engine.run.is_none() {
         return Ok(());
@@ -214,7 +216,7 @@ pub(in crate::scenario::steps) async fn prepare_operation(world: &mut World) -> 
 
     Box::pin(workers::watch_listeners(world)).await?;
     let run = world.run().await?;
-    if world.stage.case.scenario.steps.have(Property::LimitsLoss) {
+    if world.stage.case.scenario.steps.any_has(Property::LimitsLoss) {
         world.age_writes(&run).await?;
     }
     Box::pin(world.write_past_the_backup(&run)).await?;
@@ -243,30 +245,30 @@ pub(in crate::scenario::steps) fn watch_redis(world: &mut World, action: &str) {
     }
 
     let step = world.stage.case.scenario.steps.get(world.step);
-    let is_command = step.is_some_and(|step| Property::SendsRedisCommand.is_of(step));
+    let is_command = step.is_some_and(|step| Property::SendsRedisCommand.applies_to(step));
     tracker::watch_action(&run, world.step, action, is_operation || !is_command);
 }
 
 /// Whether a `Then` has followed the last fault of Redis.
 fn is_last_fault_checked(world: &mut World) -> bool {
-    world.fault.last_of_redis().is_some_and(|record| record.checked_by.is_some())
+    world.fault.last_redis_record().is_some_and(|record| record.checked_by.is_some())
 }
 
 /// Polls Redis while other work runs. It does not borrow the `World`, so that work may use it.
 pub(in crate::scenario::steps) struct RedisPoller {
-    run: Option<Rc<Run>>,
+    run: Option<Rc<SurvivalRun>>,
     evidence: Evidence,
 }
 
 impl RedisPoller {
-    pub(in crate::scenario::steps) fn of(world: &World) -> Self {
+    pub(in crate::scenario::steps) fn new(world: &World) -> Self {
         Self { run: world.engine.run.clone(), evidence: world.evidence().clone() }
     }
 
     /// Returns a poller that does nothing if the recovery from a fault has been seen, unless the
     /// step is an operation. Its connections would change what other requests count.
     pub(in crate::scenario::steps) fn until_recovery(world: &World) -> Self {
-        let mut poller = Self::of(world);
+        let mut poller = Self::new(world);
         let is_operation =
             world.fault.records.get(&world.step).is_some_and(|record| record.is_operation);
         let has_recovered = poller
@@ -299,7 +301,9 @@ impl RedisPoller {
 
 /// Returns the run after bringing the fault records up to date. A check of survival or recovery
 /// starts with this.
-pub(in crate::scenario::steps) async fn updated_run(world: &mut World) -> Step<Rc<Run>> {
+pub(in crate::scenario::steps) async fn updated_run(
+    world: &mut World,
+) -> StepResult<Rc<SurvivalRun>> {
     let run = world.run().await?;
     Box::pin(tracker::await_effect(&run)).await?;
     world.record_faults(&run);
@@ -307,7 +311,7 @@ pub(in crate::scenario::steps) async fn updated_run(world: &mut World) -> Step<R
 }
 
 /// Waits until the pods have gone that earlier steps replace. Returns whether any were left.
-pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Step<bool> {
+pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> StepResult<bool> {
     let steps: Vec<usize> = world
         .fault
         .records
@@ -336,7 +340,7 @@ pub(in crate::scenario::steps) async fn await_rollouts(world: &mut World) -> Ste
 
 /// Waits until the rollout of these pods finishes or is stuck, and records why it is stuck. Returns
 /// whether a rollout was under way.
-async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
+async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> StepResult<bool> {
     let target = world.stage.target().await?;
     if pods.rollout(target.as_ref()).await?.is_none() {
         return Ok(false);
@@ -349,7 +353,7 @@ async fn await_rollout(world: &mut World, pods: &mut PodWatch) -> Step<bool> {
     let mut last = LastRolloutProgress { progress: (0, 0), seen_at: Instant::now() };
     let waiting =
         poll(POLL_INTERVAL, async || poll_rollout(world, target.as_ref(), pods, &mut last).await);
-    world.fault.stuck_rollout = RedisPoller::of(world).during(waiting).await?;
+    world.fault.stuck_rollout = RedisPoller::new(world).during(waiting).await?;
     Ok(true)
 }
 
@@ -367,7 +371,7 @@ async fn poll_rollout(
     target: &dyn Target,
     pods: &mut PodWatch,
     last: &mut LastRolloutProgress,
-) -> Step<Poll<Option<String>>> {
+) -> StepResult<Poll<Option<String>>> {
     let Some(rollout) = pods.rollout(target).await? else {
         return Ok(Poll::Ready(None));
     };
@@ -389,7 +393,7 @@ async fn poll_rollout(
 }
 
 /// How long the manifests let a pod of this workload take to stop and to start.
-fn time_for_a_pod(world: &World, key: &ObjectKey) -> Step<Duration> {
+fn time_for_a_pod(world: &World, key: &ObjectKey) -> StepResult<Duration> {
     let set = world.stage.set()?;
     let Some(workload) = set.get(key).and_then(Workload::of) else {
         return Ok(world.stage.default_timeout());
@@ -401,8 +405,8 @@ fn time_for_a_pod(world: &World, key: &ObjectKey) -> Step<Duration> {
 
 /// Polls the pods of each operation, and returns why old ones still run. `None` if no rollout is
 /// left.
-pub(super) async fn unfinished_rollout(world: &mut World) -> Step<Option<String>> {
-    let Some(target) = world.stage.standing().map(Arc::clone) else { return Ok(None) };
+pub(super) async fn unfinished_rollout(world: &mut World) -> StepResult<Option<String>> {
+    let Some(target) = world.stage.existing_target().map(Arc::clone) else { return Ok(None) };
     for record in world.fault.records.values_mut().filter(|record| record.is_operation) {
         let may_be_unfinished = !record.is_rolled_out || world.fault.stuck_rollout.is_some();
         if let Some(rollout) = record.pods.rollout(target.as_ref()).await?

@@ -5,8 +5,8 @@ use crate::{
     manifest::ObjectKey,
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
-        faults::a_fault_begins,
+        Failure, StepResult, World,
+        faults::record_fault_start,
         stage::{live::pods_of, names},
     },
     targets::Target,
@@ -15,7 +15,7 @@ use cucumber::when;
 use serde_json::json;
 
 /// Scales each stopped workload up again, and waits until it is ready.
-pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
+pub(super) async fn start_stopped_workloads(world: &mut World) -> StepResult {
     let stopped = std::mem::take(&mut world.fault.stopped);
     for (key, replicas) in &stopped {
         scale(world, key, *replicas).await?;
@@ -26,7 +26,7 @@ pub(super) async fn start_stopped_workloads(world: &mut World) -> Step {
     Ok(())
 }
 
-async fn scale(world: &mut World, workload: &ObjectKey, replicas: u64) -> Step {
+async fn scale(world: &mut World, workload: &ObjectKey, replicas: u64) -> StepResult {
     let target = world.stage.target().await?;
     target.patch(workload, &json!({ "spec": { "replicas": replicas } })).await?;
     Ok(())
@@ -36,7 +36,7 @@ declare!(the_workload_is_stopped: InjectsFault, NeedsApplications, Names(1, "wor
 /// Scales a Deployment, StatefulSet or Compose service to 0 and waits until its pods are gone. It
 /// stays so until the fault is healed.
 #[when(expr = "the workload {string} is stopped")]
-async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
+async fn the_workload_is_stopped(world: &mut World, name: String) -> StepResult {
     let key = names::workload(world.stage.set()?.as_ref(), &name)?.0.object.key();
     if world.stage.roles()?.servers().any(|server| server.id.workload == key) {
         return Err(Failure::broken(format!(
@@ -50,10 +50,10 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
              can"
         )));
     }
-    world.stage.has_a_program(&key, &key.name)?;
+    world.stage.require_program(&key, &key.name)?;
 
     let replicas = world.stage.ready_pods(&key, |_| Ok(true)).await?.len() as u64;
-    a_fault_begins(world, &format!("{name} is stopped"));
+    record_fault_start(world, &format!("{name} is stopped"));
     scale(world, &key, 0).await?;
 
     let timeout = 2 * world.stage.default_timeout();
@@ -65,7 +65,7 @@ async fn the_workload_is_stopped(world: &mut World, name: String) -> Step {
     Ok(())
 }
 
-async fn poll_pods_gone(target: &dyn Target, workload: &ObjectKey) -> Step<Look<()>> {
+async fn poll_pods_gone(target: &dyn Target, workload: &ObjectKey) -> StepResult<Look<()>> {
     let left = pods_of(target, workload).await?.len();
     Ok(if left == 0 { Look::Ready(()) } else { Look::NotYet(format!("{left} are left")) })
 }

@@ -6,7 +6,7 @@ use crate::{
     manifest::{Object, ObjectKey, Quantity, json},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::{live::last_event, variants::persist_literally},
     },
     targets::{Capability, Target, TargetError},
@@ -32,7 +32,7 @@ fn claim_key(namespace: &str, name: &str) -> ObjectKey {
 }
 
 /// Returns the claim as it is written in the manifests.
-fn written_claim(world: &World, namespace: &str, name: &str) -> Step<Object> {
+fn written_claim(world: &World, namespace: &str, name: &str) -> StepResult<Object> {
     let key = claim_key(namespace, name);
     world.stage.written()?.get(&key).cloned().ok_or_else(|| missing_claim(world, &key))
 }
@@ -55,7 +55,7 @@ async fn the_claim_is_bound(
     name: String,
     namespace: String,
     seconds: u64,
-) -> Step {
+) -> StepResult {
     let fix = format!("Add the claim {namespace}/{name} to the manifests.");
     let key =
         written_claim(world, &namespace, &name).map_err(|failure| failure.fixed_by(fix))?.key();
@@ -77,7 +77,7 @@ async fn the_claim_is_bound(
     Ok(())
 }
 
-async fn poll_bound(target: &dyn Target, key: &ObjectKey) -> Step<Look<()>> {
+async fn poll_bound(target: &dyn Target, key: &ObjectKey) -> StepResult<Look<()>> {
     let phase = live_phase(target, key).await?;
     let event = last_event(&target.list("Event", Some(&key.namespace)).await?, key);
     if phase == "Bound" {
@@ -88,7 +88,7 @@ async fn poll_bound(target: &dyn Target, key: &ObjectKey) -> Step<Look<()>> {
 }
 
 /// Returns `status.phase` of the claim in the cluster, or null if it has none.
-async fn live_phase(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
+async fn live_phase(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
     let mut claim = target.get(key).await?.unwrap_or_default();
     Ok(claim["status"]["phase"].take())
 }
@@ -96,7 +96,7 @@ async fn live_phase(target: &dyn Target, key: &ObjectKey) -> Step<Value> {
 /// Whether a pod is still unschedulable from the time when its claim had no storage class, although
 /// the claim has one now. The two updates reach the scheduler separately, and the one that would
 /// trigger a retry may come first.
-async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> Step<bool> {
+async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
     let pods = target.list("Pod", Some(&key.namespace)).await?;
     let classes = target.list("StorageClass", None).await?;
@@ -118,7 +118,7 @@ fn waits_for_immediate_claim(pod: &Value) -> bool {
 
 /// A PersistentVolumeClaim with this storage class must have a volume.
 #[then(expr = "it is bound in the class {string}")]
-async fn it_is_bound_in_the_class(world: &mut World, class: String) -> Step {
+async fn it_is_bound_in_the_class(world: &mut World, class: String) -> StepResult {
     let claims = world.stage.target().await?.list("PersistentVolumeClaim", None).await?;
     match claims.iter().find(|claim| claim["spec"]["storageClassName"] == class.as_str()) {
         Some(claim) if claim["status"]["phase"] == "Bound" => Ok(()),
@@ -139,7 +139,7 @@ async fn the_claim_is_pending(
     name: String,
     namespace: String,
     text: String,
-) -> Step {
+) -> StepResult {
     let key = claim_key(&namespace, &name);
     let awaited = format!("an event of {key} that names {text:?}");
     let poll = async |target: &dyn Target| poll_pending_event(world, target, &key, &text).await;
@@ -156,14 +156,14 @@ async fn poll_pending_event(
     target: &dyn Target,
     key: &ObjectKey,
     text: &str,
-) -> Step<Look<String>> {
+) -> StepResult<Look<String>> {
     require_pending(world, key, &live_phase(target, key).await?)?;
 
     let event = last_event(&target.list("Event", Some(&key.namespace)).await?, key);
     Ok(if event.contains(text) { Look::Ready(event) } else { Look::NotYet(event) })
 }
 
-fn require_pending(world: &World, key: &ObjectKey, phase: &Value) -> Step {
+fn require_pending(world: &World, key: &ObjectKey, phase: &Value) -> StepResult {
     if *phase == "Pending" {
         return Ok(());
     }
@@ -185,7 +185,7 @@ fn require_pending(world: &World, key: &ObjectKey, phase: &Value) -> Step {
 declare!(applied_without_the_claim: Names(1, "claim"));
 /// Applies everything but this PersistentVolumeClaim, to see what Redis does while it is missing.
 #[when(expr = "the manifests are applied without the claim {string}")]
-async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
+async fn applied_without_the_claim(world: &mut World, name: String) -> StepResult {
     let set = world.stage.take_set(".").await?;
     if !world.stage.written()?.objects.iter().any(|object| is_claim(object, &name)) {
         let failure = Failure::violated(format!(
@@ -202,7 +202,7 @@ async fn applied_without_the_claim(world: &mut World, name: String) -> Step {
 declare!(the_claim_is_applied_as_well: Names(1, "claim"));
 /// Applies the PersistentVolumeClaim that an earlier step left out.
 #[when(expr = "the claim {string} is applied as well")]
-async fn the_claim_is_applied_as_well(world: &mut World, name: String) -> Step {
+async fn the_claim_is_applied_as_well(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
     let claims: Vec<Object> =
         set.objects.iter().filter(|object| is_claim(object, &name)).cloned().collect();
@@ -224,7 +224,7 @@ async fn the_variant_changes_only_the_class(
     variant: String,
     name: String,
     class: String,
-) -> Step {
+) -> StepResult {
     let base = world.stage.rendered(".").await?;
     let changed = world.stage.read_set(&variant).await?;
     let differences = base.differences(changed.as_ref());
@@ -273,7 +273,7 @@ async fn the_claim_is_patched(
     name: String,
     namespace: String,
     size: String,
-) -> Step {
+) -> StepResult {
     let key = written_claim(world, &namespace, &name)?.key();
     let target = world.stage.target().await?;
     let claim = target.get(&key).await?.ok_or_else(|| missing_claim(world, &key))?;
@@ -292,13 +292,13 @@ async fn the_claim_is_patched(
         Err(TargetError::Refused { reason, .. }) => Some(reason),
         Err(error) => return Err(error.into()),
     };
-    world.data.growth = Some(Growth { key, size, old_capacity: capacity.clone(), refusal });
+    world.data.growth = Some(ClaimResize { key, size, old_capacity: capacity.clone(), refusal });
     Ok(())
 }
 
 /// Fails as unsupported if the storage class of the claim allows expansion, but was applied with
 /// another provisioner than the manifests name.
-fn require_original_provisioner(world: &World, claim: &Value) -> Step {
+fn require_original_provisioner(world: &World, claim: &Value) -> StepResult {
     let class = ObjectKey {
         kind: "StorageClass".into(),
         namespace: String::new(),
@@ -321,7 +321,7 @@ fn require_original_provisioner(world: &World, claim: &Value) -> Step {
 
 /// An attempt to make a claim larger.
 #[derive(Debug)]
-pub(in crate::scenario::steps) struct Growth {
+pub(in crate::scenario::steps) struct ClaimResize {
     key: ObjectKey,
     /// The requested size, such as `20Gi`.
     size: String,
@@ -334,7 +334,7 @@ pub(in crate::scenario::steps) struct Growth {
 /// cannot grow. Fix: Set `allowVolumeExpansion` only on a storage class whose provisioner can
 /// resize volumes.
 #[then("the volume has grown, or the patch was refused with a reason")]
-async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
+async fn it_has_grown_or_was_refused(world: &mut World) -> StepResult {
     let Some(growth) = world.data.growth.take() else {
         return Err(Failure::broken("no claim was patched by an earlier step"));
     };
@@ -364,7 +364,7 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> Step {
 }
 
 /// Ready once the claim has the requested size.
-async fn poll_capacity(target: &dyn Target, growth: &Growth) -> Step<Look<()>> {
+async fn poll_capacity(target: &dyn Target, growth: &ClaimResize) -> StepResult<Look<()>> {
     let mut claim = target.get(&growth.key).await?.unwrap_or_default();
     let capacity = claim["status"]["capacity"]["storage"].take();
     if capacity == growth.size.as_str() {
@@ -380,7 +380,7 @@ declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant
 /// Applies this variant of the config file, or the overlay in the folder `overlays`, or derives it,
 /// and waits until Redis is ready.
 #[given(expr = "Redis runs from the variant {string}")]
-async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> Step {
+async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> StepResult {
     the_variant_is_applied(world, variant.clone()).await?;
     world.redis_becomes_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
     world.confirm_variant().await
@@ -390,7 +390,7 @@ declare!(the_variant_is_applied: AppliesManifests, MayAddPods, Names(1, "variant
 /// Applies this variant of the config file, or an overlay, also over a running deployment. The next
 /// check waits for the rollout.
 #[when(expr = "the variant {string} is applied")]
-async fn the_variant_is_applied(world: &mut World, variant: String) -> Step {
+async fn the_variant_is_applied(world: &mut World, variant: String) -> StepResult {
     let set = world.stage.take_set(&variant).await?;
     world.stage.apply(&set.objects).await
 }
@@ -399,7 +399,7 @@ declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 /// Mounts the claim at the data directory as the document says, with nothing else that this would
 /// need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
-async fn applied_with_the_document_s_change_alone(world: &mut World) -> Step {
+async fn applied_with_the_document_s_change_alone(world: &mut World) -> StepResult {
     world.stage.apply_changed(".", |_, set| persist_literally(set)).await
 }
 

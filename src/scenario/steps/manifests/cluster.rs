@@ -4,7 +4,7 @@
 use crate::{
     manifest::ObjectKey,
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, StepResult, World},
     targets::{Capability, DEFAULT_CLASS},
 };
 use cucumber::{given, when};
@@ -13,16 +13,16 @@ use serde_json::{Value, json};
 declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);
 /// Reads the manifests without applying them. Use it for scenarios that only check their text.
 #[given("the manifests")]
-async fn the_manifests(world: &mut World) -> Step {
+async fn the_manifests(world: &mut World) -> StepResult {
     world.stage.read_set(".").await.map(drop)
 }
 
 /// Adds a storage class with this name to the cluster, so that claims can use it.
 #[given(expr = "a cluster with the storage class {string}")]
-async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
+async fn a_cluster_with_the_class(world: &mut World, class: String) -> StepResult {
     let target = world.stage.target().await?;
     target.capability(Capability::StorageClasses).await?;
-    let class = world.stage.class(&class).await?;
+    let class = world.stage.new_storage_class(&class).await?;
     target.apply(&[class]).await?;
     Ok(())
 }
@@ -30,8 +30,8 @@ async fn a_cluster_with_the_class(world: &mut World, class: String) -> Step {
 /// Keeps this storage class out of the cluster. Otherwise a class that the manifests name is added
 /// automatically.
 #[given(expr = "a cluster without the storage class {string}")]
-async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
-    if world.stage.live("StorageClass", "", &class).await?.is_some() {
+async fn a_cluster_without_the_class(world: &mut World, class: String) -> StepResult {
+    if world.stage.live_object("StorageClass", "", &class).await?.is_some() {
         return Err(Failure::broken(format!(
             "this cluster has the storage class {class}, so that its absence cannot be tested"
         )));
@@ -43,7 +43,7 @@ async fn a_cluster_without_the_class(world: &mut World, class: String) -> Step {
 declare!(a_cluster_without_a_default_class: DisturbsCluster);
 /// Changes the cluster's default storage class to a normal one, so that claims must name a class.
 #[given("a cluster without a default storage class")]
-async fn a_cluster_without_a_default_class(world: &mut World) -> Step {
+async fn a_cluster_without_a_default_class(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
     target.capability(Capability::StorageClasses).await?;
 
@@ -59,7 +59,7 @@ declare!(a_default_class_is_set: DisturbsCluster);
 /// Makes a storage class the cluster's default, so that waiting claims without a class get a
 /// volume.
 #[when("a default storage class is set")]
-async fn a_default_class_is_set(world: &mut World) -> Step {
+async fn a_default_class_is_set(world: &mut World) -> StepResult {
     let classes = world.stage.target().await?.list("StorageClass", None).await?;
     let class = classes
         .into_iter()
@@ -69,7 +69,7 @@ async fn a_default_class_is_set(world: &mut World) -> Step {
 }
 
 /// Sets the annotation that marks a storage class as the default.
-async fn set_default(world: &mut World, class: &Value, is_default: bool) -> Step {
+async fn set_default(world: &mut World, class: &Value, is_default: bool) -> StepResult {
     let name = class["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     let key = ObjectKey { kind: "StorageClass".into(), namespace: String::new(), name };
     let patch = json!({ "metadata": { "annotations": { DEFAULT_CLASS: is_default.to_string() } } });
@@ -79,27 +79,27 @@ async fn set_default(world: &mut World, class: &Value, is_default: bool) -> Step
 
 /// From now on only root can write to new volumes, as on a freshly formatted disk.
 #[given("a cluster whose new volumes belong to root")]
-async fn new_volumes_belong_to_root(world: &mut World) -> Step {
+async fn new_volumes_belong_to_root(world: &mut World) -> StepResult {
     Ok(world.stage.target().await?.new_volumes_belong_to_root().await?)
 }
 
 /// Requires a target that runs containers as the user in `runAsUser`. Elsewhere the scenario counts
 /// as not tested.
 #[given("runAsUser is enforced")]
-async fn run_as_user_is_enforced(world: &mut World) -> Step {
+async fn run_as_user_is_enforced(world: &mut World) -> StepResult {
     Ok(world.stage.target().await?.capability(Capability::RunAsUser).await?)
 }
 
 /// Requires a target that can drop what was not synced. Elsewhere the scenario counts as not
 /// tested.
 #[given("the power can be cut")]
-async fn the_power_can_be_cut(world: &mut World) -> Step {
+async fn the_power_can_be_cut(world: &mut World) -> StepResult {
     Ok(world.stage.target().await?.capability(Capability::PowerLoss).await?)
 }
 
 /// Requires a target that kills containers above their memory limit. Elsewhere the scenario counts
 /// as not tested.
 #[given("memory limits are enforced")]
-async fn memory_limits_are_enforced(world: &mut World) -> Step {
+async fn memory_limits_are_enforced(world: &mut World) -> StepResult {
     Ok(world.stage.target().await?.capability(Capability::MemoryLimit).await?)
 }

@@ -11,7 +11,7 @@ use crate::{
 use serde_json::Value;
 
 /// A port of the workload to which a Service leads.
-pub(super) struct Selection {
+pub(super) struct SelectedPort {
     pub(super) port: u16,
     /// Why the Service may lead elsewhere. `None` if it certainly leads to the workload.
     pub(super) doubt: Option<String>,
@@ -36,12 +36,12 @@ impl EndpointSubset<'_> {
 
 /// Returns the port of the workload to which a Service without a selector leads, or may lead.
 /// `ports` are those at which the workload accepts connections for Redis.
-pub(super) fn selection(
+pub(super) fn selected_port(
     set: &ManifestSet,
     service: &Object,
     workload: &Workload<'_>,
     ports: &[u16],
-) -> Option<Selection> {
+) -> Option<SelectedPort> {
     let has_selector = !map(&service.json, "/spec/selector").is_empty();
     if has_selector || text(&service.json, "/spec/type") == "ExternalName" {
         return None;
@@ -61,14 +61,14 @@ pub(super) fn selection(
         let Some(port) = subset.port_among(ports) else { continue };
         let endpoints = &subset.endpoints;
         if endpoints.iter().any(|endpoint| leads_to(endpoint, service.namespace(), set, workload)) {
-            return Some(Selection { port, doubt: None });
+            return Some(SelectedPort { port, doubt: None });
         }
         if endpoints.is_empty() || endpoints.iter().any(|endpoint| is_bare_ip(endpoint)) {
             let doubt = format!(
                 "{} has no selector, and the manifests do not show which pods are behind it",
                 service.key()
             );
-            possible = Some(Selection { port, doubt: Some(doubt) });
+            possible = Some(SelectedPort { port, doubt: Some(doubt) });
         }
     }
     possible

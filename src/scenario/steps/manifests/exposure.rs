@@ -11,7 +11,7 @@ use crate::{
         roles::{Redis, Server},
     },
     rules::push_new,
-    scenario::steps::{Failure, Step, World, caveat},
+    scenario::steps::{Failure, StepResult, World, caveat},
     survival::run::peers,
 };
 use cucumber::then;
@@ -19,7 +19,7 @@ use cucumber::then;
 /// Finds the ways from outside to Redis, a Sentinel, a proxy or a console: Services, routes,
 /// tunnels, host network and published ports.
 #[then("no object exposes Redis outside the cluster")]
-async fn no_object_exposes_redis(world: &mut World) -> Step {
+async fn no_object_exposes_redis(world: &mut World) -> StepResult {
     let set = world.stage.whole_set().await?;
     let roles = world.stage.roles()?;
     let redis = world.stage.redis()?;
@@ -36,7 +36,7 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
         }
     }
 
-    let openings = Openings::of(&set, &roles, &workloads);
+    let openings = Openings::find(&set, &roles, &workloads);
     for sidecar in openings.sidecars {
         let reason = format!(
             "{sidecar} is open to the outside, and the manifests do not show what it does with \
@@ -46,7 +46,7 @@ async fn no_object_exposes_redis(world: &mut World) -> Step {
     }
 
     let mut failures = openings.failures;
-    for failure in Openings::of(&set, &roles, &possible_sentinels).failures {
+    for failure in Openings::find(&set, &roles, &possible_sentinels).failures {
         let doubt = "the manifests do not show whether this Sentinel belongs to this Redis";
         failures.push(failure.unless(Some(doubt.to_owned())));
     }
@@ -159,7 +159,7 @@ fn has_service(server: &Server, name: &str) -> bool {
 
 /// Whether the host leads to the server, and names one of its Services with the namespace.
 fn is_full_name_of(host: &str, server: &Server) -> bool {
-    if !server.is_behind(host) {
+    if !server.is_reached_by(host) {
         return false;
     }
     let dotted_host = format!(".{host}.");
@@ -178,7 +178,7 @@ fn has_as_master(server: &Server, master: &Redis, roles: &Roles) -> bool {
 /// Whether the host that `client` names leads to this Redis. A host in another namespace must name
 /// that namespace. An unknown namespace counts as that of `client`.
 fn resolves_to(host: &str, client: &Server, redis: &Redis, roles: &Roles) -> bool {
-    if !redis.server.is_behind(host) {
+    if !redis.server.is_reached_by(host) {
         return false;
     }
     if roles.redis.iter().any(|other| is_full_name_of(host, &other.server)) {

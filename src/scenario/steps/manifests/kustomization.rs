@@ -3,14 +3,18 @@
 
 use crate::{
     manifest::{ManifestSet, Place},
-    scenario::steps::{Failure, Step, World, phrase::rows},
+    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
 };
 use cucumber::{gherkin, then};
 
 /// Compares `resources` in the `kustomization.yaml` of this folder with the table below the step.
 #[then(expr = "the kustomization {string} lists")]
-async fn the_kustomization_lists(world: &mut World, step: &gherkin::Step, folder: String) -> Step {
-    let rows = rows(step)?;
+async fn the_kustomization_lists(
+    world: &mut World,
+    step: &gherkin::Step,
+    folder: String,
+) -> StepResult {
+    let rows = table_rows(step)?;
     let expected: Vec<&str> = rows[1..].iter().map(|row| row[0].trim_start_matches("./")).collect();
     let file = format!("{folder}/kustomization.yaml");
     if !world.stage.case.subject.system.tree.join(&file).is_file() {
@@ -63,7 +67,7 @@ fn listed_resources(set: &ManifestSet) -> Vec<&str> {
 
 /// Finds the nine resources of the built-in document by their kind or role, in a tree that has
 /// another layout than the document.
-fn check_resources_by_role(world: &mut World, expected_count: usize) -> Step {
+fn check_resources_by_role(world: &mut World, expected_count: usize) -> StepResult {
     let set = world.stage.written()?;
     let redis = world.stage.redis()?;
     let namespace = redis.workload.namespace.as_str();

@@ -13,8 +13,8 @@ use crate::{
     manifest::{ImageRef, ManifestSet, Object, ObjectKey, Workload, json::list, roles::Volume},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
-        stage::{names::claim_template, workload::Redis},
+        Failure, StepResult, World,
+        stage::{names::claim_template, workload::RedisUnderTest},
         words::unescaped,
     },
     verdicts::finding::Correction,
@@ -24,8 +24,8 @@ use serde_json::Value;
 
 /// Returns the workload that runs Redis, and the Redis in it. Records that the other Redis
 /// workloads of the deployment are not checked.
-fn checked_redis(world: &mut World) -> Step<(Object, Redis)> {
-    world.asks_one_workload()?;
+fn checked_redis(world: &mut World) -> StepResult<(Object, RedisUnderTest)> {
+    world.record_other_workloads_unchecked()?;
     Ok((world.stage.redis_object()?, world.stage.redis()?))
 }
 
@@ -33,7 +33,7 @@ declare!(redis_mounts_the_claim: Names(1, "claim"));
 /// Reads from the manifests where Redis stores its data. This PersistentVolumeClaim must be mounted
 /// there and writable. Unsafe fix: Mount the claim {1} at the data directory.
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
-async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
+async fn redis_mounts_the_claim(world: &mut World, claim: String) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
     if let Some(unknown) = &redis.role.unknown_dir {
         return Err(Failure::skipped(format!(
@@ -50,7 +50,11 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> Step {
 
 /// A mount below the data directory takes its part of the data away from the claim: `appendonlydir`
 /// on an emptyDir is lost with the pod.
-fn require_no_mount_below_data(workload: &Object, redis: &Redis, claim: &str) -> Step {
+fn require_no_mount_below_data(
+    workload: &Object,
+    redis: &RedisUnderTest,
+    claim: &str,
+) -> StepResult {
     let data = &redis.role.data;
     for (path, volume) in &data.below {
         let is_the_claim = matches!(volume, Volume::Claim { name, .. } if name == claim);
@@ -77,7 +81,7 @@ fn require_no_mount_below_data(workload: &Object, redis: &Redis, claim: &str) ->
     Ok(())
 }
 
-fn require_writable_data(workload: &Object, redis: &Redis) -> Step {
+fn require_writable_data(workload: &Object, redis: &RedisUnderTest) -> StepResult {
     let data = &redis.role.data;
     let pointer = format!("{}/readOnly", data.mount);
     if workload.at(&pointer) != Some(&Value::Bool(true)) {
@@ -91,7 +95,12 @@ fn require_writable_data(workload: &Object, redis: &Redis) -> Step {
 }
 
 /// `claim` may name a PersistentVolumeClaim or a claim template of a StatefulSet.
-fn require_data_on_claim(set: &ManifestSet, workload: &Object, redis: &Redis, claim: &str) -> Step {
+fn require_data_on_claim(
+    set: &ManifestSet,
+    workload: &Object,
+    redis: &RedisUnderTest,
+    claim: &str,
+) -> StepResult {
     let data = &redis.role.data;
     if let Some(mounted) = redis.claim() {
         let is_called_so = |object: &Object| object.name() == mounted && object.is_called(claim);
@@ -162,7 +171,7 @@ fn describe_volume(volume: &Volume) -> String {
 /// Checks `replicas` and the namespace of the workload that runs Redis. An autoscaler must not
 /// change the number.
 #[then(expr = "Redis has {int} replica in namespace {string}")]
-async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> Step {
+async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
     let mut failures = Vec::new();
 
@@ -219,7 +228,7 @@ declare!(its_image_is: Implies("the field '/image' of the Redis container is '{}
 /// Compares the image of the Redis container in the manifests, such as `redis:7-alpine`. A digest
 /// is ignored.
 #[then(expr = "its image is {string}")]
-async fn its_image_is(world: &mut World, image: String) -> Step {
+async fn its_image_is(world: &mut World, image: String) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
 
     // `redis` is short for `docker.io/library/redis`, and a digest only pins the image of the tag.
@@ -256,7 +265,7 @@ async fn the_probe_runs(
     delay: i64,
     period: i64,
     timeout: i64,
-) -> Step {
+) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
     let pointer = format!("{}/{probe}Probe", redis.container_pointer());
     let command = unescaped(&command);
@@ -368,7 +377,7 @@ fn inverts_match(argument: &str) -> bool {
 declare!(redis_must_not_run_as_root: Implies("the Redis container has 'false' at '/securityContext/allowPrivilegeEscalation'"));
 /// The manifests must set `runAsNonRoot: true` and `allowPrivilegeEscalation: false` for Redis.
 #[then("Redis must not run as root and must not escalate its privileges")]
-async fn redis_must_not_run_as_root(world: &mut World) -> Step {
+async fn redis_must_not_run_as_root(world: &mut World) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
     note_privileged_sidecars(world, &workload, &redis);
     let mut failures = Vec::new();
@@ -397,7 +406,7 @@ async fn redis_must_not_run_as_root(world: &mut World) -> Step {
 }
 
 /// Records each other privileged container in the pod of Redis as not checked.
-fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &Redis) {
+fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &RedisUnderTest) {
     let Some(pod) = Workload::of(workload) else { return };
     for container in pod.containers() {
         let is_privileged = container.json["securityContext"]["privileged"] == true;
@@ -406,14 +415,17 @@ fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &Redis)
                 "({}) is in the pod of Redis, and only Redis was checked",
                 workload.place_of(&container.pointer)
             );
-            world.not_asked(format!("the privileged container {}", container.name()), &reason);
+            world.record_not_checked(
+                format!("the privileged container {}", container.name()),
+                &reason,
+            );
         }
     }
 }
 
 /// Returns the objects that may have persistent storage although the step forbids it: the other
 /// workloads, and the claims and volumes that they use.
-fn objects_allowed_storage(world: &World, set: &ManifestSet) -> Step<Vec<ObjectKey>> {
+fn objects_allowed_storage(world: &World, set: &ManifestSet) -> StepResult<Vec<ObjectKey>> {
     // The built-in document forbids storage for Redis only. A team that writes the step means every
     // object, as it says.
     if !world.stage.case.is_built_in() {
@@ -436,7 +448,7 @@ fn objects_allowed_storage(world: &World, set: &ManifestSet) -> Step<Vec<ObjectK
 /// Searches the manifests for persistent storage. The data of Redis must not outlive its pod.
 /// Unsafe fix: Remove this volume or claim. If Redis needs a directory, give it an `emptyDir`.
 #[then("no object is a PersistentVolume or a claim, or asks for one")]
-async fn no_object_persists(world: &mut World) -> Step {
+async fn no_object_persists(world: &mut World) -> StepResult {
     let set = world.stage.written()?;
     let allowed = objects_allowed_storage(world, &set)?;
     let checked = set.objects.iter().filter(|object| !allowed.contains(&object.key()));

@@ -1,16 +1,16 @@
 //! Finds the ports of a pod that are open to the outside, and decides for each whether it leads to
 //! Redis.
 
-use super::endpoints::{self, Selection};
+use super::endpoints::{self, SelectedPort};
 use crate::{
     manifest::{
-        Container, Index, ManifestSet, Object, ObjectKey, Place, Roles, Workload, json,
-        roles::{Listener, ListenerKind, Server, has_words, is_tunnel},
+        Container, ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, json,
+        roles::{ListenerKind, RedisListener, Server, has_words, is_tunnel},
     },
     rules::{Exposure, loopback_bind, push_new},
     scenario::steps::{
         Failure,
-        stage::services::{services, targets},
+        stage::services::{container_ports_behind, services},
     },
 };
 use serde_json::{Map, Value};
@@ -27,15 +27,15 @@ pub(super) struct Openings {
 impl Openings {
     /// Finds the ways to the servers of these workloads, also through proxies, consoles and
     /// tunnels.
-    pub(super) fn of(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
+    pub(super) fn find(set: &ManifestSet, roles: &Roles, workloads: &[ObjectKey]) -> Self {
         let servers: Vec<&Server> =
             roles.servers().filter(|server| workloads.contains(&server.id.workload)).collect();
-        let all_listeners = Listener::with_gateways(&Index::of(set), &servers);
+        let all_listeners = RedisListener::with_gateways(&ObjectIndex::new(set), &servers);
 
         let mut openings = Self::default();
         for workload in set.workloads() {
             let key = workload.object.key();
-            let (tunnels, listeners): (Vec<&Listener>, Vec<&Listener>) = all_listeners
+            let (tunnels, listeners): (Vec<&RedisListener>, Vec<&RedisListener>) = all_listeners
                 .iter()
                 .filter(|listener| listener.id.workload == key)
                 .partition(|listener| listener.kind == ListenerKind::Tunnel);
@@ -56,7 +56,7 @@ impl Openings {
 
     /// `known` are the tunnels of this workload that name a route to the servers. The routes of any
     /// other tunnel may be configured outside the manifests.
-    fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&Listener]) {
+    fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&RedisListener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
             let Some(tunnel) = known.iter().find(|tunnel| tunnel.id.pointer == container.pointer)
@@ -119,7 +119,7 @@ struct ListeningPod<'a> {
     workload: Workload<'a>,
     roles: &'a Roles,
     servers: Vec<&'a Server>,
-    listeners: Vec<&'a Listener>,
+    listeners: Vec<&'a RedisListener>,
 }
 
 impl ListeningPod<'_> {
@@ -187,7 +187,7 @@ impl ListeningPod<'_> {
     }
 
     /// Whether the listener is a server that binds only to loopback.
-    fn is_on_loopback(&self, listener: &Listener) -> bool {
+    fn is_on_loopback(&self, listener: &RedisListener) -> bool {
         self.servers
             .iter()
             .any(|server| server.id == listener.id && loopback_bind(server).is_some())
@@ -316,8 +316,8 @@ fn service_openings(set: &ManifestSet, pod: &ListeningPod<'_>) -> Vec<Opening> {
     // Services without a selector.
     let ports = pod.ports();
     for service in set.of_kind("Service") {
-        let Some(Selection { port, doubt }) =
-            endpoints::selection(set, service, &pod.workload, &ports)
+        let Some(SelectedPort { port, doubt }) =
+            endpoints::selected_port(set, service, &pod.workload, &ports)
         else {
             continue;
         };
@@ -358,7 +358,7 @@ fn openings_through(set: &ManifestSet, service: &Object, pod: &ListeningPod<'_>)
 /// Returns the Service itself if it is open to the outside, or else the routes to it. Adds the
 /// routes to each `ExternalName` Service that is an alias for it.
 fn exposures_of<'set>(set: &'set ManifestSet, service: &'set Object) -> Vec<Exposure<'set>> {
-    let mut exposures = match Exposure::of_service(set, service) {
+    let mut exposures = match Exposure::for_service(set, service) {
         Some(exposure) if exposure.object.kind() == "Service" => vec![exposure],
         _ => Exposure::routes_to(set, service).collect(),
     };
@@ -387,7 +387,7 @@ fn opened_ports<'s>(service: &'s Object, route: &Object) -> Vec<&'s Value> {
 /// Returns the port of the pod to which an entry in `ports` of the Service leads.
 fn target_port(service: &Object, entry: &Value, workload: &Workload<'_>) -> Option<u16> {
     let service_port = entry["port"].as_u64()?;
-    let pod_port = targets(&[service], workload, service_port).pop()?;
+    let pod_port = container_ports_behind(&[service], workload, service_port).pop()?;
     pod_port.try_into().ok()
 }
 

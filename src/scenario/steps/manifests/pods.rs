@@ -2,12 +2,12 @@
 //! standalone pods that other steps start, and finds their addresses.
 
 use crate::{
-    base::{assumption::Kind, wait::Look},
+    base::{assumption::AssumptionKind, wait::Look},
     manifest::{Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{describe, pods_of},
             obstacles::missing_image,
         },
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 /// Builds a pod without a controller that runs `container` as `user`. A namespace with the
 /// strictest Pod Security level accepts it.
-pub(crate) fn lone_pod(
+pub(crate) fn standalone_pod(
     namespace: &str,
     name: &str,
     labels: &Value,
@@ -54,15 +54,15 @@ pub(crate) fn lone_pod(
     Object::made(pod, Place::default())
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Waits until a standalone pod is ready, and returns its IP address.
-    pub(crate) async fn address_of(&self, pod: &ObjectKey) -> Step<String> {
+    pub(crate) async fn address_of(&self, pod: &ObjectKey) -> StepResult<String> {
         let poll = async |target: &dyn Target| poll_address(target, pod).await;
         self.watch(self.default_timeout(), format!("{pod} to be ready"), poll).await
     }
 }
 
-async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> Step<Look<String>> {
+async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<String>> {
     let Some(live) = target.get(pod).await? else {
         return Ok(Look::NotYet("it is not there".into()));
     };
@@ -79,7 +79,7 @@ async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> Step<Look<String>
 /// Waits until every pod starts its containers. Fails if a ServiceAccount, ConfigMap or Secret is
 /// missing.
 #[then("every pod has its ServiceAccount, ConfigMaps and Secrets")]
-async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
+async fn every_pod_has_what_it_asks_for(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     let applied = world.stage.applied()?.clone();
     let workloads: Vec<ObjectKey> = set
@@ -91,7 +91,7 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> Step {
         .collect();
 
     if let Err(failure) = require_objects_in_manifests(&world.stage) {
-        world.stage.assumed.withdraw(Kind::Invented);
+        world.stage.assumed.withdraw(AssumptionKind::Invented);
         return Err(failure.fixed_by(
             "Add the missing object to the resources, or correct the name by which the pod refers \
              to it.",
@@ -117,7 +117,7 @@ async fn poll_pods_started(
     target: &dyn Target,
     applied: &Applied,
     workloads: &[ObjectKey],
-) -> Step<Look<()>> {
+) -> StepResult<Look<()>> {
     for key in workloads {
         let pods = pods_of(target, key).await?;
         if !pods.is_empty() && pods.iter().all(was_tried) {
@@ -137,7 +137,7 @@ async fn require_images(
     applied: &Applied,
     key: &ObjectKey,
     pods: &[Value],
-) -> Step {
+) -> StepResult {
     // A target may create no pod at all if none of its containers can run.
     let is_scaled_to_zero =
         pods.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
@@ -158,7 +158,7 @@ async fn require_images(
 }
 
 /// Fails if pods start only because a stand-in replaces an object that the manifests should have.
-fn require_objects_in_manifests(stage: &Stage) -> Step {
+fn require_objects_in_manifests(stage: &ScenarioStage) -> StepResult {
     let set = stage.set()?;
     let written = stage.written()?;
 

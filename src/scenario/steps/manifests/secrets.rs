@@ -2,7 +2,7 @@
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place},
-    scenario::steps::{Failure, Step, World, stage::invented::supply},
+    scenario::steps::{Failure, StepResult, World, stage::invented::supply_advice},
     targets::Capability,
 };
 use cucumber::then;
@@ -15,7 +15,7 @@ async fn the_secret_s_key_is(
     key: String,
     secret: String,
     expected: String,
-) -> Step {
+) -> StepResult {
     let set = world.stage.written()?;
     // A pod cannot use a Secret of another namespace.
     let namespace = world.stage.redis()?.workload.namespace;
@@ -49,7 +49,7 @@ fn missing_secret(world: &World, set: &ManifestSet, secret: &ObjectKey, key: &st
     // A team that writes this step says that its files hold the Secret. The built-in document does
     // not.
     if world.stage.case.is_built_in() && may_be_kept_outside && !is_in_other_namespace {
-        return Failure::unsupported(Capability::Field(key.to_owned()), supply(secret));
+        return Failure::unsupported(Capability::Field(key.to_owned()), supply_advice(secret));
     }
 
     let place = Place::of_file(&world.stage.case.subject.system.manifests);

@@ -7,8 +7,8 @@ use crate::{
         json::{list, text},
     },
     scenario::{
-        runbook::{Block, Ended, Runbook, Scope},
-        steps::{Failure, Step, World, client_pods::client_in, own::ports},
+        runbook::{Block, Ended, Runbook, ToolScope},
+        steps::{Failure, StepResult, World, client_pods::client_in, own::ports},
     },
     survival::traffic::Client,
     targets::Target,
@@ -48,7 +48,7 @@ pub(in crate::scenario::steps) async fn local_command(
     world: &mut World,
     prelude: &str,
     script: &str,
-) -> Step<LocalCommand> {
+) -> StepResult<LocalCommand> {
     #[cfg(feature = "docker")]
     if crate::targets::docker::container().is_some() {
         let reason = "the run is in a container, which lacks the programs and files of this \
@@ -67,8 +67,8 @@ pub(in crate::scenario::steps) async fn local_command(
     add_services(world, &set, &namespace, &mut environment).await?;
     world.grounds.has_commands = true;
 
-    let scope = Scope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
-    let runbook = Runbook::within(std::env::temp_dir(), scope)
+    let scope = ToolScope { is_on_this_machine: true, ..world.stage.scope_of_runbooks() };
+    let runbook = Runbook::with_scope(std::env::temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let block = Block {
         place: Place { line: 2, ..Place::of_file("bash") },
@@ -90,7 +90,7 @@ pub(in crate::scenario::steps) async fn local_command(
 }
 
 /// Returns the variables with the address and login of the master, and the root of the repository.
-fn base_environment(master: &ports::Master, root: &Path) -> BTreeMap<String, String> {
+fn base_environment(master: &ports::MasterPort, root: &Path) -> BTreeMap<String, String> {
     let password = master.login.password.as_ref().map(|password| password.expose().to_owned());
     let variables = [
         ("REDIS_URL", master.url()),
@@ -110,7 +110,7 @@ async fn add_services(
     set: &ManifestSet,
     namespace: &str,
     environment: &mut BTreeMap<String, String>,
-) -> Step {
+) -> StepResult {
     for service in set.of_kind("Service").filter(|service| service.namespace() == namespace) {
         for entry in list(&service.json, "/spec/ports") {
             if !matches!(text(entry, "/protocol"), "" | "TCP") {
@@ -155,7 +155,7 @@ fn service_variables(
 
 impl LocalCommand {
     /// Runs the command. Returns its exit code, standard output and standard error.
-    pub(in crate::scenario::steps) async fn run(&self) -> Step<(i32, String, String)> {
+    pub(in crate::scenario::steps) async fn run(&self) -> StepResult<(i32, String, String)> {
         let target = Arc::clone(&self.target);
         let output = self
             .runbook

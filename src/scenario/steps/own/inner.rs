@@ -3,16 +3,16 @@
 
 use super::register::RustStep;
 use crate::{
-    base::root::Root,
+    base::root::BaseFolder,
     plan::spec::{
         definitions::{self, Definition},
         expand,
     },
     scenario::{
-        protocol::{ParsedStep, Refusal},
+        protocol::{ParsedStep, ScenarioRequestError},
         steps::{
-            BoundStep, Failure, Step, World, inspect, nearest, recommendations, stage::assumed,
-            with_fix,
+            BoundStep, Failure, StepResult, World, inspect, nearest_step, recommendations,
+            stage::assumed, with_fix,
         },
     },
     verdicts::Qualifier,
@@ -55,7 +55,7 @@ pub(super) fn restore_steps(
     world: &World,
     step: ParsedStep,
     later: Vec<Option<ParsedStep>>,
-) -> Step<Vec<gherkin::Step>> {
+) -> StepResult<Vec<gherkin::Step>> {
     let mut steps = Vec::new();
     for parsed in [Some(step)].into_iter().chain(later) {
         let mut step = match parsed {
@@ -69,7 +69,7 @@ pub(super) fn restore_steps(
     Ok(steps)
 }
 
-fn restore_step(world: &World, parsed: ParsedStep) -> Step<gherkin::Step> {
+fn restore_step(world: &World, parsed: ParsedStep) -> StepResult<gherkin::Step> {
     learn_secrets(world, &parsed);
 
     let ParsedStep { line, doc_string, table } = parsed;
@@ -96,9 +96,12 @@ pub(super) async fn run_steps(
     world: &mut World,
     due: &[gherkin::Step],
     later: &[gherkin::Step],
-) -> Step {
-    let definitions = definitions::of(&world.stage.case.subject.system.documents, Root::CURRENT)
-        .map_err(|error| Failure::broken(error.to_string()))?;
+) -> StepResult {
+    let definitions = definitions::read_definitions(
+        &world.stage.case.subject.system.documents,
+        BaseFolder::CURRENT,
+    )
+    .map_err(|error| Failure::broken(error.to_string()))?;
     let steps = expand(due.iter().chain(later), &Arc::new("your code".into()), &definitions)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let bound_steps = bind_due_steps(world, &steps, due, &definitions)?;
@@ -140,7 +143,7 @@ fn bind_due_steps(
     expanded: &[gherkin::Step],
     due: &[gherkin::Step],
     definitions: &[Definition],
-) -> Step<Vec<BoundStep>> {
+) -> StepResult<Vec<BoundStep>> {
     let mut bound_steps = Vec::new();
     for step in expanded {
         // An expanded step has the position of the step that it replaces.
@@ -160,17 +163,17 @@ fn bind_step(
     step: &gherkin::Step,
     definitions: &[Definition],
 ) -> Result<BoundStep, String> {
-    if RustStep::of(step).is_some() {
+    if RustStep::find(step).is_some() {
         return Err("this step is written in Rust; call its function".into());
     }
-    match BoundStep::of(step) {
+    match BoundStep::for_step(step) {
         Ok(Some(bound)) => {
             inspect(step)?;
             Ok(bound)
         }
         Ok(None) => Err(format!(
             "this step is undefined; did you mean `{}`?",
-            nearest(step, world.stage.built_ins(), definitions)
+            nearest_step(step, world.stage.built_ins(), definitions)
         )),
         Err(ambiguous) => Err(format!("this step is ambiguous: {ambiguous}")),
     }
@@ -178,7 +181,7 @@ fn bind_step(
 
 /// Runs one step. A check whose premise did not occur fails at once, because a plain test has no
 /// later moment at which to report that.
-async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> Step {
+async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> StepResult {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": with_keyword(step) }));
     world.stage.assumed.begin_step();
     let unmet_before = world.grounds.unmet.len();
@@ -187,7 +190,7 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
         return Err(with_fix(world, bound, failure).await);
     }
 
-    assumed::hold_pass(&world.stage)?;
+    assumed::check_pass_against_assumptions(&world.stage)?;
     match world.grounds.unmet.get(unmet_before) {
         Some(premise) => Err(Failure::skipped(premise.reason())),
         None => Ok(()),
@@ -195,8 +198,8 @@ async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) ->
 }
 
 /// Fails if the checks hold only in part. Cucumber could only show that as passed.
-pub(super) fn require_complete(world: &World) -> Step {
-    for qualifier in assumed::hold_pass(&world.stage)? {
+pub(super) fn require_complete(world: &World) -> StepResult {
+    for qualifier in assumed::check_pass_against_assumptions(&world.stage)? {
         if let Qualifier::NotAsked { reason, .. } = qualifier {
             return Err(Failure::skipped(format!("holds in part: {reason}")));
         }
@@ -209,7 +212,7 @@ pub(super) fn require_complete(world: &World) -> Step {
 pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     let mut notes = Vec::new();
     // If this fails, the step itself has failed.
-    for qualifier in assumed::hold_pass(&world.stage).unwrap_or_default() {
+    for qualifier in assumed::check_pass_against_assumptions(&world.stage).unwrap_or_default() {
         notes.push(match qualifier {
             Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
             other => format!("holds, {}", other.summary()),
@@ -217,7 +220,7 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     }
     for warning in recommendations::warnings(world) {
         let message = format!("warning: {}", warning.text);
-        notes.push(Refusal::explained(&message, &[warning], false).text);
+        notes.push(ScenarioRequestError::explained(&message, &[warning], false).text);
     }
 
     let mut redacted: Vec<String> =

@@ -9,17 +9,17 @@ use crate::{
     manifest::{ManifestSet, Object, Workload},
     report::evidence::Evidence,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         client_pods::client_in,
         stage::{
             names,
-            services::{services, targets},
+            services::{container_ports_behind, services},
         },
     },
     survival::{
-        run::Run,
+        run::SurvivalRun,
         traffic::{Client, Endpoint},
-        view::Topology,
+        view::RedisTopology,
     },
 };
 use serde_json::json;
@@ -91,12 +91,12 @@ impl RelayRoute {
 }
 
 /// The master's loopback port with its login.
-pub(super) struct Master {
+pub(super) struct MasterPort {
     pub(super) address: SocketAddr,
     pub(super) login: Endpoint,
 }
 
-impl Master {
+impl MasterPort {
     pub(super) fn url(&self) -> String {
         // `redis-cli` treats an empty user as a user name.
         let user = percent_encoded(self.login.username.as_deref().unwrap_or("default"));
@@ -122,12 +122,12 @@ fn percent_encoded(text: &str) -> String {
 
 /// Returns the loopback address for the Service of this name. Fails if a workload behind it may not
 /// start.
-pub(super) async fn port_of_service(world: &mut World, name: &str) -> Step<SocketAddr> {
+pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult<SocketAddr> {
     let set = world.stage.set()?;
     let (service, port) = names::service(&set, name)?;
     for workload in set.workloads() {
         if workload.lasts() && selects(&set, service, &workload) {
-            world.stage.may_start(&workload.object.key())?;
+            world.stage.require_may_start(&workload.object.key())?;
         }
     }
     port_of(world, &set, service, port).await
@@ -139,7 +139,7 @@ pub(super) async fn port_of(
     set: &ManifestSet,
     service: &Object,
     port: u64,
-) -> Step<SocketAddr> {
+) -> StepResult<SocketAddr> {
     let port = port_to_connect(set, service, port);
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
 
@@ -157,7 +157,7 @@ fn port_to_connect(set: &ManifestSet, service: &Object, port: u64) -> u64 {
     let Some(workload) = set.workloads().find(|workload| selects(set, service, workload)) else {
         return port;
     };
-    targets(&[service], &workload, port).first().copied().unwrap_or(port)
+    container_ports_behind(&[service], &workload, port).first().copied().unwrap_or(port)
 }
 
 fn selects(set: &ManifestSet, service: &Object, workload: &Workload<'_>) -> bool {
@@ -165,8 +165,8 @@ fn selects(set: &ManifestSet, service: &Object, workload: &Workload<'_>) -> bool
 }
 
 /// Returns the loopback address that leads to the current master, with its login.
-pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
-    if world.run().await?.observation.borrow().topology == Topology::Cluster {
+pub(super) async fn port_of_master(world: &mut World) -> StepResult<MasterPort> {
+    if world.run().await?.observation.borrow().topology == RedisTopology::Cluster {
         let remedy =
             "send it commands with steps, or test it through the Service of an application";
         return Err(Failure::skipped(format!(
@@ -182,8 +182,8 @@ pub(super) async fn port_of_master(world: &mut World) -> Step<Master> {
 
     let namespace = master.container.namespace;
     let address = listen(world, MASTER_KEY.into(), namespace, master.endpoint.clone()).await?;
-    point_ports(world).await?;
-    Ok(Master { address, login: master.endpoint })
+    update_routes(world).await?;
+    Ok(MasterPort { address, login: master.endpoint })
 }
 
 /// Returns the address of the port with this key, and opens it on first use. A client pod in
@@ -193,7 +193,7 @@ async fn listen(
     key: String,
     namespace: String,
     endpoint: Endpoint,
-) -> Step<SocketAddr> {
+) -> StepResult<SocketAddr> {
     if let Some(port) = world.state.get::<LoopbackPorts>().by_key.get(&key) {
         return Ok(port.address);
     }
@@ -220,7 +220,7 @@ async fn listen(
 
 /// Updates the routes after steps have run: there may be another master, or a client pod may have
 /// ended.
-pub(super) async fn point_ports(world: &mut World) -> Step {
+pub(super) async fn update_routes(world: &mut World) -> StepResult {
     replace_ended_clients(world).await?;
 
     let Some(port) = world.state.get::<LoopbackPorts>().by_key.get(MASTER_KEY) else {
@@ -231,7 +231,7 @@ pub(super) async fn point_ports(world: &mut World) -> Step {
     route_to_master(&run, &route).await
 }
 
-async fn replace_ended_clients(world: &mut World) -> Step {
+async fn replace_ended_clients(world: &mut World) -> StepResult {
     let ports = world.state.get::<LoopbackPorts>().by_key.values();
     let without_client: Vec<_> = ports
         .filter(|port| port.has_lost_client())
@@ -247,11 +247,11 @@ async fn replace_ended_clients(world: &mut World) -> Step {
 
 /// Polls Redis, and then updates the routes. A command that is sent again must reach the master of
 /// that moment.
-pub(in crate::scenario::steps) async fn point_ports_again(world: &mut World) -> Step {
+pub(in crate::scenario::steps) async fn poll_and_update_routes(world: &mut World) -> StepResult {
     let run = world.run().await?;
     run.poll().await?;
     drop(run);
-    point_ports(world).await
+    update_routes(world).await
 }
 
 /// After a fault, keeps polling while the team's code runs. So its connections and the scenario's
@@ -269,7 +269,7 @@ pub(super) async fn follow_master(world: &World) -> Infallible {
 }
 
 /// Polls Redis, and updates the route of the master's port if that is open.
-async fn poll_master(world: &World, run: &Run) -> Step {
+async fn poll_master(world: &World, run: &SurvivalRun) -> StepResult {
     run.poll().await?;
     match world.state.get::<LoopbackPorts>().by_key.get(MASTER_KEY) {
         Some(port) => route_to_master(run, &port.route).await,
@@ -279,7 +279,7 @@ async fn poll_master(world: &World, run: &Run) -> Step {
 
 /// Returns why connections may have failed although the deployment was right. `None` if all client
 /// pods still run.
-pub(super) fn broken_port(world: &World) -> Option<String> {
+pub(super) fn relay_problem(world: &World) -> Option<String> {
     let ports = world.state.get::<LoopbackPorts>();
     let has_lost_client = ports.by_key.values().any(LoopbackPort::has_lost_client);
     has_lost_client.then(|| "the client pod that relays the connections has ended".to_owned())
@@ -291,12 +291,12 @@ pub(super) fn close_ports(world: &mut World) {
 
 /// Routes to the current master: through the Sentinels, through the Service of a single Redis, or
 /// else straight to the pod.
-async fn route_to_master(run: &Run, route: &watch::Sender<RelayRoute>) -> Step {
+async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -> StepResult {
     let pod = run.deployment.endpoint(&run.master())?;
     let master = pod.host.parse().ok().map(|ip| SocketAddr::new(ip, pod.port));
     let endpoint = match through_sentinels(run, &pod) {
         Some(endpoint) => endpoint,
-        None if run.expected_pods(false) == 1 => run.service().await?.unwrap_or(pod),
+        None if run.expected_pods(false) == 1 => run.service_endpoint().await?.unwrap_or(pod),
         None => pod,
     };
     route.send_modify(|route| route.redirect(endpoint, master));
@@ -306,7 +306,7 @@ async fn route_to_master(run: &Run, route: &watch::Sender<RelayRoute>) -> Step {
 /// Returns an endpoint with which the client pod asks the Sentinels for the master at each
 /// connection, also while a step runs. `None` unless there is one master, and a Sentinel for it
 /// that no fault holds.
-fn through_sentinels(run: &Run, login: &Endpoint) -> Option<Endpoint> {
+fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
     let view_before = run.observation.borrow().before.view.clone();
     let view_now = run.view();
     let first_master = view_before.master(None)?;
@@ -317,7 +317,7 @@ fn through_sentinels(run: &Run, login: &Endpoint) -> Option<Endpoint> {
 
     let sentinels: Vec<Endpoint> = view_now
         .sentinels()
-        .filter(|(member, _)| !run.is_held(member))
+        .filter(|(member, _)| !run.is_under_lasting_fault(member))
         .filter_map(|(member, _)| run.deployment.endpoint(member).ok())
         .collect();
     let addresses =
@@ -372,7 +372,7 @@ mod tests {
         #[test]
         fn the_url_holds_any_login(username in proptest::option::of("[a-z@:/]{1,4}"), password in "[ -~é]{1,12}") {
             let login = Endpoint { username, password: Some(password.into()), ..Endpoint::new("127.0.0.1", 7) };
-            let url = Master { address: (Ipv4Addr::LOCALHOST, 7).into(), login: login.clone() }.url();
+            let url = MasterPort { address: (Ipv4Addr::LOCALHOST, 7).into(), login: login.clone() }.url();
             let username = login.username.clone().or_else(|| Some("default".into()));
             assert_eq!(url.parse::<Endpoint>().unwrap(), Endpoint { username, ..login });
         }

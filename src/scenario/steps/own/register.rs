@@ -4,7 +4,7 @@
 use crate::{
     manifest::Place,
     plan::spec::{SpecError, System},
-    scenario::{protocol::Question, steps::Step},
+    scenario::{protocol::PendingRequest, steps::StepResult},
 };
 use cucumber::{
     codegen::Regex,
@@ -26,16 +26,16 @@ struct RustStepRegistry {
 }
 
 /// The input of one call of a Rust step.
-pub(crate) struct Invocation {
+pub(crate) struct StepInvocation {
     /// Sends the requests of the function to its scenario.
-    pub(crate) asks: UnboundedSender<Question>,
+    pub(crate) asks: UnboundedSender<PendingRequest>,
     pub(crate) arguments: Vec<String>,
     pub(crate) doc_string: Option<String>,
     pub(crate) table: Vec<Vec<String>>,
 }
 
 /// The function of a Rust step, with the types of its state and parameters erased.
-pub(crate) trait Function: Send + Sync {
+pub(crate) trait RustStepFunction: Send + Sync {
     /// Returns how many parameters the function takes after the scenario.
     fn parameters(&self) -> usize;
 
@@ -43,8 +43,8 @@ pub(crate) trait Function: Send + Sync {
     fn invoke<'a>(
         &'a self,
         state: &'a mut Option<Box<dyn Any>>,
-        invocation: Invocation,
-    ) -> LocalBoxFuture<'a, Step>;
+        invocation: StepInvocation,
+    ) -> LocalBoxFuture<'a, StepResult>;
 }
 
 /// A step that a team has written in Rust.
@@ -53,7 +53,7 @@ pub(crate) struct RustStep {
     pub(crate) expression: String,
     /// The line that registers the step.
     pub(crate) location: &'static Location<'static>,
-    pub(super) function: Box<dyn Function>,
+    pub(super) function: Box<dyn RustStepFunction>,
     /// Compiled at the first use, because each process in a pod runs the registration too.
     pattern: OnceLock<Result<Regex, String>>,
 }
@@ -75,7 +75,11 @@ pub(super) fn timeout() -> Duration {
 
 impl RustStep {
     #[track_caller]
-    pub(crate) fn new(keyword: StepType, expression: &str, function: Box<dyn Function>) -> Self {
+    pub(crate) fn new(
+        keyword: StepType,
+        expression: &str,
+        function: Box<dyn RustStepFunction>,
+    ) -> Self {
         Self {
             keyword,
             expression: expression.to_owned(),
@@ -86,7 +90,7 @@ impl RustStep {
     }
 
     /// Returns the Rust step that matches this step of a feature.
-    pub(in crate::scenario::steps) fn of(step: &gherkin::Step) -> Option<&'static Self> {
+    pub(in crate::scenario::steps) fn find(step: &gherkin::Step) -> Option<&'static Self> {
         rust_steps()
             .iter()
             .find(|candidate| candidate.keyword == step.ty && candidate.matches(&step.value))
@@ -170,7 +174,7 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
 
 /// Returns an error for each Rust step that cannot run in this system, at the line that registers
 /// it.
-pub(crate) fn mistakes(system: &System) -> Vec<SpecError> {
+pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
     if rust_steps().is_empty() {
         return Vec::new();
     }

@@ -1,12 +1,12 @@
 //! The thread on which the Rust steps of one scenario run. A panic or a blocking call there
 //! stops no other scenario.
 
-use super::register::{Function, Invocation, RustStep};
+use super::register::{RustStep, RustStepFunction, StepInvocation};
 use crate::{
     base::wait::at_most,
     scenario::{
-        protocol::Question,
-        steps::{Failure, Step},
+        protocol::PendingRequest,
+        steps::{Failure, StepResult},
     },
 };
 use cucumber::gherkin;
@@ -39,24 +39,24 @@ thread_local! {
 
 /// One call that the worker thread is to make.
 struct StepJob {
-    function: &'static dyn Function,
-    invocation: Invocation,
-    result_sender: oneshot::Sender<Step>,
+    function: &'static dyn RustStepFunction,
+    invocation: StepInvocation,
+    result_sender: oneshot::Sender<StepResult>,
 }
 
 /// The scenario's handle to its worker thread.
-pub(super) struct Worker {
+pub(super) struct StepWorker {
     jobs: UnboundedSender<StepJob>,
     /// Each function gets a clone, through which it sends to `questions`.
-    question_sender: UnboundedSender<Question>,
-    pub(super) questions: UnboundedReceiver<Question>,
+    question_sender: UnboundedSender<PendingRequest>,
+    pub(super) questions: UnboundedReceiver<PendingRequest>,
     panics: UnboundedReceiver<String>,
     /// Closed once the state of the steps is dropped.
     ended: oneshot::Receiver<()>,
 }
 
-impl Worker {
-    pub(super) fn start() -> Step<Self> {
+impl StepWorker {
+    pub(super) fn start() -> StepResult<Self> {
         let (jobs, job_receiver) = unbounded_channel();
         let (question_sender, questions) = unbounded_channel();
         let (panic_sender, panics) = unbounded_channel();
@@ -79,8 +79,8 @@ impl Worker {
         &self,
         rust_step: &'static RustStep,
         step: &gherkin::Step,
-    ) -> oneshot::Receiver<Step> {
-        let invocation = Invocation {
+    ) -> oneshot::Receiver<StepResult> {
+        let invocation = StepInvocation {
             asks: self.question_sender.clone(),
             arguments: rust_step.arguments(&step.value),
             doc_string: step.docstring.as_deref().map(doc_string_body),

@@ -3,7 +3,7 @@
 //! Texts are compared by their shape, without the values of their parameters. A cheap similarity
 //! picks a few candidates, and the edit distance decides between them.
 
-use super::phrases;
+use super::documented_steps;
 use crate::{
     plan::{
         built_in::BuiltIns,
@@ -24,7 +24,7 @@ struct HintCandidate {
 
 /// Returns the nearest step with its keyword, such as `When the master is killed`. It may be one of
 /// the team's `definitions` or Rust steps.
-pub(crate) fn nearest(step: &Step, built_ins: BuiltIns, definitions: &[Definition]) -> String {
+pub(crate) fn nearest_step(step: &Step, built_ins: BuiltIns, definitions: &[Definition]) -> String {
     let written = shape(&step.value);
     let keyword = definitions::keyword(step.ty);
 
@@ -59,7 +59,7 @@ fn candidates(
         let expression = step.expression.clone();
         candidates.push(HintCandidate { keyword: step.keyword_name(), expression });
     }
-    for step in phrases(built_ins) {
+    for step in documented_steps(built_ins) {
         let expression = spelled_like(written, &step.expression);
         candidates.push(HintCandidate { keyword: step.keyword, expression });
     }
@@ -140,7 +140,7 @@ fn best_form(
 
 /// Replaces each parameter that has forms by the one whose index is in `chosen`.
 fn with_forms(expression: &str, chosen: &[usize]) -> String {
-    GRAMMAR.spelled(expression, |parameter, forms| forms[chosen[parameter]])
+    GRAMMAR.expand_forms(expression, |parameter, forms| forms[chosen[parameter]])
 }
 
 #[cfg(test)]
@@ -175,7 +175,7 @@ mod tests {
         #[case] expected: &str,
     ) {
         assert_eq!(
-            nearest(
+            nearest_step(
                 &Step::builder().keyword(String::new()).ty(ty).value(text.into()).build(),
                 BUILT_INS,
                 &[]

@@ -1,13 +1,13 @@
 //! Finds the mistakes in the parameters of a step, and the objects that it names, without running
 //! it.
 
-use super::readable;
+use super::expression_of_pattern;
 use crate::{
     plan::spec::Property,
     rules,
     scenario::steps::{
-        Function,
-        words::{Check, Command, GRAMMAR, unescaped},
+        StepFunction,
+        words::{GRAMMAR, StepCheck, StepCommand, unescaped},
     },
 };
 use cucumber::gherkin::Step;
@@ -15,9 +15,10 @@ use cucumber::gherkin::Step;
 /// Returns the kind and the name of each object that a form of a parameter names, such as the
 /// recipient of a request.
 fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
-    let function = Function::with_attributes().find(|function| function.matches(step));
-    let expression =
-        function.map(|function| readable(function.pattern.as_str())).unwrap_or_default();
+    let function = StepFunction::with_attributes().find(|function| function.matches(step));
+    let expression = function
+        .map(|function| expression_of_pattern(function.pattern.as_str()))
+        .unwrap_or_default();
     let strings = GRAMMAR.strings_in_forms(&expression, &step.value)?;
     Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())
 }
@@ -48,9 +49,9 @@ pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, String)> {
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let in_forms = named_in_forms(step)?;
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
-        unescaped(line).parse::<Command>()?;
+        unescaped(line).parse::<StepCommand>()?;
     }
-    let check = Check::of_step(&step.value);
+    let check = StepCheck::from_step_text(&step.value);
     if let Some(check) = &check {
         check.validate()?;
     }
@@ -81,8 +82,11 @@ pub(crate) fn needs_applications(step: &Step) -> bool {
     // A step with a wrong parameter never runs.
     let kinds: Vec<&str> =
         inspect(step).unwrap_or_default().into_iter().map(|(kind, _)| kind).collect();
-    let sends_to_a_service = Property::SendsRedisCommand.is_of(step) && kinds.contains(&"Service");
-    Property::NeedsApplications.is_of(step) || kinds.contains(&"workload") || sends_to_a_service
+    let sends_to_a_service =
+        Property::SendsRedisCommand.applies_to(step) && kinds.contains(&"Service");
+    Property::NeedsApplications.applies_to(step)
+        || kinds.contains(&"workload")
+        || sends_to_a_service
 }
 
 #[cfg(test)]
@@ -125,8 +129,9 @@ mod tests {
     #[test]
     fn the_check_is_worded_as_it_is_read() {
         assert!(
-            Function::with_attributes()
-                .any(|function| readable(function.pattern.as_str()) == Check::EXPRESSION)
+            StepFunction::with_attributes()
+                .any(|function| expression_of_pattern(function.pattern.as_str())
+                    == StepCheck::EXPRESSION)
         );
     }
 }

@@ -13,11 +13,11 @@ use crate::{
         built_in::BuiltIns,
         spec::definitions::{self, Definition},
     },
-    scenario::steps::{Failure, Function, Step, codegen::PATTERNS},
+    scenario::steps::{Failure, StepFunction, StepResult, codegen::PATTERNS},
     verdicts::finding::Fix,
 };
 use cucumber::gherkin;
-pub(crate) use hint::nearest;
+pub(crate) use hint::nearest_step;
 pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
 use std::{path::PathBuf, sync::Arc};
 
@@ -29,7 +29,7 @@ const MAX_PARAMETERS: usize = 9;
 
 /// A built-in step with its keyword and its documentation.
 #[derive(Clone, Debug)]
-pub struct Phrase {
+pub struct DocumentedStep {
     /// `Given`, `When` or `Then`.
     pub keyword: &'static str,
     /// The Cucumber expression, such as `Redis is ready again within {int} seconds`.
@@ -42,11 +42,14 @@ pub struct Phrase {
     pub place: Place,
 }
 
-impl Phrase {
+/// The released name.
+pub use self::DocumentedStep as Phrase;
+
+impl DocumentedStep {
     /// Whether it is one of the steps that the manual teaches.
     pub(crate) fn is_general(&self) -> bool {
         topics::all(BuiltIns::default())
-            .take(topics::VOCABULARY)
+            .take(topics::MANUAL_TOPIC_COUNT)
             .any(|(title, _)| title == self.topic)
     }
 }
@@ -61,8 +64,8 @@ struct ReadingOrder {
 
 /// Returns all built-in steps in reading order: by topic, and within it `Given`, `When` and `Then`.
 /// The aliases come last.
-pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
-    let mut steps: Vec<_> = Function::with_attributes()
+pub(crate) fn documented_steps(built_ins: BuiltIns) -> Vec<DocumentedStep> {
+    let mut steps: Vec<_> = StepFunction::with_attributes()
         .map(|function| describe_function(built_ins, function))
         .collect();
     steps.sort_by_cached_key(|(order, step)| (*order, step.place.clone()));
@@ -71,10 +74,10 @@ pub(crate) fn phrases(built_ins: BuiltIns) -> Vec<Phrase> {
     steps.into_iter().map(|(_, step)| step).chain(aliases).collect()
 }
 
-fn describe_alias(definition: &'static Definition) -> Phrase {
-    let (explanation, _) = split(&definition.explanation);
+fn describe_alias(definition: &'static Definition) -> DocumentedStep {
+    let (explanation, _) = split_doc_comment(&definition.explanation);
     let (topic, _) = topics::ALIASES;
-    Phrase {
+    DocumentedStep {
         keyword: definition.keywords[0],
         expression: definition.expression.clone(),
         explanation,
@@ -83,10 +86,13 @@ fn describe_alias(definition: &'static Definition) -> Phrase {
     }
 }
 
-fn describe_function(built_ins: BuiltIns, function: Function) -> (ReadingOrder, Phrase) {
-    let Function { keyword, pattern, location, .. } = function;
-    let expression = readable(pattern.as_str());
-    let (explanation, _) = split(doc_comment(location));
+fn describe_function(
+    built_ins: BuiltIns,
+    function: StepFunction,
+) -> (ReadingOrder, DocumentedStep) {
+    let StepFunction { keyword, pattern, location, .. } = function;
+    let expression = expression_of_pattern(pattern.as_str());
+    let (explanation, _) = split_doc_comment(doc_comment(location));
     let place = Place {
         file: Arc::new(PathBuf::from(location.path)),
         line: u64::from(location.line),
@@ -99,7 +105,7 @@ fn describe_function(built_ins: BuiltIns, function: Function) -> (ReadingOrder, 
         ReadingOrder { topic: position.topic, keyword: keyword as usize, part: position.part };
 
     let keyword = definitions::keyword(keyword);
-    (order, Phrase { keyword, expression, explanation, topic, place })
+    (order, DocumentedStep { keyword, expression, explanation, topic, place })
 }
 
 /// Returns the doc comment of the step function at this location, or an empty text.
@@ -113,7 +119,7 @@ pub(super) fn doc_comment(step: cucumber::step::Location) -> &'static str {
 
 /// Turns the regular expression that a Cucumber expression was compiled to back into that
 /// expression.
-fn readable(pattern: &str) -> String {
+fn expression_of_pattern(pattern: &str) -> String {
     let mut text = pattern.trim_start_matches('^').trim_end_matches('$').to_owned();
 
     // A string is two alternatives, each in a group that is named after the parameter's number.
@@ -143,7 +149,7 @@ fn readable(pattern: &str) -> String {
 }
 
 /// Returns the table below a step, with its header first. Fails unless all rows are equally long.
-pub(crate) fn rows(step: &gherkin::Step) -> Step<Vec<Vec<String>>> {
+pub(crate) fn table_rows(step: &gherkin::Step) -> StepResult<Vec<Vec<String>>> {
     let table = step.table.as_ref().ok_or_else(|| Failure::broken("this step needs a table"))?;
     match table.rows.iter().find(|row| row.len() != table.rows[0].len()) {
         Some(row) => Err(Failure::broken(format!(
@@ -161,7 +167,7 @@ const UNSAFE_FIX_MARK: &str = " Unsafe fix";
 
 /// One `Fix` line in the doc comment of a step.
 #[derive(Clone, Debug)]
-pub(crate) struct Change {
+pub(crate) struct ConditionalFix {
     /// The fix applies only if all of these hold, such as `with Sentinels`.
     pub(in crate::scenario::steps) conditions: Vec<String>,
     pub(in crate::scenario::steps) fix: Fix,
@@ -169,7 +175,7 @@ pub(crate) struct Change {
 
 /// Splits the doc comment of a step into its explanation and the fixes after it. A fix is written
 /// `Fix CONDITIONS: TEXT` or `Unsafe fix CONDITIONS: TEXT`.
-pub(super) fn split(comment: &str) -> (&str, Vec<Change>) {
+pub(super) fn split_doc_comment(comment: &str) -> (&str, Vec<ConditionalFix>) {
     let mut explanation = comment;
     let mut fixes = Vec::new();
     while let Some((start, mark)) = last_fix_mark(explanation) {
@@ -183,7 +189,7 @@ pub(super) fn split(comment: &str) -> (&str, Vec<Change>) {
             .map(str::to_owned)
             .collect();
         let fix = Fix::advice(text.to_owned(), mark == SAFE_FIX_MARK);
-        fixes.insert(0, Change { conditions, fix });
+        fixes.insert(0, ConditionalFix { conditions, fix });
         explanation = &explanation[..start];
     }
     (explanation, fixes)
@@ -204,7 +210,7 @@ mod tests {
 
     #[test]
     fn no_phrase_shows_a_pattern() {
-        let all = phrases(BUILT_INS);
+        let all = documented_steps(BUILT_INS);
         assert!(!all.is_empty());
         for phrase in all {
             assert!(
@@ -218,7 +224,9 @@ mod tests {
 
     #[test]
     fn every_phrase_has_a_topic_and_is_explained_in_one_line() {
-        for Phrase { expression, explanation, topic, place, .. } in phrases(BUILT_INS) {
+        for DocumentedStep { expression, explanation, topic, place, .. } in
+            documented_steps(BUILT_INS)
+        {
             assert!(
                 !topic.is_empty(),
                 "{place}: add the file to src/scenario/steps/phrase/topics.rs, or to the topics \

@@ -1,11 +1,11 @@
 //! Groups the built-in steps into topics, in the order in which the author of a feature needs them.
 
-use crate::plan::built_in::{BuiltIns, Topic};
+use crate::plan::built_in::{BuiltIns, StepTopic};
 use std::path::Path;
 
 /// The title and the parts of each topic. A part is the expression of a step, or a file or folder
 /// below a folder `steps`. A step that is listed by its expression is not listed with its file.
-static GENERAL: &[Topic] = &[
+static GENERAL: &[StepTopic] = &[
     (
         "Start",
         &[
@@ -139,10 +139,10 @@ static GENERAL: &[Topic] = &[
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
 
-pub(super) const ALIASES: Topic = ("Aliases", &["aliases.rs"]);
+pub(super) const ALIASES: StepTopic = ("Aliases", &["aliases.rs"]);
 
 /// Returns the general topics, those of the built-in systems, and the aliases.
-pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
+pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = StepTopic> {
     GENERAL
         .iter()
         .chain(built_ins.systems().flat_map(|system| system.topics))
@@ -151,7 +151,7 @@ pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = Topic> {
 }
 
 /// How many of the first topics hold the steps that the manual teaches.
-pub(super) const VOCABULARY: usize = 8;
+pub(super) const MANUAL_TOPIC_COUNT: usize = 8;
 
 /// The place of a step in the list of topics.
 pub(super) struct TopicPosition {

@@ -5,10 +5,10 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Premise, Step, World},
+    scenario::steps::{Failure, Premise, StepResult, World},
     survival::{
         replies,
-        run::Run,
+        run::SurvivalRun,
         traffic::{Answer, Client, Endpoint, Load, Tally},
         view::Member,
     },
@@ -41,7 +41,7 @@ const EVICTION_SETTINGS: [&str; 2] = ["maxmemory-policy", "maxmemory"];
 
 /// The outcome of a step that filled the memory of Redis.
 #[derive(Debug, Default)]
-pub(in crate::scenario::steps) struct Pressure {
+pub(in crate::scenario::steps) struct PressureOutcome {
     /// How many of the keys that were never read are gone.
     idle_gone: u64,
     /// How many of the keys that were read all the time are gone.
@@ -62,13 +62,13 @@ pub(in crate::scenario::steps) struct Pressure {
     exit: Option<RedisExit>,
 }
 
-impl Pressure {
+impl PressureOutcome {
     fn keys_gone(&self) -> u64 {
         self.idle_gone + self.busy_gone + self.fresh_gone
     }
 
     /// A handful of evictions says nothing about their order.
-    fn require_enough_evictions(&self) -> Step {
+    fn require_enough_evictions(&self) -> StepResult {
         if self.evicted > self.eviction_goal {
             return Ok(());
         }
@@ -104,7 +104,11 @@ fn megabytes(bytes: u64) -> u64 {
 }
 
 /// Returns the number in this field of `INFO`.
-pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -> Step<u64> {
+pub(crate) async fn info_number(
+    world: &mut World,
+    endpoint: &Endpoint,
+    name: &str,
+) -> StepResult<u64> {
     let info = world.command(endpoint, &["INFO", "all"]).await?;
     let value = replies::field(info.as_str().unwrap_or_default(), name);
     value
@@ -113,7 +117,7 @@ pub(crate) async fn figure(world: &mut World, endpoint: &Endpoint, name: &str) -
 }
 
 /// Returns `maxmemory` in bytes. Fails if it is 0, which means no limit.
-async fn require_maxmemory(world: &mut World) -> Step<u64> {
+async fn require_maxmemory(world: &mut World) -> StepResult<u64> {
     let setting = world.setting("maxmemory").await?;
     let maxmemory: u64 = setting.parse().map_err(|_| Failure::broken("maxmemory is no number"))?;
     if maxmemory == 0 {
@@ -127,7 +131,12 @@ async fn require_maxmemory(world: &mut World) -> Step<u64> {
 }
 
 /// Sends the writes, and adds their outcomes to `total`.
-async fn send_writes(client: &Client, endpoint: &Endpoint, load: Load, total: &mut Tally) -> Step {
+async fn send_writes(
+    client: &Client,
+    endpoint: &Endpoint,
+    load: Load,
+    total: &mut Tally,
+) -> StepResult {
     let tally = client.load(endpoint, load).await?;
     for (reason, count) in &tally.refused {
         *total.refused.entry(reason.clone()).or_default() += count;
@@ -143,7 +152,7 @@ async fn count_gone(
     endpoint: &Endpoint,
     key: &str,
     range: Range<u64>,
-) -> Step<u64> {
+) -> StepResult<u64> {
     let existing = client.load(endpoint, Load::command(&["EXISTS", key], range.clone())).await?;
     Ok((range.end - range.start).saturating_sub(existing.hit_count()))
 }
@@ -151,7 +160,7 @@ async fn count_gone(
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
 #[when(expr = "keys are written until more than {int} have been evicted, while half of the keys \
                are read again and again")]
-async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
+async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> StepResult {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     // While the append-only file is rewritten, Redis counts no use of any key.
@@ -177,24 +186,24 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
         let load = Load::set("fresh:{}", written..written + batch_size, VALUE_SIZE);
         send_writes(&client, &endpoint, load, &mut writes).await?;
         written += batch_size;
-        evicted = figure(world, &endpoint, "evicted_keys").await?;
+        evicted = info_number(world, &endpoint, "evicted_keys").await?;
     }
 
-    world.data.pressure = Some(Pressure {
+    world.data.pressure = Some(PressureOutcome {
         idle_gone: count_gone(&client, &endpoint, "idle:{}", 0..group_size).await?,
         busy_gone: count_gone(&client, &endpoint, "busy:{}", 0..group_size).await?,
         fresh_gone: count_gone(&client, &endpoint, "fresh:{}", 0..written).await?,
         evicted,
         eviction_goal: evictions,
         writes,
-        ..Pressure::default()
+        ..PressureOutcome::default()
     });
     Ok(())
 }
 
 /// Waits until the idle keys are three seconds old, because Redis counts idle time in whole
 /// seconds.
-async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> Step {
+async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> StepResult {
     // Each poll asks for another key, because one may be evicted already.
     let mut number = 0;
     let poll_next_key = || {
@@ -208,7 +217,7 @@ async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -
         .await
 }
 
-async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> Step<Look<()>> {
+async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> StepResult<Look<()>> {
     let reply = client.command(endpoint, &["OBJECT", "IDLETIME", &key]).await?;
     Ok(match (reply.number(), &reply.answer) {
         (Some(idle_seconds), _) if idle_seconds >= 3 => Look::Ready(()),
@@ -218,21 +227,21 @@ async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> St
     })
 }
 
-async fn read_busy_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> Step {
+async fn read_busy_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -> StepResult {
     client.load(endpoint, Load::command(&["EXISTS", "busy:{}"], 0..key_count)).await?;
     client.load(endpoint, Load::command(&["GETRANGE", "busy:{}", "0", "0"], 0..key_count)).await?;
     Ok(())
 }
 
 /// Returns the outcome of the earlier step that filled the memory.
-fn recorded_pressure(world: &World) -> Step<&Pressure> {
+fn recorded_pressure(world: &World) -> StepResult<&PressureOutcome> {
     let pressure = world.data.pressure.as_ref();
     pressure.ok_or_else(|| Failure::broken("no earlier step put the store under pressure"))
 }
 
 /// Redis must have accepted every write of the earlier step that filled its memory.
 #[then("no write was refused")]
-async fn no_write_was_refused(world: &mut World) -> Step {
+async fn no_write_was_refused(world: &mut World) -> StepResult {
     let pressure = recorded_pressure(world)?;
     let is_full = pressure.writes.refused.keys().any(|reason| reason.starts_with("OOM"));
     let Err(failure) = require_all_acknowledged(&pressure.writes) else { return Ok(()) };
@@ -258,7 +267,7 @@ fn evicts_at_random(policy: &str) -> bool {
     policy == "allkeys-random"
 }
 
-fn require_all_acknowledged(writes: &Tally) -> Step {
+fn require_all_acknowledged(writes: &Tally) -> StepResult {
     if writes.acknowledged == 0 {
         return Err(Failure::broken("no write was acknowledged at all"));
     }
@@ -274,7 +283,7 @@ fn require_all_acknowledged(writes: &Tally) -> Step {
 
 /// Counts which keys Redis evicted. This share or more must be keys that were never read.
 #[then(expr = "at least {int} percent of the evicted keys had been idle")]
-async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
+async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> StepResult {
     let pressure = recorded_pressure(world)?;
     let gone = pressure.keys_gone();
     if gone == 0 {
@@ -298,7 +307,7 @@ async fn evicted_keys_had_been_idle(world: &mut World, percent: u64) -> Step {
 /// Counts which keys Redis evicted. No more than this share may be keys that were read all the
 /// time.
 #[then(expr = "at most {int} percent of the evicted keys were in use")]
-async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
+async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> StepResult {
     let pressure = recorded_pressure(world)?;
     pressure.require_enough_evictions()?;
 
@@ -308,7 +317,7 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
         return Err(blame_policy(world, Failure::violated(text), evicts_at_random));
     }
 
-    world.premise(Premise::AtLeastOne("evicted key"), gone > 0);
+    world.require_premise(Premise::AtLeastOne("evicted key"), gone > 0);
     world.stage.note(text);
     Ok(())
 }
@@ -316,12 +325,12 @@ async fn evicted_keys_were_in_use(world: &mut World, percent: u64) -> Step {
 /// Compares the memory that the data uses with `maxmemory`. It may be exceeded by the size of one
 /// value.
 #[then("used memory exceeds maxmemory by at most one value")]
-async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
-    world.premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
+async fn used_memory_stays_within_maxmemory(world: &mut World) -> StepResult {
+    world.require_premise(Premise::AtLeastOne("full store"), world.data.pressure.is_some());
     let endpoint = world.first_master().await?.endpoint;
-    let used = figure(world, &endpoint, "used_memory").await?;
-    let not_counted = figure(world, &endpoint, "mem_not_counted_for_evict").await?;
-    let maxmemory = figure(world, &endpoint, "maxmemory").await?;
+    let used = info_number(world, &endpoint, "used_memory").await?;
+    let not_counted = info_number(world, &endpoint, "mem_not_counted_for_evict").await?;
+    let maxmemory = info_number(world, &endpoint, "maxmemory").await?;
 
     let one_write = VALUE_SIZE as u64 + WRITE_OVERHEAD;
     let counted = used.saturating_sub(not_counted);
@@ -337,7 +346,7 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> Step {
 
 /// Fills Redis with streams of 10 entries and keeps writing until it has evicted enough of them.
 #[when(expr = "streams are written until more than {int} keys have been evicted")]
-async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -> Step {
+async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -> StepResult {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
 
@@ -361,23 +370,27 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
         let load = Load::command(&command, written..written + batch_size).value(entry_size);
         send_writes(&client, &endpoint, load, &mut writes).await?;
         written += batch_size;
-        evicted = figure(world, &endpoint, "evicted_keys").await?;
+        evicted = info_number(world, &endpoint, "evicted_keys").await?;
     }
 
     let partial_streams = count_partial_streams(&client, &endpoint, written).await?;
-    world.data.pressure = Some(Pressure {
+    world.data.pressure = Some(PressureOutcome {
         streams_written: written,
         partial_streams,
         evicted,
         eviction_goal: evictions,
         writes,
-        ..Pressure::default()
+        ..PressureOutcome::default()
     });
     Ok(())
 }
 
 /// Counts the streams that have lost some of their entries, but not all.
-async fn count_partial_streams(client: &Client, endpoint: &Endpoint, written: u64) -> Step<u64> {
+async fn count_partial_streams(
+    client: &Client,
+    endpoint: &Endpoint,
+    written: u64,
+) -> StepResult<u64> {
     let script = format!(
         "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {STREAM_ENTRIES} then return 0 \
          end return n"
@@ -396,7 +409,7 @@ async fn count_partial_streams(client: &Client, endpoint: &Endpoint, written: u6
 
 /// Redis may evict complete streams, but must not remove single entries.
 #[then("each stream is whole or gone")]
-async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
+async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     let pressure = recorded_pressure(world)?;
     if let Some((reason, count)) = pressure.writes.refused.iter().next() {
         return Err(Failure::skipped(format!(
@@ -418,7 +431,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
 
     let note = format!("{} whole streams were evicted", pressure.evicted);
     let has_streams = pressure.streams_written > 0;
-    world.premise(Premise::AtLeastOne("stream"), has_streams);
+    world.require_premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
     world.stage.note(format!(
         "{}Redis evicts whole streams, never their old entries",
@@ -430,7 +443,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> Step {
 /// Fills Redis with values of mixed sizes. Clients then leave replies unread, up to 512 MB, until
 /// Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
-async fn the_store_is_filled(world: &mut World) -> Step {
+async fn the_store_is_filled(world: &mut World) -> StepResult {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
     let maxmemory = require_maxmemory(world).await?;
@@ -447,8 +460,12 @@ async fn the_store_is_filled(world: &mut World) -> Step {
         exit = hold_unread_replies(&client, &endpoint, &run, &master).await?;
     }
 
-    world.data.pressure =
-        Some(Pressure { watched_for_exit: true, exit, writes, ..Pressure::default() });
+    world.data.pressure = Some(PressureOutcome {
+        watched_for_exit: true,
+        exit,
+        writes,
+        ..PressureOutcome::default()
+    });
     Ok(())
 }
 
@@ -462,15 +479,15 @@ fn fragmenting_load(maxmemory: u64) -> Load {
 }
 
 /// Fails unless Redis uses nine tenths of `maxmemory`. Notes its resident memory for the report.
-async fn require_full_memory(world: &mut World, endpoint: &Endpoint, maxmemory: u64) -> Step {
-    let used = figure(world, endpoint, "used_memory").await?;
+async fn require_full_memory(world: &mut World, endpoint: &Endpoint, maxmemory: u64) -> StepResult {
+    let used = info_number(world, endpoint, "used_memory").await?;
     if used < maxmemory / 10 * 9 {
         return Err(Failure::broken(format!(
             "the store holds {used} bytes of {maxmemory}, and was to be full"
         )));
     }
 
-    let resident = figure(world, endpoint, "used_memory_rss").await?;
+    let resident = info_number(world, endpoint, "used_memory_rss").await?;
     world.stage.note(format!(
         "the full store of {} MB takes {} MB of memory",
         megabytes(used),
@@ -484,9 +501,9 @@ async fn require_full_memory(world: &mut World, endpoint: &Endpoint, maxmemory: 
 async fn hold_unread_replies(
     client: &Client,
     endpoint: &Endpoint,
-    run: &Run,
+    run: &SurvivalRun,
     master: &Member,
-) -> Step<Option<RedisExit>> {
+) -> StepResult<Option<RedisExit>> {
     let mut holdings = Vec::new();
     let mut unread = 0;
     let mut exit = None;
@@ -508,12 +525,20 @@ async fn hold_unread_replies(
 
 /// Waits until the process of `before` answers, or its container has restarted. Returns `None` if
 /// it answers.
-async fn await_answer_or_exit(run: &Run, before: &Member, unread: u64) -> Step<Option<RedisExit>> {
+async fn await_answer_or_exit(
+    run: &SurvivalRun,
+    before: &Member,
+    unread: u64,
+) -> StepResult<Option<RedisExit>> {
     let poll = || poll_exit(run, before, unread);
     Until::within(Duration::from_secs(70)).met("Redis to answer or to restart", poll).await
 }
 
-async fn poll_exit(run: &Run, before: &Member, unread: u64) -> Step<Look<Option<RedisExit>>> {
+async fn poll_exit(
+    run: &SurvivalRun,
+    before: &Member,
+    unread: u64,
+) -> StepResult<Look<Option<RedisExit>>> {
     let view = run.poll().await?;
     let same_container = view
         .members
@@ -538,12 +563,12 @@ async fn poll_exit(run: &Run, before: &Member, unread: u64) -> Step<Look<Option<
 /// Unsafe fix without `maxmemory`: Set `maxmemory` to at most two thirds of the memory limit.
 /// Fix otherwise: Raise the memory limit, or lower `maxmemory`.
 #[then("Redis was not OOM-killed")]
-async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
+async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
     let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
     let has_limit = world.stage.redis_object()?.at(&limit).is_some();
-    world.premise(Premise::AtLeastOne("memory limit"), has_limit);
+    world.require_premise(Premise::AtLeastOne("memory limit"), has_limit);
     let watched_for_exit = recorded_pressure(world)?.watched_for_exit;
-    world.premise(Premise::AtLeastOne("full store with unread replies"), watched_for_exit);
+    world.require_premise(Premise::AtLeastOne("full store with unread replies"), watched_for_exit);
 
     let Some(exit) = &recorded_pressure(world)?.exit else { return Ok(()) };
     // Nothing is guaranteed beyond that, so the reason does not matter: a shell around a killed
@@ -568,7 +593,7 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> Step {
 /// Adds a line to the report: how many MB of unread replies it took until Redis was killed, if it
 /// was.
 #[then("the report shows how many MB of unread replies get Redis OOM-killed")]
-async fn it_is_told_when_redis_dies(world: &mut World) -> Step {
+async fn it_is_told_when_redis_dies(world: &mut World) -> StepResult {
     let note = match &recorded_pressure(world)?.exit {
         Some(exit) if exit.reason == "OOMKilled" => {
             format!("killed for memory {} over a full, fragmented store", exit.when())

@@ -14,7 +14,7 @@ use crate::{
     manifest::{Object, ObjectKey, json, roles::Data},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World, caveat,
+        Failure, StepResult, World, caveat,
         stage::{
             live::{restarts, volume_at},
             names,
@@ -39,7 +39,7 @@ const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl World {
     /// Returns a setting of the first master. Any other masters are recorded as not asked.
-    pub(crate) async fn setting(&mut self, name: &str) -> Step<String> {
+    pub(crate) async fn setting(&mut self, name: &str) -> StepResult<String> {
         let master = self.first_master().await?;
         self.setting_of(&master, name).await?.ok_or_else(|| unknown_setting(name))
     }
@@ -52,7 +52,7 @@ pub(crate) async fn await_info(
     description: &str,
     name: &str,
     accepts: impl Fn(u64) -> bool,
-) -> Step {
+) -> StepResult {
     let endpoint = world.endpoint(0).await?;
     let client = world.client().await?;
 
@@ -67,7 +67,7 @@ pub(crate) async fn await_info(
     Until::within(limit).met(description, poll).await
 }
 
-async fn read_info_number(client: &Client, endpoint: &Endpoint, name: &str) -> Step<u64> {
+async fn read_info_number(client: &Client, endpoint: &Endpoint, name: &str) -> StepResult<u64> {
     let reply = client.command(endpoint, &["INFO"]).await?;
     let Some(info) = reply.text() else {
         return Err(Failure::broken(format!("INFO is answered with {reply}")));
@@ -87,14 +87,14 @@ async fn check_setting_of_masters(
     world: &mut World,
     name: &str,
     accepts: impl Fn(&str) -> bool,
-) -> Step {
+) -> StepResult {
     let masters = world.every_master().await?;
     let mut wrong_values = Vec::new();
     let mut places = Vec::new();
     for master in &masters {
         let value = world.setting_of(master, name).await?.ok_or_else(|| unknown_setting(name))?;
         if !accepts(&value) {
-            wrong_values.push(format!("{value:?}{}", master.among(&masters)));
+            wrong_values.push(format!("{value:?}{}", master.message_suffix(&masters)));
             places.push(master.place_of_setting(name));
         }
     }
@@ -115,7 +115,7 @@ declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
 /// Applies the manifests, waits until Redis is ready, and logs in. Works for a single Redis,
 /// replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
-pub(super) async fn redis_runs(world: &mut World) -> Step {
+pub(super) async fn redis_runs(world: &mut World) -> StepResult {
     let set = world.stage.take_set(".").await?;
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
@@ -125,7 +125,7 @@ declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"
 /// The same for manifests with several Redis. Later steps speak of this workload or Compose
 /// service.
 #[given(expr = "Redis {string} runs")]
-async fn this_redis_runs(world: &mut World, name: String) -> Step {
+async fn this_redis_runs(world: &mut World, name: String) -> StepResult {
     let set = world.stage.take_set(".").await?;
     let roles = world.stage.roles()?;
     let chosen = names::redis(&set, &roles, &name)?.key();
@@ -140,7 +140,7 @@ declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
 /// Applies the manifests without waiting for Redis. Use it where Redis may start late or not at
 /// all.
 #[when("the manifests are applied")]
-async fn the_manifests_are_applied(world: &mut World) -> Step {
+async fn the_manifests_are_applied(world: &mut World) -> StepResult {
     let set = world.stage.take_set(".").await?;
     world.stage.apply(&set.objects).await
 }
@@ -148,14 +148,14 @@ async fn the_manifests_are_applied(world: &mut World) -> Step {
 /// The manifests must have a Service for Redis, and a client must get an answer through it within
 /// 10 seconds.
 #[then("clients reach Redis through a Service")]
-async fn clients_reach_redis_through_a_service(world: &mut World) -> Step {
+async fn clients_reach_redis_through_a_service(world: &mut World) -> StepResult {
     let run = world.run().await?;
-    let Some(service) = run.service().await? else {
+    let Some(service) = run.service_endpoint().await? else {
         let port = run.deployment.endpoint(&run.master())?.port;
         return Err(missing_service(world, &run.plan.redis.server.id.workload, port));
     };
 
-    world.service_answers(&run, SERVICE_TIMEOUT).await?;
+    world.await_service_answer(&run, SERVICE_TIMEOUT).await?;
     world.stage.note(format!("clients reach Redis at {}:{}", service.host, service.port));
     Ok(())
 }
@@ -166,7 +166,8 @@ fn missing_service(world: &World, workload: &ObjectKey, port: u16) -> Failure {
          elsewhere"
     );
     let service = ObjectKey { kind: "Service".into(), ..workload.clone() };
-    let place = world.stage.place_around(|_| vec![service.clone()], "/spec/ports/0/targetPort");
+    let place =
+        world.stage.place_in_related_object(|_| vec![service.clone()], "/spec/ports/0/targetPort");
 
     Failure::violated(message)
         .titled(&format!("no Service leads to port {port} of {workload}"))
@@ -181,13 +182,13 @@ declare!(the_directory_lies_on_the_claim: Names(1, "claim"));
 /// Reads the setting `dir` from the running Redis. The pod must mount this PersistentVolumeClaim
 /// there.
 #[then(expr = "the data directory of the running Redis is on the claim {string}")]
-async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> Step {
+async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> StepResult {
     let directory = world.setting("dir").await?;
     require_on_claim(world, &directory, &claim).await
 }
 
 /// Fails unless the running Redis pod mounts the PersistentVolumeClaim at `directory` or above it.
-async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> Step {
+async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> StepResult {
     let pod = world.stage.redis_pod().await?;
     let redis = world.stage.redis()?;
     let set = world.stage.set()?;
@@ -233,7 +234,7 @@ async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> St
 declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 /// Checks where the running Redis writes its append-only files, and that they are not empty.
 #[then(expr = "the append-only files are on the claim {string} and are not empty")]
-async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> Step {
+async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> StepResult {
     let directory = world.setting("dir").await?;
     let folder = world.setting("appenddirname").await?;
     let aof_directory = format!("{directory}/{folder}");
@@ -241,7 +242,7 @@ async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String
 
     let container = world.stage.redis_container().await?;
     let script = format!("cat {aof_directory}/*.aof | wc -c");
-    let output = world.stage.ask(&container, &["sh", "-c", &script]).await?;
+    let output = world.stage.exec_stdout(&container, &["sh", "-c", &script]).await?;
     let bytes: u64 =
         output.trim().parse().map_err(|_| Failure::broken(format!("wc answers {output:?}")))?;
 
@@ -276,14 +277,14 @@ impl DataDirectory {
 }
 
 /// Lists the data directory of each master.
-async fn data_directories(world: &mut World) -> Step<Vec<DataDirectory>> {
+async fn data_directories(world: &mut World) -> StepResult<Vec<DataDirectory>> {
     let masters = world.every_master().await?;
     let mut directories = Vec::new();
     for master in &masters {
         let path = world.setting_of(master, "dir").await?.ok_or_else(|| unknown_setting("dir"))?;
-        let listing = world.stage.ask(&master.container, &["ls", "-A", &path]).await?;
+        let listing = world.stage.exec_stdout(&master.container, &["ls", "-A", &path]).await?;
         let names = listing.lines().map(ToOwned::to_owned).collect();
-        let label = format!("{path}{}", master.among(&masters));
+        let label = format!("{path}{}", master.message_suffix(&masters));
         directories.push(DataDirectory { path, label, names });
     }
     Ok(directories)
@@ -291,7 +292,7 @@ async fn data_directories(world: &mut World) -> Step<Vec<DataDirectory>> {
 
 /// Records that a master may still write a snapshot, unless it is known to have no `save` rule.
 /// With a `name`, only a snapshot file of that name counts.
-async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> Step {
+async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> StepResult {
     for master in world.every_master().await? {
         let save_rules = world.setting_of(&master, "save").await;
         let never_saves = matches!(save_rules, Ok(Some(rules)) if rules.is_empty());
@@ -301,7 +302,7 @@ async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> Step {
         };
 
         if !never_saves && name.is_none_or(|name| name == snapshot_file) {
-            world.not_asked(
+            world.record_not_checked(
                 "a later snapshot".into(),
                 "may still be written: the setting `save` is not \"\"",
             );
@@ -313,7 +314,7 @@ async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> Step {
 /// A file or folder with this name must exist where the running Redis stores its data, such as
 /// `dump.rdb`.
 #[then(expr = "the data directory holds {string}")]
-async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
+async fn the_data_directory_holds(world: &mut World, name: String) -> StepResult {
     for DataDirectory { label, names, .. } in data_directories(world).await? {
         if !names.contains(&name) {
             return Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
@@ -327,7 +328,7 @@ async fn the_data_directory_holds(world: &mut World, name: String) -> Step {
 
 /// No file or folder with this name may exist where the running Redis stores its data.
 #[then(expr = "the data directory does not hold {string}")]
-async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> Step {
+async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> StepResult {
     let directories = data_directories(world).await?;
 
     let similar_file = directories
@@ -362,7 +363,7 @@ fn is_same_kind_of_file(name: &str, other: &str) -> bool {
 /// Unsafe fix with snapshots: Set `save ""`.
 /// Unsafe fix with `appendonly yes`: Set `appendonly no`.
 #[then("the data directory is empty")]
-async fn the_data_directory_is_empty(world: &mut World) -> Step {
+async fn the_data_directory_is_empty(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?;
     for mut directory in data_directories(world).await? {
         let parent = directory.path.trim_end_matches('/');
@@ -394,7 +395,7 @@ fn is_read_only_mount(data: &Data, path: &str) -> bool {
 /// writing a snapshot. Unsafe fix with snapshots: Set `save ""`. Unsafe fix with
 /// `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
 #[then("the log shows that Redis saved nothing at shutdown")]
-async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
+async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
     // The directory is gone with the container, so only the log can show a snapshot.
     world.redis_becomes_ready(None).await?;
     require_no_snapshot_on_shutdown(world).await?;
@@ -412,7 +413,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
             "has no shutdown message ({setting}), so only the settings show that Redis saves \
              nothing"
         );
-        world.not_asked("the log".into(), &reason);
+        world.record_not_checked("the log".into(), &reason);
         return Ok(());
     }
 
@@ -424,7 +425,7 @@ async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> Step {
 }
 
 /// Fails if a setting makes Redis save a snapshot when it stops.
-async fn require_no_snapshot_on_shutdown(world: &mut World) -> Step {
+async fn require_no_snapshot_on_shutdown(world: &mut World) -> StepResult {
     let save = world.setting("save").await?;
     if !save.is_empty() {
         let message = format!("save is {save:?}: at its end such a Redis saves what has changed");
@@ -449,7 +450,7 @@ async fn require_no_snapshot_on_shutdown(world: &mut World) -> Step {
 
 /// Returns the setting, with its value, that keeps the shutdown message out of the container's log.
 /// `None` if the log has that message.
-async fn setting_that_hides_shutdown(world: &mut World) -> Step<Option<String>> {
+async fn setting_that_hides_shutdown(world: &mut World) -> StepResult<Option<String>> {
     let level = world.setting("loglevel").await?;
     let file = world.setting("logfile").await?;
 
@@ -464,7 +465,7 @@ async fn setting_that_hides_shutdown(world: &mut World) -> Step<Option<String>> 
 
 /// Returns the log of the previous Redis container. Skips the scenario if that log was deleted with
 /// its pod.
-async fn previous_log(world: &mut World) -> Step<String> {
+async fn previous_log(world: &mut World) -> StepResult<String> {
     let container = world.stage.redis_container().await?;
     let pod = world.stage.redis_pod().await?;
     let run = world.run().await?;
@@ -492,7 +493,7 @@ async fn poll_previous_log(target: &dyn Target, container: &ContainerRef) -> Loo
 
 /// Returns the shutdown message of a Redis that saved nothing, and fails if Redis saved. A log
 /// without a shutdown message is inconclusive.
-fn shutdown_line(log: &str) -> Step<&str> {
+fn shutdown_line(log: &str) -> StepResult<&str> {
     let shutdown =
         log.lines().rfind(|line| Logged::Sigterm.is_in(line) || Logged::ShutdownBegins.is_in(line));
     let Some(shutdown) = shutdown else {
@@ -512,7 +513,7 @@ fn shutdown_line(log: &str) -> Step<&str> {
 /// Reads the user id of each running Redis process, such as 999.
 /// Fix: Set `runAsUser: {1}`. Existing data files must be writable for that user.
 #[then(expr = "the process of Redis runs as user {int}")]
-async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
+async fn the_process_runs_as(world: &mut World, user: u64) -> StepResult {
     let expected_id = user.to_string();
     for RedisProcess { pod, status } in redis_processes(world).await? {
         let ids: Vec<&str> = status_field(&status, "Uid:").split_whitespace().collect();
@@ -533,7 +534,7 @@ async fn the_process_runs_as(world: &mut World, user: u64) -> Step {
 /// Each running Redis process must have the flag `NoNewPrivs`, which
 /// `allowPrivilegeEscalation: false` sets. Fix: Set `allowPrivilegeEscalation: false`.
 #[then("it cannot gain privileges")]
-async fn it_cannot_gain_privileges(world: &mut World) -> Step {
+async fn it_cannot_gain_privileges(world: &mut World) -> StepResult {
     for RedisProcess { pod, status } in redis_processes(world).await? {
         let flag = status_field(&status, "NoNewPrivs:");
         if flag != "1" {
@@ -555,14 +556,14 @@ struct RedisProcess {
 
 /// Finds the server process of each Redis. It is either the first process of its container, or one
 /// that a start script has started.
-async fn redis_processes(world: &mut World) -> Step<Vec<RedisProcess>> {
+async fn redis_processes(world: &mut World) -> StepResult<Vec<RedisProcess>> {
     // A process may exit before its status is read.
     const PRINT_STATUSES: &str = "cat /proc/[0-9]*/status 2>/dev/null || true";
 
     let mut processes = Vec::new();
     for redis in world.every_redis().await? {
         let container = &redis.container;
-        let statuses = world.stage.ask(container, &["sh", "-c", PRINT_STATUSES]).await?;
+        let statuses = world.stage.exec_stdout(container, &["sh", "-c", PRINT_STATUSES]).await?;
         let status = find_server_status(&statuses)
             .map_err(|reason| Failure::broken(format!("{reason} in {container}")))?;
         processes.push(RedisProcess { pod: redis.name, status });
@@ -592,14 +593,14 @@ fn status_field<'text>(status: &'text str, name: &str) -> &'text str {
 /// Connects from another pod to this host name and port, such as a Service with or without its
 /// namespace.
 #[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
-async fn ping_is_answered(world: &mut World, host: String, port: u16) -> Step {
+async fn ping_is_answered(world: &mut World, host: String, port: u16) -> StepResult {
     let endpoint = world.endpoint(0).await?.at(host, port);
     ping(world, &endpoint).await
 }
 
 /// Connects from another pod to the address that an earlier step read from a Secret.
 #[then("PING from a client pod to that address is answered with PONG")]
-async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
+async fn ping_to_that_address_is_answered(world: &mut World) -> StepResult {
     let Some(address) = &world.data.address else {
         return Err(Failure::broken("no earlier step named an address"));
     };
@@ -610,7 +611,7 @@ async fn ping_to_that_address_is_answered(world: &mut World) -> Step {
     ping(world, &endpoint).await
 }
 
-async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
+async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
     let client = world.client().await?;
     let reply = client.command(endpoint, &["PING"]).await?;
     if reply.is_pong() {
@@ -618,7 +619,7 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
     }
 
     let Endpoint { host, port, .. } = endpoint;
-    let place = world.stage.place_around(
+    let place = world.stage.place_in_related_object(
         |redis| redis.role.server.services.iter().map(|service| service.key.clone()).collect(),
         "/metadata/name",
     );
@@ -640,7 +641,7 @@ async fn ping(world: &mut World, endpoint: &Endpoint) -> Step {
 /// Redis must fail with `Permission denied`. If the manifests set `fsGroup` or run it as root, it
 /// must start instead.
 #[then("Redis does not start for lack of permission, unless it runs as root or has an fsGroup")]
-async fn redis_may_not_write(world: &mut World) -> Step {
+async fn redis_may_not_write(world: &mut World) -> StepResult {
     if can_write_to_root_owned_volume(world)? {
         world.redis_becomes_ready(None).await?;
         world.stage.note(
@@ -655,7 +656,7 @@ async fn redis_may_not_write(world: &mut World) -> Step {
     let has_log_file =
         redis.role.server.config.value("logfile").is_some_and(|file| !file.is_empty());
     let expected_text = if has_log_file { "" } else { "Permission denied" };
-    settings::redis_ends_with(world, expected_text).await?;
+    settings::await_exit_with_log(world, expected_text).await?;
 
     world.stage.note(format!(
         "{REFUTED}persistence takes more than one change; without fsGroup Redis cannot write to a \
@@ -667,14 +668,14 @@ async fn redis_may_not_write(world: &mut World) -> Step {
 /// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a
 /// section of its own.
 #[then(expr = "this refutes the document: {string}")]
-async fn this_refutes_the_document(world: &mut World, finding: String) -> Step {
+async fn this_refutes_the_document(world: &mut World, finding: String) -> StepResult {
     world.stage.note(format!("{REFUTED}{finding}"));
     Ok(())
 }
 
 /// Whether Redis can write to a volume that belongs to root, because it runs as root or because its
 /// pod has an `fsGroup`.
-fn can_write_to_root_owned_volume(world: &World) -> Step<bool> {
+fn can_write_to_root_owned_volume(world: &World) -> StepResult<bool> {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let number_at = |pointer: &str| object.json.pointer(pointer).and_then(Value::as_u64);

@@ -2,19 +2,19 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::{Look, Until},
     },
     plan::spec::declare,
     scenario::steps::{
-        Failure, Premise, Step, World, later_loss, stage::obstacles::missing_image,
+        Failure, Premise, StepResult, World, later_loss, stage::obstacles::missing_image,
         survival::diagnose,
     },
     survival::{
         replies,
-        run::{Goal, Run},
+        run::{SurvivalRun, WaitGoal},
         traffic::Ledger,
-        view::{Monitor, Topology, View},
+        view::{HealthView, MonitoredMaster, RedisTopology},
     },
     targets::image::Programs,
 };
@@ -34,7 +34,9 @@ const OFFSET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the first Sentinel's report about the master, from before any fault. Steps about
 /// Sentinels call this first, because it fails if no Sentinel monitors a master.
-pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monitor> {
+pub(in crate::scenario::steps) async fn first_monitor(
+    world: &mut World,
+) -> StepResult<MonitoredMaster> {
     let roles = world.stage.roles()?;
     let Some(sentinel) = roles.sentinels.first() else {
         return Err(Failure::absent(NO_SENTINEL));
@@ -50,32 +52,37 @@ pub(in crate::scenario::steps) async fn monitor(world: &mut World) -> Step<Monit
     if let Some((_, monitor)) = before.view.monitors().next() {
         return Ok(monitor.clone());
     }
-    let failure = diagnose::unhealthy(world, &run, "no Sentinel monitors a master", before).await;
+    let failure =
+        diagnose::unhealthy_failure(world, &run, "no Sentinel monitors a master", before).await;
     Err(failure.pointing_to(Some(id.place.clone())))
 }
 
 /// Returns the Sentinels' `down-after-milliseconds`.
-pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> Step<Duration> {
-    Ok(Duration::from_millis(monitor(world).await?.down_after_ms))
+pub(in crate::scenario::steps) async fn down_after_time(world: &mut World) -> StepResult<Duration> {
+    Ok(Duration::from_millis(first_monitor(world).await?.down_after_ms))
 }
 
 /// Waits until the pods have started and agree on one master. The Sentinels may still count members
 /// that are gone.
-pub(in crate::scenario::steps) async fn agreed(world: &mut World) -> Step<Rc<Run>> {
+pub(in crate::scenario::steps) async fn await_agreed_master(
+    world: &mut World,
+) -> StepResult<Rc<SurvivalRun>> {
     let down_after = down_after_time(world).await?;
     await_agreement(world, down_after).await
 }
 
-fn expects_sentinels(world: &World) -> Step<bool> {
+fn expects_sentinels(world: &World) -> StepResult<bool> {
     // The built-in documents guarantee Sentinels, so a set without them must not pass. A team may
     // run plain replicas.
     Ok(world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty())
 }
 
 /// Waits until the pods have started and agree on their masters, with or without Sentinels.
-pub(in crate::scenario::steps) async fn settled(world: &mut World) -> Step<Rc<Run>> {
+pub(in crate::scenario::steps) async fn await_settled(
+    world: &mut World,
+) -> StepResult<Rc<SurvivalRun>> {
     if expects_sentinels(world)? {
-        agreed(world).await
+        await_agreed_master(world).await
     } else {
         await_agreement(world, Duration::ZERO).await
     }
@@ -83,21 +90,21 @@ pub(in crate::scenario::steps) async fn settled(world: &mut World) -> Step<Rc<Ru
 
 /// Waits until the pods agree on their masters. The timeout includes `down_after`, the time that it
 /// takes to notice a lost master.
-async fn await_agreement(world: &mut World, down_after: Duration) -> Step<Rc<Run>> {
+async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<Rc<SurvivalRun>> {
     let limit = world.stage.start_limit()? + down_after + DISCOVERY_TIME;
     let run = world.run().await?;
 
     // Without a fault, the pods have already had that time during the start.
     let limit = run.has_faults().then_some(limit);
-    let settling = run.await_goal(Goal::Agreed, limit).await?;
-    world.is_settled(&run, "the servers do not agree on one master", settling).await?;
+    let settling = run.await_goal(WaitGoal::Agreed, limit).await?;
+    world.ensure_settled(&run, "the servers do not agree on one master", settling).await?;
     Ok(run)
 }
 
 /// Waits until the pods agree on one master, and each Sentinel counts exactly the replicas and
 /// Sentinels that exist.
-async fn await_exact_member_counts(world: &mut World) -> Step<Rc<Run>> {
-    let run = agreed(world).await?;
+async fn await_exact_member_counts(world: &mut World) -> StepResult<Rc<SurvivalRun>> {
+    let run = await_agreed_master(world).await?;
 
     let outcome = Until::within(world.stage.default_timeout())
         .every(COUNT_POLL_INTERVAL)
@@ -111,13 +118,13 @@ async fn await_exact_member_counts(world: &mut World) -> Step<Rc<Run>> {
     Err(diagnose::miscounted(world, &run, failure).await)
 }
 
-async fn poll_member_counts(run: &Run) -> Step<Look<()>> {
+async fn poll_member_counts(run: &SurvivalRun) -> StepResult<Look<()>> {
     let view = run.poll().await?;
     let expected_replicas = (run.expected_pods(false) as u64).saturating_sub(1);
     let expected_other_sentinels = (run.expected_pods(true) as u64).saturating_sub(1);
 
     for (member, monitor) in view.monitors() {
-        let Monitor { replicas, other_sentinels, .. } = monitor;
+        let MonitoredMaster { replicas, other_sentinels, .. } = monitor;
         if *replicas != expected_replicas || *other_sentinels != expected_other_sentinels {
             return Ok(Look::NotYet(format!(
                 "the Sentinel of {} counts {replicas} replicas and {other_sentinels} other \
@@ -130,11 +137,11 @@ async fn poll_member_counts(run: &Run) -> Step<Look<()>> {
 }
 
 /// Checks that each Redis has every acknowledged write of the ledger.
-pub(in crate::scenario::steps) async fn each_has(
+pub(in crate::scenario::steps) async fn require_all_writes(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     ledger: &Ledger,
-) -> Step {
+) -> StepResult {
     // A replica that was cut off reports its link as up before it has caught up.
     await_replication(world, run).await?;
 
@@ -160,7 +167,7 @@ pub(in crate::scenario::steps) async fn each_has(
 }
 
 /// Waits until every Redis has reached the master's current replication offset.
-async fn await_replication(world: &mut World, run: &Run) -> Step {
+async fn await_replication(world: &mut World, run: &SurvivalRun) -> StepResult {
     let offset = run.poll().await?.masters().map(|(_, master)| master.offset).max().unwrap_or(0);
 
     let outcome = Until::within(world.stage.default_timeout())
@@ -173,7 +180,7 @@ async fn await_replication(world: &mut World, run: &Run) -> Step {
     }
 }
 
-async fn poll_offsets(run: &Run, offset: u64) -> Step<Look<()>> {
+async fn poll_offsets(run: &SurvivalRun, offset: u64) -> StepResult<Look<()>> {
     let view = run.poll().await?;
     let caught_up = view.redis().filter(|(_, redis)| redis.offset >= offset).count();
     if caught_up >= run.expected_pods(false) {
@@ -188,10 +195,10 @@ declare!(one_is_master: IgnoresData);
 /// must know all of them.
 #[given(expr = "there is one master with {int} replicas")]
 #[then(expr = "there is one master with {int} replicas")]
-async fn one_is_master(world: &mut World, replicas: u64) -> Step {
+async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
     let has_sentinels = expects_sentinels(world)?;
     let down_after = if has_sentinels { down_after_time(world).await? } else { Duration::ZERO };
-    if world.run().await?.view().topology() == Topology::Cluster {
+    if world.run().await?.view().topology() == RedisTopology::Cluster {
         let instead =
             "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
         return Err(Failure::skipped(format!(
@@ -218,7 +225,7 @@ async fn one_is_master(world: &mut World, replicas: u64) -> Step {
 }
 
 /// Fails unless the manifests ask for exactly this many Redis pods.
-async fn require_redis_pods(world: &mut World, expected: u64) -> Step {
+async fn require_redis_pods(world: &mut World, expected: u64) -> StepResult {
     let requested = world.run().await?.expected_pods(false) as u64;
     if requested == expected {
         return Ok(());
@@ -231,7 +238,7 @@ async fn require_redis_pods(world: &mut World, expected: u64) -> Step {
 }
 
 /// Ready once there is a single master and it has this many replicas.
-async fn poll_replicas(run: &Run, replicas: u64) -> Step<Look<View>> {
+async fn poll_replicas(run: &SurvivalRun, replicas: u64) -> StepResult<Look<HealthView>> {
     let view = run.poll().await?;
     let replicas_per_master: Vec<u64> =
         view.masters().map(|(master, _)| view.replicas_of(master).count() as u64).collect();
@@ -246,7 +253,7 @@ declare!(every_sentinel_names_the_same: IgnoresData);
 /// Waits until all Sentinels report one master with the right number of replicas and other
 /// Sentinels.
 #[then("all Sentinels agree on the master and know each other")]
-async fn every_sentinel_names_the_same(world: &mut World) -> Step {
+async fn every_sentinel_names_the_same(world: &mut World) -> StepResult {
     await_exact_member_counts(world).await?;
     Ok(())
 }
@@ -255,16 +262,16 @@ declare!(master_and_replicas_have_every_write: ChecksWrites);
 /// Waits until the replicas are up to date and then reads back all acknowledged writes from each
 /// Redis.
 #[then("master and replicas have every acknowledged write")]
-async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
+async fn master_and_replicas_have_every_write(world: &mut World) -> StepResult {
     let ledger = world.ledger().await?;
-    if world.run().await?.view().topology() == Topology::Cluster {
+    if world.run().await?.view().topology() == RedisTopology::Cluster {
         return Err(Failure::skipped(
             "each master of a Redis Cluster has only its own keys; write: no acknowledged writes \
              are lost",
         ));
     }
 
-    let settling = settled(world).await.map(drop);
+    let settling = await_settled(world).await.map(drop);
     let run = world.run().await?;
     if let Err(failure) = settling {
         // Sentinels that disagree lose no data. The built-in runbooks rely on this step to show
@@ -275,11 +282,11 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> Step {
         world.warn(failure)?;
     }
 
-    world.premise(Premise::AtLeastOne("replica"), run.expected_pods(false) > 1);
-    each_has(world, &run, &ledger).await
+    world.require_premise(Premise::AtLeastOne("replica"), run.expected_pods(false) > 1);
+    require_all_writes(world, &run, &ledger).await
 }
 
-fn all_follow_one_master(run: &Run) -> bool {
+fn all_follow_one_master(run: &SurvivalRun) -> bool {
     let view = run.view();
     view.masters()
         .any(|(master, _)| view.replicas_of(master).count() + 1 == run.expected_pods(false))
@@ -287,7 +294,7 @@ fn all_follow_one_master(run: &Run) -> bool {
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
 #[given(expr = "a snapshot of the master takes {int} seconds, as that of a large cache does")]
-async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
+async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> StepResult {
     let reply = world.in_database(0, &["DBSIZE"]).await?;
     let Some(keys @ 1..) = reply.as_u64() else {
         return Err(Failure::broken(format!("its cache has {reply} keys")));
@@ -301,7 +308,7 @@ async fn a_snapshot_takes_seconds(world: &mut World, seconds: u64) -> Step {
 /// The `quorum` of each Sentinel must be more than half of them, and at most all. A built-in system
 /// needs the smallest majority.
 #[then("the quorum is a majority of the Sentinels")]
-async fn their_quorum_is_a_majority(world: &mut World) -> Step {
+async fn their_quorum_is_a_majority(world: &mut World) -> StepResult {
     let view = await_exact_member_counts(world).await?.view();
 
     let mut failures = Vec::new();
@@ -335,7 +342,7 @@ async fn their_quorum_is_a_majority(world: &mut World) -> Step {
 /// Counts the Sentinels in the manifests. Four survive no more failures than three.
 /// Fix: Set `replicas` to an odd number, at least 3.
 #[then("an odd number of Sentinels watches the master")]
-async fn an_odd_number_watches(world: &mut World) -> Step {
+async fn an_odd_number_watches(world: &mut World) -> StepResult {
     let sentinels = &world.stage.roles()?.sentinels;
     if sentinels.is_empty() {
         return Err(Failure::absent(NO_SENTINEL));
@@ -357,7 +364,7 @@ async fn an_odd_number_watches(world: &mut World) -> Step {
 /// Reads the version of every running Redis and compares it with this one, such as `7.2`.
 /// Fix: Use an image of Redis {1} or later.
 #[then(expr = "every Redis has version {string} or later")]
-async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
+async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResult {
     let stand_in_assumption = check_image_tag(world, &wanted)?;
 
     let mut failures = Vec::new();
@@ -385,7 +392,7 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> Step {
 ///
 /// Returns the assumption that the image's version is unknown, or `None` if the version of the
 /// running Redis counts.
-fn check_image_tag(world: &mut World, wanted: &str) -> Step<Option<Assumption>> {
+fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumption>> {
     let id = world.stage.redis()?.role.server.id;
     let workload = world.stage.redis_object()?;
     let image = workload.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
@@ -407,10 +414,13 @@ fn check_image_tag(world: &mut World, wanted: &str) -> Step<Option<Assumption>> 
     }
 
     let text = format!("{image} was not pulled, so its version is unknown");
-    let assumption = Assumption::hindering(Kind::OtherVersion, &image, text);
+    let assumption = Assumption::hindering(AssumptionKind::OtherVersion, &image, text);
     let tag_proves_version = tag_numbers(tag) >= version_numbers(wanted);
     if !tag_proves_version && applied.may_run_later_version(&image) {
-        world.stage.assumed.add(Assumption { effect: Effect::Decides, ..assumption.clone() });
+        world
+            .stage
+            .assumed
+            .add(Assumption { effect: VerdictEffect::Decides, ..assumption.clone() });
     }
     Ok(Some(assumption))
 }

@@ -6,19 +6,19 @@
 
 use crate::{
     base::{
-        redact::names::{Kind, mentions},
+        redact::names::{SecretKind, mentions},
         wait::Look,
     },
     manifest::{ManifestSet, Place, Quantity, Roles, roles},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Premise, Step, World, caveat,
+        Failure, Premise, StepResult, World, caveat,
         redis::check_setting_of_masters,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{container_in, pods_of, restarts},
             variants::edit::{Program, add_options},
-            workload::Redis,
+            workload::RedisUnderTest,
         },
     },
     targets::Target,
@@ -43,7 +43,7 @@ fn config_map_files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
 /// Pastes lines of `redis.conf` into the manifests. Each line replaces the lines with the same
 /// directive in the first ConfigMap file that has any. If no file has the directive, the line
 /// becomes a command-line option of Redis.
-fn paste(set: &mut ManifestSet, text: &str) -> Step {
+fn paste(set: &mut ManifestSet, text: &str) -> StepResult {
     for line in text.lines().filter(|line| !line.is_empty()) {
         let directive = line.split(' ').next().unwrap_or_default();
         let Some(file) = config_map_files(set).find(|file| has_directive(file, directive)) else {
@@ -75,8 +75,8 @@ fn replace_directive(file: &mut Value, directive: &str, new_line: &str) {
     *file = text.into();
 }
 
-fn add_as_option(set: &mut ManifestSet, line: &str) -> Step {
-    let id = Redis::in_set(set, None)?.role.server.id;
+fn add_as_option(set: &mut ManifestSet, line: &str) -> StepResult {
+    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
     let option = format!("--{line}");
     let words: Vec<&str> = option.split_whitespace().map(|word| word.trim_matches('"')).collect();
     add_options(set, &id, Program::Redis, &words)
@@ -84,7 +84,7 @@ fn add_as_option(set: &mut ManifestSet, line: &str) -> Step {
 
 /// Command-line flags override the config file. So if a Redis has a flag that overrides the pasted
 /// line, this adds the line once more, as its last flag.
-fn override_flags(set: &mut ManifestSet, line: &str) -> Step {
+fn override_flags(set: &mut ManifestSet, line: &str) -> StepResult {
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     let Some(name) = words.next().filter(|name| !ADDITIVE.contains(name)) else { return Ok(()) };
     let values: Vec<&str> = words.collect();
@@ -112,7 +112,7 @@ impl World {
     pub(in crate::scenario::steps) async fn confirm_settings(
         &mut self,
         settings: &[(&str, &str)],
-    ) -> Step {
+    ) -> StepResult {
         for member in self.every_redis().await? {
             for (name, wanted) in settings {
                 let actual = self.setting_of(&member, name).await?;
@@ -129,7 +129,7 @@ impl World {
 
 /// Applies the variant with the settings in the step's doc string. The variant `.` is the
 /// manifests themselves.
-async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::Step) -> Step {
+async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::Step) -> StepResult {
     let Some(text) = step.docstring.as_deref() else {
         return Err(Failure::broken("the feature quotes no settings"));
     };
@@ -137,7 +137,10 @@ async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::S
 }
 
 /// Waits for a Redis that has exited with this text in its log.
-pub(in crate::scenario::steps) async fn redis_ends_with(world: &mut World, text: &str) -> Step {
+pub(in crate::scenario::steps) async fn await_exit_with_log(
+    world: &mut World,
+    text: &str,
+) -> StepResult {
     let redis = world.stage.redis()?;
     let limit = world.stage.start_limit()?;
 
@@ -148,7 +151,11 @@ pub(in crate::scenario::steps) async fn redis_ends_with(world: &mut World, text:
 }
 
 /// Searches the logs of exited Redis containers. Ready with the last line that contains `text`.
-async fn poll_exit_log(target: &dyn Target, redis: &Redis, text: &str) -> Step<Look<String>> {
+async fn poll_exit_log(
+    target: &dyn Target,
+    redis: &RedisUnderTest,
+    text: &str,
+) -> StepResult<Look<String>> {
     let mut last_log = String::from("none has ended");
     for pod in pods_of(target, &redis.workload).await? {
         if restarts(&pod, &redis.container) == 0 {
@@ -181,12 +188,12 @@ fn is_comparable(name: &str, value: &str) -> bool {
     let is_plain = ["", "yes", "no"].contains(&value)
         || roles::bytes(value).is_some()
         || CHOICES.contains(&name);
-    is_plain && !mentions(name, &[Kind::Password, Kind::Auth])
+    is_plain && !mentions(name, &[SecretKind::Password, SecretKind::Auth])
 }
 
 /// Waits for Redis and confirms the settings in the step's doc string. A start script may have
 /// overridden them.
-async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> Step {
+async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
     world.redis_becomes_ready(None).await?;
     world.confirm_variant().await?;
 
@@ -205,7 +212,7 @@ async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> S
 
 /// Skips the scenario if one of the settings had no effect on the workload under test. A setting
 /// that cannot be read, or that had no effect on another workload, only adds a caveat.
-async fn confirm_comparable_settings(world: &mut World, settings: &[(&str, &str)]) -> Step {
+async fn confirm_comparable_settings(world: &mut World, settings: &[(&str, &str)]) -> StepResult {
     let workload_under_test = world.stage.redis()?.workload;
     for member in world.every_redis().await? {
         for (name, wanted) in settings.iter().filter(|(name, value)| is_comparable(name, value)) {
@@ -238,7 +245,7 @@ declare!(applied_with_these_settings: AppliesManifests);
 /// Replaces lines of the Redis configuration by those below the step and applies the manifests,
 /// without waiting for Redis.
 #[when("the manifests are applied with these settings")]
-async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
+async fn applied_with_these_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
     apply_with_settings(world, ".", step).await
 }
 
@@ -246,7 +253,7 @@ declare!(redis_runs_with_these_settings: StartsRedis);
 /// Replaces lines of the Redis configuration by those below the step and waits until Redis is
 /// ready.
 #[given("Redis runs with these settings")]
-async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> Step {
+async fn redis_runs_with_these_settings(world: &mut World, step: &gherkin::Step) -> StepResult {
     apply_with_settings(world, ".", step).await?;
     await_redis_with_settings(world, step).await
 }
@@ -258,7 +265,7 @@ async fn redis_runs_from_the_variant_with_these_settings(
     world: &mut World,
     step: &gherkin::Step,
     variant: String,
-) -> Step {
+) -> StepResult {
     apply_with_settings(world, &variant, step).await?;
     await_redis_with_settings(world, step).await.map_err(|failure| failure.in_variant(&variant))
 }
@@ -267,13 +274,13 @@ declare!(its_container_may_have: Implies("the setting 'maxmemory' of each master
 /// Compares the container's memory limit with `maxmemory`. With 300, the limit is three times as
 /// high.
 #[then(expr = "its container may have {int} percent of maxmemory")]
-async fn its_container_may_have(world: &mut World, percent: u64) -> Step {
+async fn its_container_may_have(world: &mut World, percent: u64) -> StepResult {
     let object = world.stage.redis_object()?;
     let redis = world.stage.redis()?;
     let place = world.stage.place_of_field("/resources/limits/memory");
 
     let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
-    let limit = object.json.pointer(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
+    let limit = object.json.pointer(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
     let maxmemory: Option<u64> = world.setting("maxmemory").await?.parse().ok();
     let (Some(limit), Some(maxmemory @ 1..)) = (limit, maxmemory) else {
         return Err(Failure::violated("its memory is not limited, or its data is not")
@@ -296,7 +303,7 @@ declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each 
 /// thirds of the memory limit. Fix otherwise: Raise the memory limit to at least 1.5 times
 /// `maxmemory`.
 #[then("maxmemory is below the memory limit of its container")]
-async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
+async fn maxmemory_is_below_the_limit(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?.role;
     if world.stage.reads_only_files
         && let Some(maxmemory_in_manifests) = redis.maxmemory()
@@ -310,13 +317,16 @@ async fn maxmemory_is_below_the_limit(world: &mut World) -> Step {
     let masters = world.every_master().await?;
     let mut failures = Vec::new();
     for master in &masters {
-        let on_pod = master.among(&masters);
+        let on_pod = master.message_suffix(&masters);
         let limit = world.stage.memory_limit(&master.server.id)?;
         let maxmemory = world.setting_of(master, "maxmemory").await?;
 
         let Some(limit) = limit else {
             let is_unbounded = maxmemory.as_deref() == Some("0");
-            world.premise(Premise::AtLeastOne("maxmemory and no memory limit"), !is_unbounded);
+            world.require_premise(
+                Premise::AtLeastOne("maxmemory and no memory limit"),
+                !is_unbounded,
+            );
             caveat::add(
                 world,
                 "without a memory limit",
@@ -342,7 +352,7 @@ struct MemoryLimit {
 impl MemoryLimit {
     /// Fails unless `maxmemory` is set and below this limit. `on_pod` is a part of the message,
     /// such as ` on redis-1`, and may be empty.
-    fn must_exceed(self, maxmemory: Option<u64>, on_pod: &str) -> Step {
+    fn must_exceed(self, maxmemory: Option<u64>, on_pod: &str) -> StepResult {
         let Self { bytes, place } = self;
         let maxmemory = maxmemory.unwrap_or(0);
         if (1..bytes).contains(&maxmemory) {
@@ -358,16 +368,16 @@ impl MemoryLimit {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the container's memory limit in the manifests, or `None` if it has no limit.
-    fn memory_limit(&self, id: &roles::ContainerId) -> Step<Option<MemoryLimit>> {
+    fn memory_limit(&self, id: &roles::ContainerId) -> StepResult<Option<MemoryLimit>> {
         let set = self.set()?;
         let Some(object) = set.get(&id.workload) else {
             return Err(Failure::broken(format!("{} is not in its set", id.workload)));
         };
 
         let pointer = format!("{}/resources/limits/memory", id.pointer);
-        let bytes = object.at(&pointer).and_then(Quantity::of_limit).map(Quantity::units);
+        let bytes = object.at(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
         Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
     }
 }
@@ -375,7 +385,7 @@ impl Stage {
 /// One of the `save` rules of each running master must fire by then. It may have other rules too.
 /// Fix: Add `save {1} {2}`.
 #[then(expr = "Redis takes a snapshot after {int} seconds if {int} keys changed")]
-async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> Step {
+async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -> StepResult {
     let outcome =
         check_setting_of_masters(world, "save", |save| any_rule_fires(save, seconds, changes))
             .await;

@@ -6,16 +6,16 @@ use crate::{
     base::wait::{Poll, poll},
     manifest::{ObjectKey, Place, roles},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::names,
         survival::{deploy, interventions},
         words::Addressee,
-        world::runtime::Instance,
+        world::runtime::ServerInstance,
     },
     survival::{
-        run::Run,
+        run::SurvivalRun,
         traffic::Endpoint,
-        view::{Member, View},
+        view::{HealthView, Member},
     },
 };
 use std::{
@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The Redis or Sentinel instances that get a request.
 pub(super) struct Receivers {
-    pub(super) all: Vec<Instance>,
+    pub(super) all: Vec<ServerInstance>,
     /// A message for the case that fewer instances are running than expected.
     pub(super) missing: Option<String>,
 }
@@ -38,7 +38,7 @@ pub(super) async fn receivers(
     world: &mut World,
     to: &Addressee,
     timeout: Duration,
-) -> Step<Receivers> {
+) -> StepResult<Receivers> {
     let run = match to {
         Addressee::Named(name) | Addressee::Workload(name) => run_for_name(world, name).await?,
         _ => world.run().await?,
@@ -54,9 +54,9 @@ pub(super) async fn receivers(
         let time_left = timeout.saturating_sub(began.elapsed());
         let is_complete = missing.is_none() && members.running.iter().all(Member::answers);
         if is_complete || time_left.is_zero() {
-            Step::Ok(Poll::Ready((members.running, missing)))
+            StepResult::Ok(Poll::Ready((members.running, missing)))
         } else {
-            Step::Ok(Poll::Pending("Redis to answer".into(), time_left))
+            StepResult::Ok(Poll::Pending("Redis to answer".into(), time_left))
         }
     })
     .await?;
@@ -67,13 +67,16 @@ pub(super) async fn receivers(
         world.stage.note("a pod that a lasting fault holds was not asked");
     }
 
-    let instances = members.iter().map(|member| Instance::of(&run, member)).collect::<Step<_>>()?;
+    let instances = members
+        .iter()
+        .map(|member| ServerInstance::from_member(&run, member))
+        .collect::<StepResult<_>>()?;
     Ok(Receivers { all: instances, missing })
 }
 
 /// Waits for the masters after a fault, because a request after a kill is meant for the restarted
 /// Redis.
-async fn await_restart(run: &Run, timeout: Duration) -> Step {
+async fn await_restart(run: &SurvivalRun, timeout: Duration) -> StepResult {
     let will_recover = run.has_faults() && !run.has_lasting_fault();
     if will_recover && !timeout.is_zero() {
         run.await_masters(Some(timeout)).await?;
@@ -92,7 +95,7 @@ struct AddressedMembers {
 
 impl AddressedMembers {
     /// Returns a message if too few members are running. At least one is always expected.
-    fn describe_missing(&self, view: &View) -> Option<String> {
+    fn describe_missing(&self, view: &HealthView) -> Option<String> {
         let running = self.running.len();
         let expected = self.expected.max(1);
         if running >= expected {
@@ -102,7 +105,11 @@ impl AddressedMembers {
     }
 }
 
-fn addressed_members(run: &Run, view: &View, to: &Addressee) -> Step<AddressedMembers> {
+fn addressed_members(
+    run: &SurvivalRun,
+    view: &HealthView,
+    to: &Addressee,
+) -> StepResult<AddressedMembers> {
     match to {
         Addressee::Master | Addressee::EachMaster => Ok(masters(run, view)),
         Addressee::OldMaster => old_master(run, view),
@@ -120,7 +127,7 @@ fn addressed_members(run: &Run, view: &View, to: &Addressee) -> Step<AddressedMe
 }
 
 /// Returns the master of each shard, unless it has become a replica.
-fn masters(run: &Run, view: &View) -> AddressedMembers {
+fn masters(run: &SurvivalRun, view: &HealthView) -> AddressedMembers {
     let shard_masters = run.shard_masters();
     let mut running = Vec::new();
     for master in &shard_masters {
@@ -133,7 +140,7 @@ fn masters(run: &Run, view: &View) -> AddressedMembers {
 }
 
 /// Returns the Redis in the pod that was the master when the last fault hit a master.
-fn old_master(run: &Run, view: &View) -> Step<AddressedMembers> {
+fn old_master(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let Some(old) = run.old_masters().pop() else {
         return Err(Failure::skipped("there is no old master: no fault has hit the master"));
     };
@@ -148,15 +155,19 @@ enum ServerProgram {
 }
 
 /// Returns each Redis or each Sentinel, except those that a lasting fault holds.
-fn members_not_held(run: &Run, view: &View, program: ServerProgram) -> AddressedMembers {
+fn members_not_held(
+    run: &SurvivalRun,
+    view: &HealthView,
+    program: ServerProgram,
+) -> AddressedMembers {
     let are_sentinels = program == ServerProgram::Sentinel;
-    let held_pods = run.held_pods();
+    let held_pods = run.pods_under_lasting_faults();
     let held_count = count_before_faults(run, |member| {
         member.is_sentinel == are_sentinels && held_pods.contains(&member.pod)
     });
 
     let mut running = running_members(view, |member| member.is_sentinel == are_sentinels);
-    running.retain(|member| !run.is_held(member));
+    running.retain(|member| !run.is_under_lasting_fault(member));
     running.retain(|member| member.answers() || !held_pods.contains(&member.pod));
 
     AddressedMembers {
@@ -166,7 +177,7 @@ fn members_not_held(run: &Run, view: &View, program: ServerProgram) -> Addressed
     }
 }
 
-fn replicas(run: &Run, view: &View) -> Step<AddressedMembers> {
+fn replicas(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let AddressedMembers { mut running, expected, .. } =
         members_not_held(run, view, ServerProgram::Redis);
     let masters = run.shard_masters();
@@ -189,7 +200,7 @@ fn replicas(run: &Run, view: &View) -> Step<AddressedMembers> {
 }
 
 /// Returns the Redis of the pod or workload with this name, or its Sentinels if it has no Redis.
-fn named_members(run: &Run, view: &View, name: &str) -> AddressedMembers {
+fn named_members(run: &SurvivalRun, view: &HealthView, name: &str) -> AddressedMembers {
     let redis_count =
         count_before_faults(run, |member| !member.is_sentinel && is_called(run, member, name));
     let are_sentinels = redis_count == 0;
@@ -204,7 +215,7 @@ fn named_members(run: &Run, view: &View, name: &str) -> AddressedMembers {
 }
 
 /// Returns the matching members that have an IP address and are not terminating.
-fn running_members(view: &View, matches: impl Fn(&Member) -> bool) -> Vec<Member> {
+fn running_members(view: &HealthView, matches: impl Fn(&Member) -> bool) -> Vec<Member> {
     view.members
         .iter()
         .filter(|member| !member.terminating && !member.ip.is_empty() && matches(member))
@@ -213,7 +224,7 @@ fn running_members(view: &View, matches: impl Fn(&Member) -> bool) -> Vec<Member
 }
 
 /// Counts the matching members among those that existed before any fault.
-fn count_before_faults(run: &Run, matches: impl Fn(&Member) -> bool) -> usize {
+fn count_before_faults(run: &SurvivalRun, matches: impl Fn(&Member) -> bool) -> usize {
     let observation = run.observation.borrow();
     observation.before.view.members.iter().filter(|member| matches(member)).count()
 }
@@ -223,14 +234,14 @@ fn is_replica(member: &Member) -> bool {
 }
 
 /// Whether the member's pod or its workload has this name.
-fn is_called(run: &Run, member: &Member, name: &str) -> bool {
+fn is_called(run: &SurvivalRun, member: &Member, name: &str) -> bool {
     let server = run.deployment.server(member).ok();
     let workload = server.and_then(|server| run.plan.set.get(&server.role.id.workload));
     member.pod == name || workload.is_some_and(|workload| workload.is_called(name))
 }
 
 /// Returns the run that observes the pod or workload with this name.
-async fn run_for_name(world: &mut World, name: &str) -> Step<Rc<Run>> {
+async fn run_for_name(world: &mut World, name: &str) -> StepResult<Rc<SurvivalRun>> {
     let run = world.run().await?;
     if count_before_faults(&run, |member| is_called(&run, member, name)) > 0 {
         return Ok(run);
@@ -247,7 +258,7 @@ async fn run_for_name(world: &mut World, name: &str) -> Step<Rc<Run>> {
 async fn run_for_server(
     world: &mut World,
     matches: impl Fn(&roles::Server) -> bool,
-) -> Step<Rc<Run>> {
+) -> StepResult<Rc<SurvivalRun>> {
     let own_run = world.run().await?;
     let roles = world.stage.roles()?;
     for run in std::iter::once(&own_run).chain(&world.engine.others) {
@@ -264,14 +275,14 @@ async fn run_for_server(
 
 /// Starts a run for a Redis that the scenario's own run does not observe, and keeps it for later
 /// steps.
-async fn start_other_run(world: &mut World, redis: &roles::Redis) -> Step<Rc<Run>> {
+async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<Rc<SurvivalRun>> {
     let mut plan = deploy::plan(world)?;
     plan.redis = redis.clone();
     let target = world.stage.target().await?;
     let client = world.client().await?;
     let limit = world.stage.start_limit()?;
 
-    let run = Rc::new(Box::pin(Run::start(plan, target, client, Some(limit))).await?);
+    let run = Rc::new(Box::pin(SurvivalRun::start(plan, target, client, Some(limit))).await?);
     Box::pin(interventions::record(world, &run)).await;
     if !run.is_writable() {
         let id = &redis.server.id;
@@ -286,11 +297,11 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> Step<Rc<Run
 
 /// Returns the address of a Service with the login of the Redis or Sentinel behind it, and the
 /// location of its selector. `name` may end with a port, as in `redis:6379`.
-pub(super) async fn service(
+pub(super) async fn service_endpoint(
     world: &mut World,
     name: &str,
     timeout: Duration,
-) -> Step<(Endpoint, Place)> {
+) -> StepResult<(Endpoint, Place)> {
     let set = world.stage.set()?;
     let roles = world.stage.roles()?;
     let bare_name = name.split_once(':').map_or(name, |(bare_name, _)| bare_name);
@@ -338,7 +349,7 @@ async fn backend_endpoint(
     world: &mut World,
     backend: Option<&roles::Server>,
     timeout: Duration,
-) -> Step<Endpoint> {
+) -> StepResult<Endpoint> {
     let matches = |server: &roles::Server| backend.is_some_and(|backend| backend.id == server.id);
     let run = run_for_server(world, matches).await?;
     await_restart(&run, timeout).await?;

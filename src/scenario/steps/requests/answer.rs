@@ -5,16 +5,16 @@
 
 use super::{
     shell::{self, is_error_of_redis},
-    typed::{NIL, Shape, Typed},
+    typed::{NIL, Shape, TypedValue},
 };
 use crate::{
     base::redact::Redactor,
     manifest::{Object, Place},
     scenario::{
-        runbook::LEFT_OUT,
-        steps::words::{Command, Meaning, Nothing, Scope, Units},
+        runbook::TRUNCATION_MARKER,
+        steps::words::{AbsenceMarker, CommandScope, StepCommand, SuffixConvention, ValueMeaning},
     },
-    survival::traffic::{self, Tree},
+    survival::traffic::{self, ReplyTree},
 };
 use serde_json::Value;
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -66,7 +66,7 @@ const REFUSAL_WORDS: [&str; 10] = [
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) enum Status {
+pub(in crate::scenario::steps) enum AnswerStatus {
     Http(u16),
     Exit(i32),
     /// Redis or a tool returned a result.
@@ -97,10 +97,11 @@ pub(in crate::scenario::steps) enum ErrorOrigin {
 
 impl ErrorOrigin {
     /// Classifies an error that Redis sent. `command` is `None` if the command is not known.
-    pub(super) fn of(error: &str, command: Option<&Command>) -> Self {
+    pub(super) fn classify(error: &str, command: Option<&StepCommand>) -> Self {
         let error = error.to_lowercase();
-        let is_made_up = command
-            .is_some_and(|command| !command.is_of_module() && !Command::is_name(&command.name()));
+        let is_made_up = command.is_some_and(|command| {
+            !command.is_module_command() && !StepCommand::is_name(&command.name())
+        });
         let is_refusal = starts_with_any(&error, &REFUSAL_CODES)
             || REFUSAL_WORDS.iter().any(|words| error.contains(words));
 
@@ -124,7 +125,7 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| text.starts_with(prefix))
 }
 
-impl Status {
+impl AnswerStatus {
     pub(super) fn is_success(self) -> bool {
         matches!(self, Self::Http(200..300) | Self::Exit(0) | Self::Result)
     }
@@ -133,7 +134,7 @@ impl Status {
         matches!(self, Self::Http(400..) | Self::Exit(1..) | Self::Error(_) | Self::PrintedError(_))
     }
 
-    pub(in crate::scenario::steps) fn is_silence(self) -> bool {
+    pub(in crate::scenario::steps) fn is_unanswered(self) -> bool {
         matches!(self, Self::NoAnswer | Self::NotSent)
     }
 
@@ -149,7 +150,7 @@ impl Status {
 
     /// Explains why this error does not prove that Redis refuses the command. Returns `None` for a
     /// true refusal, and for any status that is not an error of Redis.
-    pub(in crate::scenario::steps) fn doubt(self) -> Option<&'static str> {
+    pub(in crate::scenario::steps) fn doubt_about_refusal(self) -> Option<&'static str> {
         let (Self::Error(origin) | Self::PrintedError(origin)) = self else { return None };
         match origin {
             ErrorOrigin::Request => None,
@@ -175,10 +176,10 @@ impl Status {
 
 /// The kind of a request. It decides how the answer is read, and which fix a failure suggests.
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum AnswerKind {
     Other,
     /// A Redis command.
-    Command(Command),
+    Command(StepCommand),
     /// A shell command.
     Script(String),
     /// The setting with this name.
@@ -194,7 +195,7 @@ pub(super) enum Kind {
     Missing(Option<String>),
 }
 
-impl Kind {
+impl AnswerKind {
     /// Returns the object of the manifests, or the parsed file.
     pub(super) fn document(&self) -> Option<&Object> {
         match self {
@@ -204,10 +205,10 @@ impl Kind {
     }
 
     /// Returns the Redis command, also if a script sent it with `redis-cli`.
-    pub(super) fn command(&self) -> Option<Command> {
+    pub(super) fn command(&self) -> Option<StepCommand> {
         match self {
             Self::Command(command) => Some(command.clone()),
-            Self::Script(script) => Command::of_script(script),
+            Self::Script(script) => StepCommand::from_script(script),
             _ => None,
         }
     }
@@ -222,19 +223,19 @@ impl Kind {
 
     /// Whether the request is a script that calls `redis-cli`.
     pub(super) fn has_cli(&self) -> bool {
-        matches!(self, Self::Script(script) if Command::has_cli(script))
+        matches!(self, Self::Script(script) if StepCommand::has_cli(script))
     }
 
     /// Whether the request is one of these Redis commands. Spaces separate the names, and `|`
     /// precedes a subcommand.
-    pub(super) fn is(&self, names: &str) -> bool {
+    pub(super) fn is_command(&self, names: &str) -> bool {
         self.command().is_some_and(|command| command.is(names))
     }
 
     /// Returns the unit and the special values of the answer as a whole.
-    pub(super) fn meaning(&self) -> Meaning {
+    pub(super) fn meaning(&self) -> ValueMeaning {
         if let Self::Setting(name) = self {
-            return Meaning::of_setting(name);
+            return ValueMeaning::for_setting(name);
         }
         match self.command() {
             Some(command) => command.meaning(),
@@ -243,50 +244,50 @@ impl Kind {
     }
 
     /// If a script only prints a variable, the name of that variable gives the unit.
-    fn meaning_of_output(&self) -> Meaning {
-        let Self::Script(script) = self else { return Meaning::UNKNOWN };
+    fn meaning_of_output(&self) -> ValueMeaning {
+        let Self::Script(script) = self else { return ValueMeaning::UNKNOWN };
         let words: Vec<&str> = script.split_whitespace().collect();
-        let ["printenv" | "echo", argument] = words[..] else { return Meaning::UNKNOWN };
+        let ["printenv" | "echo", argument] = words[..] else { return ValueMeaning::UNKNOWN };
 
         let variable = argument.trim_matches(['"', '$', '{', '}']);
-        Meaning { unit: Meaning::of_field(variable).unit, ..Meaning::UNKNOWN }
+        ValueMeaning { unit: ValueMeaning::for_field(variable).unit, ..ValueMeaning::UNKNOWN }
     }
 
     /// Returns the system of units in which the answer writes its sizes.
-    pub(super) fn units(&self) -> Units {
+    pub(super) fn units(&self) -> SuffixConvention {
         match self.document() {
-            Some(object) if object.json["services"].is_object() => Units::Compose,
-            Some(_) => Units::Kubernetes,
-            None => Units::Redis,
+            Some(object) if object.json["services"].is_object() => SuffixConvention::Compose,
+            Some(_) => SuffixConvention::Kubernetes,
+            None => SuffixConvention::Redis,
         }
     }
 }
 
 /// The request and the receiver that an answer comes from. Its methods build the answer.
 #[derive(Clone, Debug)]
-pub(in crate::scenario::steps) struct Origin {
+pub(in crate::scenario::steps) struct AnswerSource {
     /// The name in messages: `GET http://shop/`, `redis-0`, `maxmemory on redis-1`.
     pub(in crate::scenario::steps) title: String,
     /// Where the receiver or the setting is in the manifests.
     pub(in crate::scenario::steps) place: Option<Place>,
-    pub(super) kind: Kind,
+    pub(super) kind: AnswerKind,
 }
 
-impl Origin {
+impl AnswerSource {
     /// Builds an answer from a status and plain text.
-    pub(super) fn answer(&self, status: Status, text: &str) -> Answer {
-        Answer { status, ..self.typed(Typed::of_text(text.trim())) }
+    pub(super) fn answer(&self, status: AnswerStatus, text: &str) -> RequestAnswer {
+        RequestAnswer { status, ..self.typed(TypedValue::from_text(text.trim())) }
     }
 
     /// Builds a successful answer with this value.
-    pub(super) fn typed(&self, value: Typed) -> Answer {
-        Answer {
+    pub(super) fn typed(&self, value: TypedValue) -> RequestAnswer {
+        RequestAnswer {
             origin: self.clone(),
-            status: Status::Result,
+            status: AnswerStatus::Result,
             text: value.text.clone(),
             value,
             reply: None,
-            gap: None,
+            incomplete_reason: None,
             hidden_error: None,
             is_of_unknown_key: false,
             is_of_removed_key: false,
@@ -298,24 +299,26 @@ impl Origin {
     }
 
     /// Builds the answer for the value of a setting. `None` means that Redis has no such setting.
-    pub(super) fn setting(&self, value: Option<&str>) -> Answer {
+    pub(super) fn setting(&self, value: Option<&str>) -> RequestAnswer {
         let value = match value {
-            None => Typed::new(Shape::Nothing, NIL),
-            Some(text) if self.kind.meaning().nothing == Nothing::Unset("") => Typed::text(text),
-            Some(text) => Typed::reported(text),
+            None => TypedValue::new(Shape::Nothing, NIL),
+            Some(text) if self.kind.meaning().nothing == AbsenceMarker::Unset("") => {
+                TypedValue::text(text)
+            }
+            Some(text) => TypedValue::from_reported(text),
         };
         self.typed(value)
     }
 
     /// Builds the answer to a Redis command. Its value is the whole reply, except that `CONFIG GET`
     /// gives only the setting's value, and a scan gives only the items.
-    pub(super) fn reply(&self, command: &Command, tree: &Tree) -> Answer {
-        let scan_parts: &[Tree] = match tree {
-            Tree::List(parts) if command.cursor().is_some() => &parts[..],
+    pub(super) fn reply(&self, command: &StepCommand, tree: &ReplyTree) -> RequestAnswer {
+        let scan_parts: &[ReplyTree] = match tree {
+            ReplyTree::List(parts) if command.cursor().is_some() => &parts[..],
             _ => &[],
         };
         let layout = if scan_parts.is_empty() { command.layout() } else { None };
-        let whole = Typed::of_reply(tree, layout);
+        let whole = TypedValue::from_reply(tree, layout);
 
         let mut answer = match (scan_parts, &whole.shape) {
             ([cursor, items], _) => self.scan_page(command, cursor, items),
@@ -327,25 +330,30 @@ impl Origin {
 
         // `ACL DRYRUN` reports a denial as ordinary text, which a step may also compare.
         if command.is("ACL|DRYRUN") && whole.text != "OK" {
-            answer.status = Status::Error(ErrorOrigin::Request);
+            answer.status = AnswerStatus::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
 
         let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && command.bytes().len() == 2;
         let may_be_cut = whole.items().is_some_and(|entries| entries.len() == DEFAULT_LOG_ENTRIES);
         if has_default_count && may_be_cut {
-            answer.gap =
+            answer.incomplete_reason =
                 Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
         }
 
         answer.value.alias = (whole.text != answer.text).then(|| whole.text.clone());
         answer.text.clone_from(&whole.text);
-        answer.reply = Some((whole, tree.flat().to_json()));
+        answer.reply = Some((whole, tree.to_resp2().to_json()));
         answer
     }
 
-    fn scan_page(&self, command: &Command, cursor: &Tree, items: &Tree) -> Answer {
-        let mut value = Typed::of_reply(items, command.layout());
+    fn scan_page(
+        &self,
+        command: &StepCommand,
+        cursor: &ReplyTree,
+        items: &ReplyTree,
+    ) -> RequestAnswer {
+        let mut value = TypedValue::from_reply(items, command.layout());
 
         // A scan may return an item twice.
         let mut seen = HashSet::new();
@@ -357,18 +365,18 @@ impl Origin {
 
         let mut answer = self.typed(value);
         let is_whole_scan =
-            command.begins_at_first_page() && cursor.flat().text().as_deref() == Some("0");
+            command.begins_at_first_page() && cursor.to_resp2().text().as_deref() == Some("0");
         if !is_whole_scan {
             let reason = "this is only a part of the scan; begin at the cursor 0, and narrow it \
                           with MATCH or raise its COUNT";
-            answer.gap = Some(reason.into());
+            answer.incomplete_reason = Some(reason.into());
         }
         answer
     }
 
     /// Builds the answer of a shell command.
-    pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
-        let script = if let Kind::Script(script) = &self.kind { script.as_str() } else { "" };
+    pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> RequestAnswer {
+        let script = if let AnswerKind::Script(script) = &self.kind { script.as_str() } else { "" };
 
         // With `2>&1`, the warning of `redis-cli -a` comes before the reply.
         let (warning, output) = match output.split_once('\n') {
@@ -384,7 +392,7 @@ impl Origin {
 
         let mut answer = self.parse_output(code, output, &diagnostics);
         if answer.status.is_success() {
-            answer.gap = why_output_is_incomplete(script, output).map(Into::into);
+            answer.incomplete_reason = why_output_is_incomplete(script, output).map(Into::into);
         }
         answer.hidden_error = shell::hidden_error(script, code, output, standard_error);
         answer
@@ -392,14 +400,15 @@ impl Origin {
 
     /// Reads the status and the value from the output of a shell command. The output of `redis-cli`
     /// is read like the reply that it prints.
-    fn parse_output(&self, code: i32, output: &str, standard_error: &str) -> Answer {
+    fn parse_output(&self, code: i32, output: &str, standard_error: &str) -> RequestAnswer {
         if code != 0 {
-            return self.answer(Status::Exit(code), &[output, standard_error].concat());
+            return self.answer(AnswerStatus::Exit(code), &[output, standard_error].concat());
         }
 
-        let status = if self.kind.has_cli() { status_of_cli(output) } else { Status::Exit(0) };
+        let status =
+            if self.kind.has_cli() { status_of_cli(output) } else { AnswerStatus::Exit(0) };
         let mut answer =
-            Answer { standard_error: standard_error.into(), ..self.answer(status, output) };
+            RequestAnswer { standard_error: standard_error.into(), ..self.answer(status, output) };
 
         // `CONFIG GET` prints the name before the value, and nothing for an unknown setting.
         if let Some(name) = self.kind.setting() {
@@ -417,35 +426,35 @@ impl Origin {
             && command.has_flat_list()
         {
             answer.value.shape =
-                Typed::of_reply(&parse_printed_list(output), command.layout()).shape;
+                TypedValue::from_reply(&parse_printed_list(output), command.layout()).shape;
         }
         answer
     }
 }
 
 /// Returns the status of a `redis-cli` that has exited with 0, as it also does after an error.
-fn status_of_cli(output: &str) -> Status {
+fn status_of_cli(output: &str) -> AnswerStatus {
     let error = output
         .lines()
         .map(|line| line.trim_start_matches("(error) "))
         .find(|line| is_error_of_redis(line));
     match error {
-        Some(error) => Status::PrintedError(ErrorOrigin::of(error, None)),
-        None => Status::Exit(0),
+        Some(error) => AnswerStatus::PrintedError(ErrorOrigin::classify(error, None)),
+        None => AnswerStatus::Exit(0),
     }
 }
 
 /// Explains why the output of a script is not the whole answer, and what to do about it. Returns
 /// `None` if the output is complete.
 fn why_output_is_incomplete(script: &str, output: &str) -> Option<&'static str> {
-    if output.contains(LEFT_OUT) {
+    if output.contains(TRUNCATION_MARKER) {
         return Some(
             "the middle of this long output was not kept; narrow it, for example with grep",
         );
     }
 
-    let command = Command::last_of_script(script)?;
-    if command.scope() == Some(Scope::LastWrite) {
+    let command = StepCommand::from_last_in_script(script)?;
+    if command.scope() == Some(CommandScope::LastWrite) {
         return Some(
             "each redis-cli has a new connection, so it waits for no write; send both commands \
              with: is sent to Redis",
@@ -459,33 +468,33 @@ fn why_output_is_incomplete(script: &str, output: &str) -> Option<&'static str> 
 
 /// Parses a list as `redis-cli` prints it, with one item on each line. An empty line is nil, but an
 /// output of just one empty line is an empty list.
-fn parse_printed_list(output: &str) -> Tree {
+fn parse_printed_list(output: &str) -> ReplyTree {
     if output == "\n" {
-        return Tree::List(Vec::new());
+        return ReplyTree::List(Vec::new());
     }
 
     let mut items = Vec::new();
     for line in output.lines() {
         let value =
             if line.is_empty() { traffic::Value::Nil } else { traffic::Value::Status(line.into()) };
-        items.push(Tree::Leaf(value));
+        items.push(ReplyTree::Leaf(value));
     }
-    Tree::List(items)
+    ReplyTree::List(items)
 }
 
 /// The answer of one receiver to one request.
 #[derive(Clone, Debug)]
-pub(in crate::scenario::steps) struct Answer {
-    pub(in crate::scenario::steps) origin: Origin,
-    pub(in crate::scenario::steps) status: Status,
+pub(in crate::scenario::steps) struct RequestAnswer {
+    pub(in crate::scenario::steps) origin: AnswerSource,
+    pub(in crate::scenario::steps) status: AnswerStatus,
     /// The whole answer as text.
     pub(in crate::scenario::steps) text: String,
     /// The value that a check compares.
-    pub(super) value: Typed,
+    pub(super) value: TypedValue,
     /// The whole reply of Redis in two forms: typed, for JSON pointers, and as RESP 2 gives it.
-    pub(super) reply: Option<(Typed, Value)>,
+    pub(super) reply: Option<(TypedValue, Value)>,
     /// If this is not the whole answer: the reason, and what to do about it.
-    pub(super) gap: Option<String>,
+    pub(super) incomplete_reason: Option<String>,
     /// If a part of a shell command failed: that failure, and what to do about it.
     pub(super) hidden_error: Option<String>,
     /// Whether the command lists a key that does not exist, and that no earlier answer has shown.
@@ -501,18 +510,18 @@ pub(in crate::scenario::steps) struct Answer {
     pub(super) is_expected_error: bool,
 }
 
-impl Answer {
+impl RequestAnswer {
     /// Describes the request and its status, without the text of the answer.
-    pub(super) fn head(&self) -> String {
+    pub(super) fn headline(&self) -> String {
         let status = match self.status {
-            Status::Http(status) => format!("status {status}"),
-            Status::Exit(code) => format!("exit code {code}"),
-            Status::Result => "a result".into(),
-            Status::Error(_) | Status::PrintedError(_) => "an error".into(),
-            Status::NoAnswer | Status::NotSent => "no answer".into(),
+            AnswerStatus::Http(status) => format!("status {status}"),
+            AnswerStatus::Exit(code) => format!("exit code {code}"),
+            AnswerStatus::Result => "a result".into(),
+            AnswerStatus::Error(_) | AnswerStatus::PrintedError(_) => "an error".into(),
+            AnswerStatus::NoAnswer | AnswerStatus::NotSent => "no answer".into(),
         };
         match &self.origin.kind {
-            Kind::Command(command) => {
+            AnswerKind::Command(command) => {
                 format!("`{command}` at {} returned {status}", self.origin.title)
             }
             _ => format!("{} returned {status}", self.origin.title),
@@ -521,7 +530,7 @@ impl Answer {
 
     /// Describes the request, its status and the beginning of the answer's text.
     pub(super) fn describe(&self, redactor: &Redactor) -> String {
-        format!("{}: {}", self.head(), shown(&self.text, redactor))
+        format!("{}: {}", self.headline(), excerpt_for_message(&self.text, redactor))
     }
 
     /// Returns all values of the HTTP header with this name.
@@ -536,7 +545,7 @@ impl Answer {
 
 /// Redacts and shortens a text for a message. Passwords are removed first, because the cut could
 /// split one.
-pub(super) fn shown(text: &str, redactor: &Redactor) -> String {
+pub(super) fn excerpt_for_message(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
     let mut text = redactor.text(text).replace('\r', "");
     if let Some((cut, _)) = text.char_indices().nth(MAX_SHOWN_CHARS) {

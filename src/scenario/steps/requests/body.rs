@@ -1,6 +1,6 @@
 //! Decodes the body of an HTTP answer.
 
-use super::answer::{Answer, Origin, Status};
+use super::answer::{AnswerSource, AnswerStatus, RequestAnswer};
 use crate::survival::traffic::HttpAnswer;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use std::io::{self, Read};
@@ -9,8 +9,11 @@ const MAX_DECODED_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Converts an HTTP response to an answer. If the body cannot be decoded, steps can still check the
 /// status and the headers.
-pub(super) fn answer(origin: &Origin, http: HttpAnswer) -> Answer {
-    let head = Answer { headers: http.headers, ..origin.answer(Status::Http(http.status), "") };
+pub(super) fn to_answer(origin: &AnswerSource, http: HttpAnswer) -> RequestAnswer {
+    let head = RequestAnswer {
+        headers: http.headers,
+        ..origin.answer(AnswerStatus::Http(http.status), "")
+    };
 
     // The header lists the codings in the order in which they were applied.
     let codings = head.header("content-encoding").join(",").to_lowercase();
@@ -20,14 +23,14 @@ pub(super) fn answer(origin: &Origin, http: HttpAnswer) -> Answer {
             let reason = format!(
                 "the body cannot be decoded: {error}; send the header Accept-Encoding: identity"
             );
-            return Answer { gap: Some(reason), ..head };
+            return RequestAnswer { incomplete_reason: Some(reason), ..head };
         }
     };
 
     let text = String::from_utf8_lossy(&body);
-    let mut answer = Answer { headers: head.headers, ..origin.answer(head.status, &text) };
+    let mut answer = RequestAnswer { headers: head.headers, ..origin.answer(head.status, &text) };
     if text.contains('\0') {
-        answer.gap = Some("the body is no text; check its status or a header".into());
+        answer.incomplete_reason = Some("the body is no text; check its status or a header".into());
     }
     answer
 }

@@ -3,7 +3,7 @@
 //! A plain substring search would find `ann` in a list with `joanna`, and `10` in `100`. Neither
 //! should make a check pass.
 
-use super::{answer::Kind, part::Seen, truth::Truth, typed::Shape};
+use super::{answer::AnswerKind, part::SelectedValue, truth::Truth, typed::Shape};
 use crate::base::products::mentions_redis_with;
 
 /// Prefixes that turn a word into its opposite.
@@ -18,7 +18,12 @@ struct TextMatch<'t> {
 
 /// Returns [`Truth::Yes`] if at least one occurrence of `wanted` in `text` stands alone. The caller
 /// has already found that `text` contains `wanted`.
-pub(super) fn stands_alone(text: &str, wanted: &str, seen: &Seen, kind: &Kind) -> Truth {
+pub(super) fn stands_alone(
+    text: &str,
+    wanted: &str,
+    seen: &SelectedValue,
+    kind: &AnswerKind,
+) -> Truth {
     let is_structured_reply = seen.value.has_parts() && kind.command().is_some();
     let is_collection = seen.value.items().is_some() || is_structured_reply;
     let is_version =

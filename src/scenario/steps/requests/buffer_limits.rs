@@ -3,10 +3,10 @@
 //! A config file has one line for each client class, with sizes such as `32mb`. Redis reports all
 //! classes at once, in bytes.
 
-use super::{part::Seen, typed::Typed};
+use super::{part::SelectedValue, typed::TypedValue};
 use crate::{
     manifest::roles::bytes,
-    scenario::steps::words::{Comparison, Value},
+    scenario::steps::words::{CheckComparison, ExpectedValue},
 };
 
 const SETTING: &str = "client-output-buffer-limit";
@@ -15,27 +15,32 @@ const WORDS_PER_CLASS: usize = 4;
 
 /// Rewrites the comparison and the reported value to the same spelling. Returns `None` if the
 /// comparison is not about the text of this setting.
-pub(super) fn in_bytes(comparison: &Comparison, seen: &Seen) -> Option<(Comparison, Seen)> {
+pub(super) fn in_bytes(
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+) -> Option<(CheckComparison, SelectedValue)> {
     if seen.name != SETTING {
         return None;
     }
 
     let mut limits = normalize(&seen.value.text);
     let comparison = match comparison {
-        Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => {
+        CheckComparison::Is(wanted) | CheckComparison::HasAt(wanted, _) => {
             let text = normalize(&wanted.text);
             limits = select_classes(&limits, &text).unwrap_or(limits);
-            Comparison::Is(Value { text, is_number: wanted.is_number })
+            CheckComparison::Is(ExpectedValue { text, is_number: wanted.is_number })
         }
-        Comparison::Contains(text) if text != SETTING => Comparison::Contains(normalize(text)),
-        Comparison::Matches(pattern) => {
+        CheckComparison::Contains(text) if text != SETTING => {
+            CheckComparison::Contains(normalize(text))
+        }
+        CheckComparison::Matches(pattern) => {
             let pieces: Vec<String> = pattern.split('*').map(normalize).collect();
-            Comparison::Matches(pieces.join("*"))
+            CheckComparison::Matches(pieces.join("*"))
         }
         _ => return None,
     };
 
-    let seen = Seen { value: Typed::text(limits), name: seen.name.clone(), ..*seen };
+    let seen = SelectedValue { value: TypedValue::text(limits), name: seen.name.clone(), ..*seen };
     Some((comparison, seen))
 }
 

@@ -5,22 +5,26 @@
 
 use super::{
     Exchange, Requests,
-    answer::Answer,
+    answer::RequestAnswer,
     cookies,
     disruption::count_downtime,
     form::{no_answer, require_order},
     judge::judge,
-    patience, saw,
-    send::{Action, Request},
+    saw,
+    send::{RequestAction, StepRequest},
+    timeout_for_connection,
 };
 use crate::{
     base::wait::{Poll, poll},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         faults::{Downtime, watch},
         survival::unless_stalled,
-        words::{Check, Comparison, Part, Reading, Repetition, Subject, Wait, Which},
+        words::{
+            AnswerPart, AnswerSelection, CheckComparison, CheckSubject, Reading, Repetition,
+            StepCheck, Wait,
+        },
     },
 };
 use cucumber::{gherkin::StepType, given, then};
@@ -38,26 +42,26 @@ declare!(check: Lasts);
 #[then(expr = "{part}{subject} {comparison}{wait}")]
 async fn check(
     world: &mut World,
-    part: Part,
-    subject: Subject,
-    comparison: Comparison,
+    part: AnswerPart,
+    subject: CheckSubject,
+    comparison: CheckComparison,
     wait: Wait,
-) -> Step {
-    let mut check = Check::new(part, subject, comparison, wait);
+) -> StepResult {
+    let mut check = StepCheck::new(part, subject, comparison, wait);
     check.validate().map_err(Failure::broken)?;
-    if check.subject == Subject::Reading(Reading::Container) {
+    if check.subject == CheckSubject::Reading(Reading::Container) {
         // The answer is the container's whole workload, because the line numbers, the schema and
         // the defaults belong to the workload.
-        world.asks_one_workload()?;
-        check.look_below(world.stage.redis()?.container_pointer());
+        world.record_other_workloads_unchecked()?;
+        check.prefix_pointer(world.stage.redis()?.container_pointer());
     }
 
     let mut exchange = match &check.subject {
-        Subject::Answers(which) => last(world, *which)?,
-        Subject::Reading(reading) => read_subject(world, reading, &check).await?,
+        CheckSubject::Answers(which) => current_exchange(world, *which)?,
+        CheckSubject::Reading(reading) => read_subject(world, reading, &check).await?,
     };
-    if exchange.was_sent_alone && patience(world, Some(&check)).is_zero() {
-        return Err(Failure::unforeseen("the request"));
+    if exchange.precedes_rust_step && timeout_for_connection(world, Some(&check)).is_zero() {
+        return Err(Failure::unprepared_by("the request"));
     }
     super::stand_in::record(world, &exchange.answers, Some(&check));
 
@@ -67,15 +71,15 @@ async fn check(
         Wait::For(time) => Box::pin(exchange.repeat_for(&check, time, world)).await,
     };
 
-    let checks_answers = matches!(check.subject, Subject::Answers(_));
+    let checks_answers = matches!(check.subject, CheckSubject::Answers(_));
     if wait != Wait::No && checks_answers {
         exchange.record(world);
     }
     super::unused_status::record(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
 
-    saw::keep(world, summary);
-    world.stage.assumed.extend(super::interpretation::records(&check, &exchange.answers));
+    saw::store_summary(world, summary);
+    world.stage.assumed.extend(super::interpretation::assumptions(&check, &exchange.answers));
     if checks_answers {
         world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
     }
@@ -83,24 +87,29 @@ async fn check(
 }
 
 /// Reads the setting, log, object or file that the check is about.
-async fn read_subject(world: &mut World, reading: &Reading, check: &Check) -> Step<Exchange> {
-    let action = Action::Reading { reading: reading.clone(), check: Box::new(check.clone()) };
-    let request = Request { action, repetition: Repetition::Times(1) };
+async fn read_subject(
+    world: &mut World,
+    reading: &Reading,
+    check: &StepCheck,
+) -> StepResult<Exchange> {
+    let action =
+        RequestAction::Reading { reading: reading.clone(), check: Box::new(check.clone()) };
+    let request = StepRequest { action, repetition: Repetition::Times(1) };
 
-    let timeout = patience(world, Some(check));
+    let timeout = timeout_for_connection(world, Some(check));
     let answers = Box::pin(request.send(world, timeout)).await?;
-    Ok(Exchange { request, answers, step: world.step, was_sent_alone: false })
+    Ok(Exchange { request, answers, step: world.step, precedes_rust_step: false })
 }
 
 /// Downgrades a violation that a missing cookie or a stalled machine may have caused.
-fn weigh_other_causes(world: &World, check: &Check, mut failure: Failure) -> Failure {
+fn weigh_other_causes(world: &World, check: &StepCheck, mut failure: Failure) -> Failure {
     let may_depend_on_cookies =
-        matches!(check.subject, Subject::Answers(_) | Subject::Reading(Reading::Log(_)));
+        matches!(check.subject, CheckSubject::Answers(_) | CheckSubject::Reading(Reading::Log(_)));
     if may_depend_on_cookies {
-        failure = cookies::explain(world, failure);
+        failure = cookies::downgrade_failure(world, failure);
     }
 
-    let depends_on_time = check.wait != Wait::No || check.part == Part::Duration;
+    let depends_on_time = check.wait != Wait::No || check.part == AnswerPart::Duration;
     if depends_on_time && let Some(run) = &world.engine.run {
         failure = unless_stalled(run, failure);
     }
@@ -109,7 +118,7 @@ fn weigh_other_causes(world: &World, check: &Check, mut failure: Failure) -> Fai
 
 /// Returns the exchange of the last `Given` or `When`, and fails if that step sent no request. An
 /// older answer, such as one from before a restart, says nothing about the present.
-pub(super) fn last(world: &World, which: Which) -> Step<Exchange> {
+pub(super) fn current_exchange(world: &World, which: AnswerSelection) -> StepResult<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let last_exchange = world.state.get::<Requests>().last.clone();
     let Some(exchange) = last_exchange.filter(|exchange| is_current(world, exchange)) else {
@@ -129,21 +138,21 @@ fn is_current(world: &World, exchange: &Exchange) -> bool {
 
 /// Whether repeating the request would by itself make the check true in the end: `LPOP` empties a
 /// list, and `INCR` reaches any number.
-fn is_self_fulfilling(check: &Check, answer: &Answer) -> bool {
+fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
     const COUNTING: &str = "APPEND HINCRBY INCR INCRBY LPUSH RPUSH ZINCRBY";
     let commands = match &check.comparison {
-        Comparison::Absent => {
+        CheckComparison::Absent => {
             "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN"
         }
-        Comparison::Is(wanted) if wanted.text == "0" => {
+        CheckComparison::Is(wanted) if wanted.text == "0" => {
             "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM"
         }
         // Only its expiry takes a counter back to 1.
-        Comparison::Is(wanted) if wanted.text != "1" => COUNTING,
-        Comparison::Range(Some(_), None) => COUNTING,
+        CheckComparison::Is(wanted) if wanted.text != "1" => COUNTING,
+        CheckComparison::Range(Some(_), None) => COUNTING,
         _ => return false,
     };
-    answer.status.is_success() && answer.origin.kind.is(commands)
+    answer.status.is_success() && answer.origin.kind.is_command(commands)
 }
 
 /// The progress of a check with `within`, from one attempt to the next.
@@ -164,7 +173,7 @@ impl WithinAttempts {
     }
 
     /// Fails if a check that holds now does not count as a pass.
-    fn accept_success(&self) -> Step {
+    fn accept_success(&self) -> StepResult {
         if self.is_self_fulfilling {
             return Err(Failure::broken(SELF_FULFILLING));
         }
@@ -184,7 +193,7 @@ impl WithinAttempts {
 
 // Each of these methods returns a summary of the answers if the check holds.
 impl Exchange {
-    fn judge_answers(&mut self, check: &Check, world: &World) -> Step<String> {
+    fn judge_answers(&mut self, check: &StepCheck, world: &World) -> StepResult<String> {
         self.require_answers()?;
         let rounds = if let Repetition::Times(times) = self.request.repetition { times } else { 1 };
         let answers_per_round = self.answers.len().div_ceil(rounds);
@@ -195,11 +204,11 @@ impl Exchange {
     /// has caused. After a rollout, the new pods must give the answer too.
     async fn holds_within(
         &mut self,
-        check: &Check,
+        check: &StepCheck,
         limit: Duration,
         world: &mut World,
-    ) -> Step<String> {
-        let downtime = Downtime::of_last_fault(world);
+    ) -> StepResult<String> {
+        let downtime = Downtime::from_last_fault(world);
         let began = Instant::now();
         let summary = self.repeat_until(check, limit, world).await?;
 
@@ -214,7 +223,7 @@ impl Exchange {
             return Ok(summary);
         }
 
-        let downtime = Downtime::of_last_fault(world);
+        let downtime = Downtime::from_last_fault(world);
         let began = Instant::now();
         self.answers = self.request.send(world, Duration::ZERO).await?;
         let summary = self.repeat_until(check, limit, world).await?;
@@ -226,10 +235,10 @@ impl Exchange {
     /// count.
     async fn repeat_until(
         &mut self,
-        check: &Check,
+        check: &StepCheck,
         limit: Duration,
         world: &mut World,
-    ) -> Step<String> {
+    ) -> StepResult<String> {
         let mut attempts = WithinAttempts {
             limit,
             began: Instant::now(),
@@ -261,10 +270,10 @@ impl Exchange {
     /// Tries a check with `within` once. The first attempt uses the answers that exist already.
     async fn attempt(
         &mut self,
-        check: &Check,
+        check: &StepCheck,
         attempts: &mut WithinAttempts,
         world: &mut World,
-    ) -> Step<Poll<String>> {
+    ) -> StepResult<Poll<String>> {
         if attempts.first_failure.is_some() {
             attempts.is_self_fulfilling |=
                 self.answers.iter().any(|answer| is_self_fulfilling(check, answer));
@@ -290,10 +299,10 @@ impl Exchange {
     /// Runs a check with `for`: repeats the request for this time. The check must hold each time.
     async fn repeat_for(
         &mut self,
-        check: &Check,
+        check: &StepCheck,
         time: Duration,
         world: &mut World,
-    ) -> Step<String> {
+    ) -> StepResult<String> {
         let began = Instant::now();
         let expected_errors: Vec<_> = self
             .answers
@@ -316,10 +325,10 @@ impl Exchange {
             let outcome = self.judge_answers(check, world);
             let summary = outcome.map_err(|failure| failure.after(began.elapsed()))?;
             if is_last_round {
-                return Step::Ok(Poll::Ready(summary));
+                return StepResult::Ok(Poll::Ready(summary));
             }
             let time_left = time.saturating_sub(began.elapsed());
-            Step::Ok(Poll::Pending("the time to pass".into(), time_left))
+            StepResult::Ok(Poll::Pending("the time to pass".into(), time_left))
         })
         .await?;
 

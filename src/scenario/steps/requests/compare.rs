@@ -4,14 +4,16 @@
 //! what to write instead.
 
 use super::{
-    answer::{Answer, Kind},
+    answer::{AnswerKind, RequestAnswer},
     buffer_limits, interpretation,
-    part::{NOTHING_SEARCHED, Seen},
+    part::{NOTHING_SEARCHED, SelectedValue},
     search,
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
-use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Value};
+use crate::scenario::steps::words::{
+    AbsenceMarker, CheckComparison, ExpectedValue, ImplicitUnit, ValueMeaning,
+};
 use serde_json::Value as Json;
 use std::{cmp::Ordering, collections::BTreeSet};
 
@@ -29,25 +31,35 @@ const PLACEHOLDER_FIELDS: [&str; 8] = [
 
 /// Compares one value of an answer. The caller handles negated comparisons, and those about the
 /// status.
-pub(super) fn compare(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
+pub(super) fn compare(
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+    answer: &RequestAnswer,
+) -> Truth {
     match buffer_limits::in_bytes(comparison, seen) {
         Some((comparison, seen)) => compare_values(&comparison, &seen, answer),
         None => compare_values(comparison, seen, answer),
     }
 }
 
-fn compare_values(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Truth {
+fn compare_values(
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+    answer: &RequestAnswer,
+) -> Truth {
     let kind = &answer.origin.kind;
     match comparison {
-        Comparison::Is(wanted) | Comparison::HasAt(wanted, _) => match equals(wanted, seen, kind) {
-            // The scenario has seen this key before, so its name is not mistyped.
-            Truth::Vacuous(_) if answer.is_of_removed_key => Truth::No,
-            truth => truth,
-        },
-        Comparison::Present => is_present(&seen.value, seen, kind),
+        CheckComparison::Is(wanted) | CheckComparison::HasAt(wanted, _) => {
+            match equals(wanted, seen, kind) {
+                // The scenario has seen this key before, so its name is not mistyped.
+                Truth::Vacuous(_) if answer.is_of_removed_key => Truth::No,
+                truth => truth,
+            }
+        }
+        CheckComparison::Present => is_present(&seen.value, seen, kind),
         // A negative time or size stands for "never" or "unlimited".
-        Comparison::Range(..) if is_negative_amount(comparison, seen) => Truth::Neither,
-        Comparison::Range(None, Some(high))
+        CheckComparison::Range(..) if is_negative_amount(comparison, seen) => Truth::Neither,
+        CheckComparison::Range(None, Some(high))
             if is_positive(high) && may_mean_no_limit(seen, kind) =>
         {
             Truth::unknown(
@@ -55,27 +67,29 @@ fn compare_values(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Trut
                  write: is between",
             )
         }
-        Comparison::Range(low, high) => is_within(low.as_ref(), high.as_ref(), &seen.value, seen),
+        CheckComparison::Range(low, high) => {
+            is_within(low.as_ref(), high.as_ref(), &seen.value, seen)
+        }
         _ if is_nil(&seen.value) => compare_with_nil(seen),
-        Comparison::Contains(text) => search::contains(text, seen, answer),
-        Comparison::Matches(pattern) => search::matches(pattern, seen, answer),
+        CheckComparison::Contains(text) => search::contains(text, seen, answer),
+        CheckComparison::Matches(pattern) => search::matches(pattern, seen, answer),
         _ => Truth::unknown("this comparison is not about a value"),
     }
 }
 
 /// Whether the value is a negative number that the comparison reads as a time or a size.
-fn is_negative_amount(comparison: &Comparison, seen: &Seen) -> bool {
+fn is_negative_amount(comparison: &CheckComparison, seen: &SelectedValue) -> bool {
     seen.value.text.starts_with('-') && interpretation::assumed_unit(comparison, seen).is_some()
 }
 
-fn is_positive(bound: &Value) -> bool {
+fn is_positive(bound: &ExpectedValue) -> bool {
     !bound.text.starts_with('-') && bound.text != "0"
 }
 
 /// Whether a number without a known meaning is one that often stands for "never" or "unlimited".
-fn may_mean_no_limit(seen: &Seen, kind: &Kind) -> bool {
+fn may_mean_no_limit(seen: &SelectedValue, kind: &AnswerKind) -> bool {
     let number = seen.value.text.as_str();
-    if seen.meaning.special(number).is_some() {
+    if seen.meaning.explain_special(number).is_some() {
         return false;
     }
     if ["-1", "-2"].contains(&number) {
@@ -84,23 +98,27 @@ fn may_mean_no_limit(seen: &Seen, kind: &Kind) -> bool {
 
     // A script may print a setting for which this number is special. A leading `timeout` is the
     // program, not the setting.
-    let script =
-        if let Kind::Script(script) = kind { script.trim_start_matches("timeout ") } else { "" };
+    let script = if let AnswerKind::Script(script) = kind {
+        script.trim_start_matches("timeout ")
+    } else {
+        ""
+    };
     let mut words =
         script.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter));
-    seen.is_whole && words.any(|word| Meaning::of_setting(word).special(number).is_some())
+    seen.is_whole
+        && words.any(|word| ValueMeaning::for_setting(word).explain_special(number).is_some())
 }
 
 /// Whether the value is nil, or a non-empty list of nothing but nil.
-fn is_nil(value: &Typed) -> bool {
+fn is_nil(value: &TypedValue) -> bool {
     matches!(value.shape, Shape::Nothing)
         || value.items().is_some_and(|items| !items.is_empty() && items.iter().all(is_nil))
 }
 
 /// Nil matches no value. But unless it is a regular answer of the command, it may come from a
 /// mistyped key, so the negated check must not pass either.
-fn compare_with_nil(seen: &Seen) -> Truth {
-    if seen.meaning.nothing == Nothing::Declined {
+fn compare_with_nil(seen: &SelectedValue) -> Truth {
+    if seen.meaning.nothing == AbsenceMarker::Declined {
         Truth::No
     } else {
         Truth::vacuous(NOTHING_SEARCHED)
@@ -108,8 +126,8 @@ fn compare_with_nil(seen: &Seen) -> Truth {
 }
 
 /// The comparison `is`.
-fn equals(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
-    let Seen { value, meaning, .. } = seen;
+fn equals(wanted: &ExpectedValue, seen: &SelectedValue, kind: &AnswerKind) -> Truth {
+    let SelectedValue { value, meaning, .. } = seen;
     let has_same_text = value.text == wanted.text || value.alias.as_ref() == Some(&wanted.text);
     if has_same_text || is_same_json(wanted, seen) {
         return Truth::Yes;
@@ -119,10 +137,10 @@ fn equals(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
     if value.alias.is_some()
         && let Some(rest) = wanted.text.strip_prefix(&format!("{} ", seen.name))
     {
-        return equals(&Value { text: rest.into(), is_number: false }, seen, kind);
+        return equals(&ExpectedValue { text: rest.into(), is_number: false }, seen, kind);
     }
 
-    let means_no_key = matches!(meaning.nothing, Nothing::NoKey(text) if text == value.text);
+    let means_no_key = matches!(meaning.nothing, AbsenceMarker::NoKey(text) if text == value.text);
     match &value.shape {
         Shape::Nothing if ["", "nil", "null"].contains(&wanted.text.as_str()) => {
             Truth::unknown("nil is not a text; write: is absent")
@@ -131,7 +149,7 @@ fn equals(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
         _ if is_nil(value) || means_no_key => compare_with_nil(seen),
         // A list with a single plain item is compared as that item.
         Shape::List(items) | Shape::Set(items) if items.len() == 1 && !items[0].has_parts() => {
-            let item = Seen { value: items[0].clone(), name: seen.name.clone(), ..*seen };
+            let item = SelectedValue { value: items[0].clone(), name: seen.name.clone(), ..*seen };
             equals(wanted, &item, kind)
         }
         Shape::List(_) | Shape::Set(_) | Shape::Map(_) => equals_collection(wanted, value),
@@ -144,9 +162,9 @@ fn equals(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
     }
 }
 
-fn is_same_json(wanted: &Value, seen: &Seen) -> bool {
+fn is_same_json(wanted: &ExpectedValue, seen: &SelectedValue) -> bool {
     let Ok(json) = serde_json::from_str::<Json>(&wanted.text) else { return false };
-    if let Some(inner) = seen.value.opened() {
+    if let Some(inner) = seen.value.embedded_json() {
         return inner.equals(&json);
     }
 
@@ -155,7 +173,7 @@ fn is_same_json(wanted: &Value, seen: &Seen) -> bool {
 }
 
 /// `is` for a value out of a fixed set, such as `yes` and `no`.
-fn equals_choice(wanted: &Value, seen: &Seen) -> Truth {
+fn equals_choice(wanted: &ExpectedValue, seen: &SelectedValue) -> Truth {
     if !seen.meaning.is_choice(&wanted.text) {
         let choices = seen.meaning.choices.replace(' ', ", ");
         return Truth::unknown(format!("it is never {wanted}; write one of: {choices}"));
@@ -164,7 +182,7 @@ fn equals_choice(wanted: &Value, seen: &Seen) -> Truth {
 }
 
 /// `is` for a list, a set or a map. A step writes the items with spaces between them.
-fn equals_collection(wanted: &Value, value: &Typed) -> Truth {
+fn equals_collection(wanted: &ExpectedValue, value: &TypedValue) -> Truth {
     const REMEDY: &str = "write: contains, or compare a field of it or its length";
 
     let words: Vec<&str> = wanted.text.split(' ').collect();
@@ -200,7 +218,7 @@ fn equals_collection(wanted: &Value, value: &Typed) -> Truth {
 }
 
 /// Whether the words are the items of a set, or the names and values of a map.
-fn equals_in_any_order(words: &[&str], value: &Typed) -> bool {
+fn equals_in_any_order(words: &[&str], value: &TypedValue) -> bool {
     match &value.shape {
         Shape::Set(items) => {
             let actual = sorted(items.iter().map(|item| item.text.clone()));
@@ -222,7 +240,7 @@ fn sorted(texts: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 /// `is` for a number or a text that is not spelled exactly like the wanted value.
-fn equals_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
+fn equals_scalar(wanted: &ExpectedValue, seen: &SelectedValue, kind: &AnswerKind) -> Truth {
     let text = &seen.value.text;
     if should_compare_as_amounts(wanted, seen, kind) {
         return match wanted.compare(text, seen.meaning.unit, seen.units) {
@@ -238,27 +256,32 @@ fn equals_scalar(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
 
 /// Whether the two sides are compared by their amount, not by their text. In quotes, "48mb" is a
 /// size only where sizes are expected, and "7.1" is not "7.10".
-fn should_compare_as_amounts(wanted: &Value, seen: &Seen, kind: &Kind) -> bool {
+fn should_compare_as_amounts(
+    wanted: &ExpectedValue,
+    seen: &SelectedValue,
+    kind: &AnswerKind,
+) -> bool {
     let text = &seen.value.text;
-    if !Value::is_amount(text) || !Value::is_amount(&wanted.text) {
+    if !ExpectedValue::is_amount(text) || !ExpectedValue::is_amount(&wanted.text) {
         return false;
     }
 
     let is_number = matches!(seen.value.shape, Shape::Number);
-    let has_units =
-        !matches!(seen.meaning.unit, Unit::Unknown | Unit::Plain) || kind.document().is_some();
+    let has_units = !matches!(seen.meaning.unit, ImplicitUnit::Unknown | ImplicitUnit::Plain)
+        || kind.document().is_some();
     let is_resource = ["cpu", "memory"].contains(&seen.name.as_str()) || text.ends_with(['i', 'm']);
     let is_quantity = has_units && (wanted.has_unit() || is_resource);
     wanted.is_number || is_number || is_quantity
 }
 
 /// Decides whether two different texts give a plain "no", or point to a mistake in the step.
-fn judge_different_text(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
+fn judge_different_text(wanted: &ExpectedValue, seen: &SelectedValue, kind: &AnswerKind) -> Truth {
     let text = &seen.value.text;
     let wanted_text = wanted.text.as_str();
 
-    let is_typed_by_redis = matches!(kind, Kind::Setting(_) | Kind::Command(_) | Kind::Number)
-        && !kind.is("EVAL EVALSHA FCALL GET");
+    let is_typed_by_redis =
+        matches!(kind, AnswerKind::Setting(_) | AnswerKind::Command(_) | AnswerKind::Number)
+            && !kind.is_command("EVAL EVALSHA FCALL GET");
     if is_typed_by_redis && matches!(seen.value.shape, Shape::Number) {
         return Truth::unknown("it is a number; write a number");
     }
@@ -266,7 +289,7 @@ fn judge_different_text(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
         return Truth::No;
     }
 
-    if seen.is_whole && kind.is("INFO CLUSTER|INFO") {
+    if seen.is_whole && kind.is_command("INFO CLUSTER|INFO") {
         return Truth::unknown("it has many fields; write: the field \"…\" of the answer");
     }
     if text.trim().contains('\n') {
@@ -289,8 +312,8 @@ fn judge_different_text(wanted: &Value, seen: &Seen, kind: &Kind) -> Truth {
 }
 
 /// Whether the value is a whole body, log, or output of a script.
-fn is_whole_output(seen: &Seen, kind: &Kind) -> bool {
-    seen.is_whole && matches!(kind, Kind::Other | Kind::Script(_) | Kind::Log)
+fn is_whole_output(seen: &SelectedValue, kind: &AnswerKind) -> bool {
+    seen.is_whole && matches!(kind, AnswerKind::Other | AnswerKind::Script(_) | AnswerKind::Log)
 }
 
 /// Returns the classes in a value of `notify-keyspace-events`. `A` stands for most of them.
@@ -300,11 +323,16 @@ fn event_classes(text: &str) -> BTreeSet<char> {
 
 /// The comparisons `is at least`, `is at most` and `is between`. `value` is the value of `seen`, or
 /// one of its items.
-fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Seen) -> Truth {
+fn is_within(
+    low: Option<&ExpectedValue>,
+    high: Option<&ExpectedValue>,
+    value: &TypedValue,
+    seen: &SelectedValue,
+) -> Truth {
     match &value.shape {
         Shape::Nothing => Truth::Neither,
         Shape::List(items) if items.len() == 1 || has_item_for_each_key(seen) => {
-            Truth::of_each(items.iter().map(|item| is_within(low, high, item, seen)))
+            Truth::combine_all(items.iter().map(|item| is_within(low, high, item, seen)))
         }
         Shape::List(_) | Shape::Set(_) | Shape::Map(_) => {
             Truth::unknown("it is not one number; compare a field of it or its length")
@@ -315,19 +343,24 @@ fn is_within(low: Option<&Value>, high: Option<&Value>, value: &Typed, seen: &Se
 
 /// Whether a list has one item for each key, field or member that the command asked for, as those
 /// of `MGET` and `HTTL` do.
-fn has_item_for_each_key(seen: &Seen) -> bool {
-    seen.is_whole && seen.meaning.nothing != Nothing::Unknown
+fn has_item_for_each_key(seen: &SelectedValue) -> bool {
+    seen.is_whole && seen.meaning.nothing != AbsenceMarker::Unknown
 }
 
-fn is_number_within(low: Option<&Value>, high: Option<&Value>, number: &str, seen: &Seen) -> Truth {
+fn is_number_within(
+    low: Option<&ExpectedValue>,
+    high: Option<&ExpectedValue>,
+    number: &str,
+    seen: &SelectedValue,
+) -> Truth {
     // A special value, such as a TTL of -1, is in no range. But a range with a negative bound is
     // about the special values themselves.
     let has_negative_bound = low.iter().chain(&high).any(|bound| bound.text.starts_with('-'));
-    if seen.meaning.special(number).is_some() && !has_negative_bound {
+    if seen.meaning.explain_special(number).is_some() && !has_negative_bound {
         return Truth::Neither;
     }
 
-    let order_to = |bound: &Value| bound.compare(number, seen.meaning.unit, seen.units);
+    let order_to = |bound: &ExpectedValue| bound.compare(number, seen.meaning.unit, seen.units);
     match (low.map(order_to).transpose(), high.map(order_to).transpose()) {
         (Err(reason), _) | (_, Err(reason)) => Truth::unknown(reason),
         (Ok(to_low), Ok(to_high)) => {
@@ -337,7 +370,7 @@ fn is_number_within(low: Option<&Value>, high: Option<&Value>, number: &str, see
 }
 
 /// The comparison `is present`. `value` is the value of `seen`, or one of its items.
-fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
+fn is_present(value: &TypedValue, seen: &SelectedValue, kind: &AnswerKind) -> Truth {
     if matches!(value.shape, Shape::Nothing) || is_report_without_fields(value, kind) {
         return Truth::No;
     }
@@ -351,7 +384,7 @@ fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
     let empty_means_absent = is_reply || is_whole_output(seen, kind);
     match &value.shape {
         Shape::List(items) if is_reply && has_item_for_each_key(seen) => {
-            Truth::of_each(items.iter().map(|item| is_present(item, seen, kind)))
+            Truth::combine_all(items.iter().map(|item| is_present(item, seen, kind)))
         }
         Shape::List(items) if is_reply && items.iter().any(is_nil) && !is_nil(value) => {
             Truth::unknown(
@@ -368,7 +401,7 @@ fn is_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
 }
 
 /// Whether the value is a report, such as that of `INFO`, with nothing but section headings.
-fn is_report_without_fields(value: &Typed, kind: &Kind) -> bool {
+fn is_report_without_fields(value: &TypedValue, kind: &AnswerKind) -> bool {
     let is_report =
         kind.command().is_some_and(|command| command.is_report()) && kind.setting().is_none();
     if !is_report || !matches!(value.shape, Shape::Text) {
@@ -379,7 +412,7 @@ fn is_report_without_fields(value: &Typed, kind: &Kind) -> bool {
 
 /// Whether the value exists but lacks the content that a reader of the step would expect:
 /// `resources: {}`, an empty password, or a channel with 0 subscribers.
-fn exists_without_content(seen: &Seen, kind: &Kind) -> bool {
+fn exists_without_content(seen: &SelectedValue, kind: &AnswerKind) -> bool {
     let value = &seen.value;
     let is_empty = ["", "{}", "[]"].contains(&value.text.as_str());
 
@@ -393,19 +426,19 @@ fn exists_without_content(seen: &Seen, kind: &Kind) -> bool {
     }
 
     match &value.shape {
-        Shape::Map(channels) if kind.is("PUBSUB") => {
+        Shape::Map(channels) if kind.is_command("PUBSUB") => {
             channels.iter().any(|(_, subscribers)| subscribers.text == "0")
         }
-        Shape::List(_) if kind.is("XAUTOCLAIM XREADGROUP") => {
+        Shape::List(_) if kind.is_command("XAUTOCLAIM XREADGROUP") => {
             !value.has(&|part| matches!(part.shape, Shape::Map(_)))
         }
-        _ => is_empty && kind.is("JSON.GET"),
+        _ => is_empty && kind.is_command("JSON.GET"),
     }
 }
 
 /// `is present` for a flag, a number or a text. The command or setting decides which of these
 /// values mean "nothing".
-fn is_scalar_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
+fn is_scalar_present(value: &TypedValue, seen: &SelectedValue, kind: &AnswerKind) -> Truth {
     const MAY_MEAN_NOTHING: [&str; 6] = ["0", "-1", "-2", "false", "none", "(nil)"];
 
     let text = value.text.as_str();
@@ -414,25 +447,25 @@ fn is_scalar_present(value: &Typed, seen: &Seen, kind: &Kind) -> Truth {
         return Truth::No;
     }
 
-    let is_special = seen.meaning.special(text).is_some();
+    let is_special = seen.meaning.explain_special(text).is_some();
     let is_number = matches!(value.shape, Shape::Number);
     match seen.meaning.nothing {
-        Nothing::NoKey(marker) | Nothing::Unset(marker) if text == marker => Truth::No,
-        Nothing::NoKey(_) if is_special => {
+        AbsenceMarker::NoKey(marker) | AbsenceMarker::Unset(marker) if text == marker => Truth::No,
+        AbsenceMarker::NoKey(_) if is_special => {
             Truth::unknown("the key exists without an expiry; write: is -1, or send EXISTS")
         }
-        Nothing::Nil if is_special => {
+        AbsenceMarker::Nil if is_special => {
             Truth::unknown("the field is there, but it is not set; compare its value")
         }
-        Nothing::Below(full_count) => match text.parse::<usize>() {
+        AbsenceMarker::Below(full_count) => match text.parse::<usize>() {
             Ok(0) => Truth::No,
             Ok(count) if count < full_count => Truth::Neither,
             Ok(_) => Truth::Yes,
             Err(_) => Truth::unknown("it is not a count; compare its value"),
         },
-        Nothing::Never if text.is_empty() => Truth::No,
-        Nothing::Never => Truth::unknown("it always has a value; compare that value"),
-        Nothing::Unknown if (is_output || is_number) && MAY_MEAN_NOTHING.contains(&text) => {
+        AbsenceMarker::Never if text.is_empty() => Truth::No,
+        AbsenceMarker::Never => Truth::unknown("it always has a value; compare that value"),
+        AbsenceMarker::Unknown if (is_output || is_number) && MAY_MEAN_NOTHING.contains(&text) => {
             Truth::unknown(format!("{text} may mean that there is nothing; compare the value"))
         }
         _ => Truth::Yes,

@@ -5,11 +5,11 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         time,
     },
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, caveat},
+    scenario::steps::{Failure, StepResult, World, caveat},
     survival::traffic::{HttpAnswer, HttpRequest},
 };
 use cookie_rs::Cookie;
@@ -28,8 +28,8 @@ declare!(the_client_keeps_cookies: OnlyReads);
 /// HTTP requests send the cookies of earlier answers, as a browser does. A `Cookie` header in a
 /// table replaces them.
 #[given(expr = "the client keeps cookies")]
-async fn the_client_keeps_cookies(world: &mut World) -> Step {
-    Cookies::of(world).jar().sends_cookies = true;
+async fn the_client_keeps_cookies(world: &mut World) -> StepResult {
+    Cookies::for_scenario(world).jar().sends_cookies = true;
     Ok(())
 }
 
@@ -38,7 +38,7 @@ async fn the_client_keeps_cookies(world: &mut World) -> Step {
 pub(super) struct Cookies(Arc<Mutex<CookieJar>>);
 
 impl Cookies {
-    pub(super) fn of(world: &World) -> Self {
+    pub(super) fn for_scenario(world: &World) -> Self {
         world.state.get::<Self>().clone()
     }
 
@@ -60,16 +60,17 @@ impl Cookies {
 /// Adds a caveat to a passing step if a cookie was not sent. That can lead to any status, such as
 /// 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
-    let Some(answer) = Cookies::of(world).jar().doubtful.clone() else { return };
+    let Some(answer) = Cookies::for_scenario(world).jar().doubtful.clone() else { return };
     let summary = format!("although a cookie was not sent ({})", answer.cookie.remedy);
     caveat::add(world, summary, answer.describe());
 }
 
 /// Turns a violation into a skip if a request that lacked a cookie was refused or redirected.
-pub(super) fn explain(world: &World, failure: Failure) -> Failure {
-    let refusal = Cookies::of(world).jar().refusal.clone();
-    let assumption =
-        refusal.map(|refusal| Assumption::hindering(Kind::Ignored, "cookies", refusal.describe()));
+pub(super) fn downgrade_failure(world: &World, failure: Failure) -> Failure {
+    let refusal = Cookies::for_scenario(world).jar().refusal.clone();
+    let assumption = refusal.map(|refusal| {
+        Assumption::hindering(AssumptionKind::Ignored, "cookies", refusal.describe())
+    });
     failure.held_against(assumption)
 }
 

@@ -2,11 +2,14 @@
 //!
 //! The value that the check asks for is spelled as Redis or Kubernetes accepts it.
 
-use super::{answer::Kind, part::Seen};
+use super::{answer::AnswerKind, part::SelectedValue};
 use crate::{
     base::redact::names::{CREDENTIALS, mentions},
     manifest::Object,
-    scenario::steps::words::{Check, Comparison, Meaning, Part, Unit, Units, Value},
+    scenario::steps::words::{
+        AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, StepCheck, SuffixConvention,
+        ValueMeaning,
+    },
     verdicts::finding::Correction,
 };
 use serde_json::Value as Json;
@@ -20,12 +23,16 @@ const STRING_MAPS: [&str; 3] = ["/data/", "abels/", "/annotations/"];
 
 /// Returns the edit for a failed check. Returns `None` unless the check names one value for a
 /// setting, or for a field of an object.
-pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Correction> {
-    match (kind, check.looks_at()) {
-        (Kind::Object(object), Part::Field(pointer)) => {
+pub(super) fn for_failed_check(
+    check: &StepCheck,
+    kind: &AnswerKind,
+    seen: Option<&SelectedValue>,
+) -> Option<Correction> {
+    match (kind, check.compared_part()) {
+        (AnswerKind::Object(object), AnswerPart::Field(pointer)) => {
             correct_field(object, pointer, &check.comparison, seen)
         }
-        (_, Part::Whole) => correct_setting(&kind.setting()?, &check.comparison, seen?),
+        (_, AnswerPart::Whole) => correct_setting(&kind.setting()?, &check.comparison, seen?),
         _ => None,
     }
 }
@@ -33,15 +40,15 @@ pub(super) fn of(check: &Check, kind: &Kind, seen: Option<&Seen>) -> Option<Corr
 fn correct_field(
     object: &Object,
     pointer: String,
-    comparison: &Comparison,
-    seen: Option<&Seen>,
+    comparison: &CheckComparison,
+    seen: Option<&SelectedValue>,
 ) -> Option<Correction> {
     // The fields of a Compose service have other names in its file.
     if object.kind() == "Secret" || object.is_of_compose() || !pointer.starts_with('/') {
         return None;
     }
 
-    let value = if matches!(comparison, Comparison::Absent) {
+    let value = if matches!(comparison, CheckComparison::Absent) {
         None
     } else {
         let wanted = wanted_value(comparison, seen)?;
@@ -50,7 +57,11 @@ fn correct_field(
     Some(Correction::Field { object: object.key(), pointer, value })
 }
 
-fn correct_setting(name: &str, comparison: &Comparison, seen: &Seen) -> Option<Correction> {
+fn correct_setting(
+    name: &str,
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+) -> Option<Correction> {
     if mentions(name, CREDENTIALS) {
         return None;
     }
@@ -63,26 +74,29 @@ fn correct_setting(name: &str, comparison: &Comparison, seen: &Seen) -> Option<C
 
 /// Returns the value that the comparison asks for. For a range, this is the bound that is nearest
 /// to the actual value.
-fn wanted_value<'c>(comparison: &'c Comparison, seen: Option<&Seen>) -> Option<&'c Value> {
+fn wanted_value<'c>(
+    comparison: &'c CheckComparison,
+    seen: Option<&SelectedValue>,
+) -> Option<&'c ExpectedValue> {
     match comparison {
-        Comparison::Is(value) | Comparison::HasAt(value, _) => Some(value),
-        Comparison::Range(Some(low), _) if seen.is_some_and(|seen| is_below(seen, low)) => {
+        CheckComparison::Is(value) | CheckComparison::HasAt(value, _) => Some(value),
+        CheckComparison::Range(Some(low), _) if seen.is_some_and(|seen| is_below(seen, low)) => {
             Some(low)
         }
-        Comparison::Range(low, high) => high.as_ref().or(low.as_ref()),
+        CheckComparison::Range(low, high) => high.as_ref().or(low.as_ref()),
         _ => None,
     }
 }
 
-fn is_below(seen: &Seen, bound: &Value) -> bool {
+fn is_below(seen: &SelectedValue, bound: &ExpectedValue) -> bool {
     bound.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less)
 }
 
 /// Spells the wanted value for `redis.conf`. Returns `None` unless Redis is known to accept it.
-fn setting_value(name: &str, current: &str, wanted: &Value) -> Option<String> {
-    let meaning = Meaning::of_setting(name);
+fn setting_value(name: &str, current: &str, wanted: &ExpectedValue) -> Option<String> {
+    let meaning = ValueMeaning::for_setting(name);
     if current.parse::<i64>().is_ok() {
-        let number = wanted.spelled(meaning.unit, Units::Redis)?;
+        let number = wanted.format_for_unit(meaning.unit, SuffixConvention::Redis)?;
         let is_special = meaning.specials.iter().any(|(special, _)| *special == number);
         let is_positive = !number.starts_with(['0', '-']);
         return (is_special || is_positive).then_some(number);
@@ -104,12 +118,12 @@ fn setting_value(name: &str, current: &str, wanted: &Value) -> Option<String> {
 
 /// Converts the wanted value to JSON of the type that the field has. Returns `None` if that is not
 /// possible.
-fn field_value(object: &Object, pointer: &str, wanted: &Value) -> Option<Json> {
+fn field_value(object: &Object, pointer: &str, wanted: &ExpectedValue) -> Option<Json> {
     let field_name = pointer.rsplit('/').next()?;
-    let unit = Meaning::of_resource(field_name).unit;
-    let is_amount = wanted.is_number || matches!(unit, Unit::Size(_));
+    let unit = ValueMeaning::for_resource(field_name).unit;
+    let is_amount = wanted.is_number || matches!(unit, ImplicitUnit::Size(_));
     let text = if is_amount && wanted.has_unit() {
-        wanted.spelled(unit, Units::Kubernetes)?
+        wanted.format_for_unit(unit, SuffixConvention::Kubernetes)?
     } else {
         wanted.text.clone()
     };

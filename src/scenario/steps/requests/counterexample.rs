@@ -4,9 +4,9 @@
 //! with that change shows whether the step can fail at all.
 
 use super::{
-    answer::{Answer, Kind, Origin},
+    answer::{AnswerKind, AnswerSource, RequestAnswer},
     judge::judge,
-    readings::of_object,
+    readings::answer_for_object,
     wrong_values,
 };
 use crate::{
@@ -17,7 +17,8 @@ use crate::{
         spec::Property,
     },
     scenario::steps::words::{
-        Addressee, Check, Command, Comparison, Part, Reading, Subject, unescaped,
+        Addressee, AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck, StepCommand,
+        unescaped,
     },
 };
 use cucumber::gherkin::Step;
@@ -38,44 +39,48 @@ enum ManifestChange {
         object: Option<String>,
         /// An empty pointer is the whole object or container.
         pointer: String,
-        check: Box<Check>,
+        check: Box<StepCheck>,
     },
 }
 
 impl Counterexample {
     /// Returns the counterexample to a step, or `None` if the step checks no setting and no field.
     /// `request` is the last earlier step that sent a request.
-    pub(crate) fn of(step: &Step, request: Option<&Step>) -> Option<Self> {
+    pub(crate) fn for_step(step: &Step, request: Option<&Step>) -> Option<Self> {
         let text = Property::implied_by(step).unwrap_or_else(|| step.value.clone());
-        let mut check = Check::of_step(&text)?;
+        let mut check = StepCheck::from_step_text(&text)?;
 
         // Checking the answer to `CONFIG GET` is the same as checking the setting.
         let checks_whole_answer =
-            matches!(check.subject, Subject::Answers(_)) && check.part == Part::Whole;
+            matches!(check.subject, CheckSubject::Answers(_)) && check.part == AnswerPart::Whole;
         if checks_whole_answer && !check.comparison.is_about_status() {
-            check.subject = Subject::Reading(setting_asked_by(request?)?);
+            check.subject = CheckSubject::Reading(setting_asked_by(request?)?);
         }
 
         let object = match &check.subject {
-            Subject::Reading(Reading::Setting(name, addressee)) => {
+            CheckSubject::Reading(Reading::Setting(name, addressee)) => {
                 return Self::for_setting(name.to_lowercase(), addressee, &check);
             }
-            Subject::Reading(Reading::Object(name)) => Some(name.clone()),
-            Subject::Reading(Reading::Container) => None,
+            CheckSubject::Reading(Reading::Object(name)) => Some(name.clone()),
+            CheckSubject::Reading(Reading::Container) => None,
             _ => return None,
         };
-        let pointer = match check.looks_at() {
-            Part::Field(name) if name.is_empty() || name.starts_with('/') => name,
-            Part::Field(name) => pointer::join("", &name),
+        let pointer = match check.compared_part() {
+            AnswerPart::Field(name) if name.is_empty() || name.starts_with('/') => name,
+            AnswerPart::Field(name) => pointer::join("", &name),
             _ => String::new(),
         };
         Some(Self(ManifestChange::Field { object, pointer, check: Box::new(check) }))
     }
 
     /// Picks the first candidate value of the setting for which the check fails.
-    fn for_setting(name: String, addressee: &Addressee, check: &Check) -> Option<Self> {
-        let origin = Origin { title: name.clone(), place: None, kind: Kind::Setting(name.clone()) };
-        let value = wrong_values::of_setting(&name, &check.comparison)
+    fn for_setting(name: String, addressee: &Addressee, check: &StepCheck) -> Option<Self> {
+        let origin = AnswerSource {
+            title: name.clone(),
+            place: None,
+            kind: AnswerKind::Setting(name.clone()),
+        };
+        let value = wrong_values::for_setting(&name, &check.comparison)
             .into_iter()
             .find(|value| holds(check, origin.setting(Some(value.as_str()))) == Some(false))?;
 
@@ -144,7 +149,7 @@ impl Counterexample {
 /// Returns the setting that a step reads with `CONFIG GET`, or `None` for any other step.
 fn setting_asked_by(request: &Step) -> Option<Reading> {
     let line = Property::SendsRedisCommand.first_argument(request)?;
-    let command: Command = unescaped(line).parse().ok()?;
+    let command: StepCommand = unescaped(line).parse().ok()?;
     Some(Reading::Setting(command.setting()?, Addressee::EachRedis))
 }
 
@@ -158,11 +163,11 @@ fn configure_each_redis(set: &mut ManifestSet, name: &str, value: &str) -> bool 
 
 /// Changes a field of the named object. If the check only asks for the object to be present, the
 /// object is deleted.
-fn change_object(set: &mut ManifestSet, name: &str, field: &str, check: &Check) -> bool {
+fn change_object(set: &mut ManifestSet, name: &str, field: &str, check: &StepCheck) -> bool {
     let Some(index) = set.objects.iter().position(|object| object.is_called(name)) else {
         return false;
     };
-    if field.is_empty() && check.comparison == Comparison::Present {
+    if field.is_empty() && check.comparison == CheckComparison::Present {
         set.objects.remove(index);
         return true;
     }
@@ -170,7 +175,7 @@ fn change_object(set: &mut ManifestSet, name: &str, field: &str, check: &Check) 
 }
 
 /// Changes a field in each Redis container. `field` is a pointer within the container.
-fn change_redis_containers(set: &mut ManifestSet, field: &str, check: &Check) -> bool {
+fn change_redis_containers(set: &mut ManifestSet, field: &str, check: &StepCheck) -> bool {
     let mut is_changed = false;
     for redis in Roles::of(set).redis {
         let id = &redis.server.id;
@@ -180,22 +185,22 @@ fn change_redis_containers(set: &mut ManifestSet, field: &str, check: &Check) ->
         };
 
         let mut check = check.clone();
-        check.look_below(&id.pointer);
+        check.prefix_pointer(&id.pointer);
         is_changed |= change_field(workload, &format!("{}{field}", id.pointer), &check);
     }
     is_changed
 }
 
 /// Changes or removes the field so that the check fails. Returns whether it found such a change.
-fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
+fn change_field(object: &mut Object, field: &str, check: &StepCheck) -> bool {
     // A check that fails without the change would prove nothing.
-    if holds(check, of_object(object)) != Some(true) {
+    if holds(check, answer_for_object(object)) != Some(true) {
         return false;
     }
 
     let name = field.rsplit('/').next().unwrap_or_default();
     let current = pointer::get(&object.json, field);
-    let candidates = wrong_values::of_field(name, current, &check.comparison);
+    let candidates = wrong_values::for_field(name, current, &check.comparison);
     for candidate in candidates {
         let mut changed = object.clone();
         let is_changed = match candidate {
@@ -204,7 +209,7 @@ fn change_field(object: &mut Object, field: &str, check: &Check) -> bool {
         };
 
         let is_valid = is_changed && can_replace(&changed, object);
-        if is_valid && holds(check, of_object(&changed)) == Some(false) {
+        if is_valid && holds(check, answer_for_object(&changed)) == Some(false) {
             *object = changed;
             return true;
         }
@@ -221,7 +226,7 @@ fn can_replace(changed: &Object, original: &Object) -> bool {
 }
 
 /// Whether the check passes for this answer. Returns `None` if it is inconclusive.
-fn holds(check: &Check, answer: Answer) -> Option<bool> {
+fn holds(check: &StepCheck, answer: RequestAnswer) -> Option<bool> {
     match judge(check, &mut [answer], 1, &Redactor::default()) {
         Ok(_) => Some(true),
         Err(failure) if failure.is_violation() => Some(false),
@@ -249,7 +254,7 @@ mod tests {
         let request = step(StepType::When, "\"CONFIG GET hz\" is sent to the master");
         let mut set = ManifestSet::parse(POD, "a.yaml").expect("manifests");
         let is_changed =
-            Counterexample::of(&step(StepType::Then, text), Some(&request))?.apply(&mut set);
+            Counterexample::for_step(&step(StepType::Then, text), Some(&request))?.apply(&mut set);
         is_changed.then(|| set.objects[0].json["spec"]["containers"][0].clone())
     }
 

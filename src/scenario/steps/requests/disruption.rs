@@ -4,13 +4,13 @@
 //! counts towards the time limit for its answer.
 
 use super::{
-    answer::{Answer, Status},
-    send::{Action, Call, Request},
+    answer::{AnswerStatus, RequestAnswer},
+    send::{RequestAction, RequestCall, StepRequest},
 };
 use crate::scenario::steps::{
-    Failure, Step, World,
+    Failure, StepResult, World,
     faults::{Downtime, milder, watch},
-    words::{Addressee, Check, Comparison},
+    words::{Addressee, CheckComparison, StepCheck},
 };
 use cucumber::gherkin::StepType;
 use std::time::Duration;
@@ -24,7 +24,11 @@ const KILLED: i32 = 137;
 
 /// Whether the request is sent for its effect on the deployment, not for its answer. `check` is the
 /// next step, if that checks the answer.
-pub(super) fn is_operation(world: &World, action: &Action, check: Option<&Check>) -> bool {
+pub(super) fn is_operation(
+    world: &World,
+    action: &RequestAction,
+    check: Option<&StepCheck>,
+) -> bool {
     let steps = &world.stage.case.scenario.steps;
     let is_when = matches!(steps.with_roles().nth(world.step), Some((_, StepType::When)));
     if !is_when {
@@ -32,24 +36,30 @@ pub(super) fn is_operation(world: &World, action: &Action, check: Option<&Check>
     }
 
     let runs_program = match action {
-        Action::Redis(request) => return request.command.is(DISRUPTIVE) && !request.keeps_name,
-        Action::Shell { .. } => true,
-        Action::Fixed(leg, _) => matches!(leg.call, Call::Local(_) | Call::Job(_)),
-        Action::Reading { .. } => false,
+        RequestAction::Redis(request) => {
+            return request.command.is(DISRUPTIVE) && !request.expects_refusal;
+        }
+        RequestAction::Shell { .. } => true,
+        RequestAction::Fixed(leg, _) => {
+            matches!(leg.call, RequestCall::Local(_) | RequestCall::Job(_))
+        }
+        RequestAction::Reading { .. } => false,
     };
 
     // A program runs for its effect if the scenario only checks its success, and then goes on.
     let has_steps_after_check = world.step + 2 < steps.len();
     let runs_for_effect = match check {
-        Some(check) => matches!(check.comparison, Comparison::Success) && has_steps_after_check,
+        Some(check) => {
+            matches!(check.comparison, CheckComparison::Success) && has_steps_after_check
+        }
         None => true,
     };
     runs_program && runs_for_effect
 }
 
 /// Whether the request has no answer because it ended its receiver, as `SHUTDOWN` does.
-pub(super) async fn has_ended_redis(world: &mut World, answer: &Answer) -> Step<bool> {
-    let was_cut_off = matches!(answer.status, Status::NoAnswer | Status::Exit(KILLED));
+pub(super) async fn has_ended_redis(world: &mut World, answer: &RequestAnswer) -> StepResult<bool> {
+    let was_cut_off = matches!(answer.status, AnswerStatus::NoAnswer | AnswerStatus::Exit(KILLED));
     if !was_cut_off || world.engine.run.is_none() {
         return Ok(false);
     }
@@ -58,24 +68,22 @@ pub(super) async fn has_ended_redis(world: &mut World, answer: &Answer) -> Step<
 }
 
 /// Returns how long the receiver of this request was certainly down.
-fn receiver_downtime(world: &World, request: &Request, downtime: &Downtime) -> Duration {
+fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) -> Duration {
     let to = match &request.action {
-        Action::Redis(request) => &request.to,
-        Action::Shell { to, .. } => to,
-        Action::Fixed(_, workloads) => {
+        RequestAction::Redis(request) => &request.to,
+        RequestAction::Shell { to, .. } => to,
+        RequestAction::Fixed(_, workloads) => {
             let outages = workloads
                 .iter()
-                .map(|workload| downtime.of_workloads.get(workload).copied().unwrap_or_default());
+                .map(|workload| downtime.workloads.get(workload).copied().unwrap_or_default());
             return outages.min().unwrap_or_default();
         }
-        Action::Reading { .. } => return Duration::ZERO,
+        RequestAction::Reading { .. } => return Duration::ZERO,
     };
 
     match to {
-        Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => downtime.of_master,
-        Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => {
-            downtime.of_master
-        }
+        Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => downtime.master,
+        Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => downtime.master,
         _ => Duration::ZERO,
     }
 }
@@ -91,11 +99,11 @@ fn has_single_redis(world: &World) -> bool {
 /// Fails if the receiver's own outage breaks the limit. Any other outage only adds a caveat.
 pub(super) fn count_downtime(
     world: &mut World,
-    request: &Request,
+    request: &StepRequest,
     downtime: &Downtime,
     took: Duration,
     limit: Duration,
-) -> Step {
+) -> StepResult {
     // The steps must be the fault, the request and this check. A later request may be about
     // something else, such as the expiry of a new key.
     let follows_the_fault = world.step == downtime.step + 2;
@@ -116,7 +124,7 @@ pub(super) fn count_downtime(
             "`within` counted from the request, and left out an outage of up to {:.1} s",
             longest_outage.as_secs_f64()
         );
-        milder::qualify(world, "not counting the restart", reason);
+        milder::add_caveat(world, "not counting the restart", reason);
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 use super::{
     spelling::is_alike,
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
 use crate::manifest::pointer::unescape;
 
@@ -14,38 +14,42 @@ const PARENTS_MISSING: &str =
     "its parents are missing too; correct the pointer, or check the first part that is missing";
 
 /// The value at a pointer, with the name that it has in its map.
-pub(super) struct Found {
-    pub(super) value: Typed,
+pub(super) struct FoundField {
+    pub(super) value: TypedValue,
     pub(super) name: Option<String>,
 }
 
 /// The point at which a pointer stops matching the value.
 pub(super) struct DeadEnd {
     /// The last value along the pointer that exists.
-    parent: Typed,
+    parent: TypedValue,
     /// The rest of the pointer. It has at least one token.
     missing: Vec<String>,
 }
 
 /// Follows a JSON pointer. If `root` is a reply of Redis, a map can also be indexed as a flat list
 /// of names and values.
-pub(super) fn at_pointer(root: &Typed, pointer: &str, is_reply: bool) -> Result<Found, DeadEnd> {
+pub(super) fn at_pointer(
+    root: &TypedValue,
+    pointer: &str,
+    is_reply: bool,
+) -> Result<FoundField, DeadEnd> {
     let tokens: Vec<String> = pointer.split('/').skip(1).map(unescape).collect();
     descend(root, None, &tokens, is_reply)
 }
 
 /// Follows the tokens of a pointer from `value`, which has this `name` in its own map.
 fn descend(
-    value: &Typed,
+    value: &TypedValue,
     name: Option<&str>,
     tokens: &[String],
     is_reply: bool,
-) -> Result<Found, DeadEnd> {
+) -> Result<FoundField, DeadEnd> {
     let [token, rest @ ..] = tokens else {
-        return Ok(Found { value: value.clone(), name: name.map(Into::into) });
+        return Ok(FoundField { value: value.clone(), name: name.map(Into::into) });
     };
     // The pointer continues within a text that holds JSON.
-    if let Some(inner) = value.opened() {
+    if let Some(inner) = value.embedded_json() {
         return descend(&inner, name, tokens, false);
     }
 
@@ -59,7 +63,7 @@ fn descend(
         (Shape::Map(fields), Ok(index)) if is_reply && index / 2 < fields.len() => {
             let (field_name, field_value) = &fields[index / 2];
             return if index.is_multiple_of(2) {
-                descend(&Typed::text(field_name), Some(""), rest, is_reply)
+                descend(&TypedValue::text(field_name), Some(""), rest, is_reply)
             } else {
                 descend(field_value, Some(field_name), rest, is_reply)
             };
@@ -121,7 +125,7 @@ impl DeadEnd {
 
 /// Returns every value with this name: in a map, in each entry of a list, or at a path such as
 /// `a.b[0]`. If there is none, the error says whether the field is really absent.
-pub(super) fn named(root: &Typed, name: &str) -> Result<Vec<Typed>, Truth> {
+pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Truth> {
     let values = values_named(root, name);
     if !values.is_empty() {
         return Ok(values);
@@ -144,7 +148,7 @@ pub(super) fn named(root: &Typed, name: &str) -> Result<Vec<Typed>, Truth> {
 
 /// Returns [`Truth::No`] if a name that was not found is really absent, or else the reason to doubt
 /// it. `last_part` is the end of the name if that is a path, and otherwise the name itself.
-fn presence_of_name(root: &Typed, name: &str, last_part: &str) -> Truth {
+fn presence_of_name(root: &TypedValue, name: &str, last_part: &str) -> Truth {
     if has_similar_field_at_any_depth(root, last_part) {
         return Truth::unknown(format!(
             "it has {last_part} elsewhere or in another spelling; write the JSON pointer, such as \
@@ -166,8 +170,8 @@ fn presence_of_name(root: &Typed, name: &str, last_part: &str) -> Truth {
 
 /// Returns the field of a map, or that of each entry of a list. If only some entries have the
 /// field, the result ends with a nil for the others.
-fn values_named(value: &Typed, name: &str) -> Vec<Typed> {
-    if let Some(inner) = value.opened() {
+fn values_named(value: &TypedValue, name: &str) -> Vec<TypedValue> {
+    if let Some(inner) = value.embedded_json() {
         return values_named(&inner, name);
     }
     let Some(items) = value.items() else { return Vec::from_iter(value.get(name).cloned()) };
@@ -185,25 +189,27 @@ fn values_named(value: &Typed, name: &str) -> Vec<Typed> {
         values.extend(values_of_item);
     }
     if is_absent_in_an_entry && !values.is_empty() {
-        values.push(Typed::new(Shape::Nothing, "absent in one entry"));
+        values.push(TypedValue::new(Shape::Nothing, "absent in one entry"));
     }
     values
 }
 
 /// Whether there is a map, or a text that holds JSON, at any depth.
-fn contains_map(root: &Typed) -> bool {
-    root.has(&|value| matches!(value.shape, Shape::Map(_)) || value.opened().is_some())
+fn contains_map(root: &TypedValue) -> bool {
+    root.has(&|value| matches!(value.shape, Shape::Map(_)) || value.embedded_json().is_some())
 }
 
-fn has_similar_field_at_any_depth(root: &Typed, name: &str) -> bool {
+fn has_similar_field_at_any_depth(root: &TypedValue, name: &str) -> bool {
     root.has(&|value| {
         has_similar_field(value, name)
-            || value.opened().is_some_and(|inner| has_similar_field_at_any_depth(&inner, name))
+            || value
+                .embedded_json()
+                .is_some_and(|inner| has_similar_field_at_any_depth(&inner, name))
     })
 }
 
 /// Whether the value is a map with a field of this name, in any spelling.
-fn has_similar_field(value: &Typed, name: &str) -> bool {
+fn has_similar_field(value: &TypedValue, name: &str) -> bool {
     let Shape::Map(fields) = &value.shape else { return false };
     fields.iter().any(|(field_name, _)| is_alike(field_name, name))
 }
@@ -224,7 +230,7 @@ mod tests {
         #[case] name: &str,
         #[case] expected: &[&str],
     ) {
-        let found = named(&Typed::of_json(&json), name).unwrap_or_default();
+        let found = named(&TypedValue::from_json(&json), name).unwrap_or_default();
         assert_eq!(found.iter().map(|value| value.text.as_str()).collect::<Vec<_>>(), expected);
     }
 }

@@ -6,9 +6,12 @@ use super::placeholders;
 use crate::{
     plan::spec::Property,
     scenario::steps::{
-        Failure, Step,
+        Failure, StepResult,
         own::RustStep,
-        words::{Check, Command, Repetition, Scope, Subject, Which, unescaped},
+        words::{
+            AnswerSelection, CheckSubject, CommandScope, Repetition, StepCheck, StepCommand,
+            unescaped,
+        },
     },
 };
 use cucumber::gherkin::{self, StepType};
@@ -17,12 +20,12 @@ use cucumber::gherkin::{self, StepType};
 pub(super) const KEY: &str = "$KEY";
 
 /// Fails if a real run would refuse the step with this index.
-pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
+pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
     let step = &steps[index];
     let earlier = &steps[..index];
 
     // A step written in Rust may run any other step, so the text proves nothing after it.
-    if earlier.iter().any(|step| RustStep::of(step).is_some()) {
+    if earlier.iter().any(|step| RustStep::find(step).is_some()) {
         return Ok(());
     }
     placeholders::validate(steps, index)?;
@@ -37,32 +40,32 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
 }
 
 /// A step that uses answers must follow a request that gives such answers.
-fn validate_check(earlier: &[gherkin::Step], which: Which) -> Step {
+fn validate_check(earlier: &[gherkin::Step], which: AnswerSelection) -> StepResult {
     let last_action =
         earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
-    let Some(request) = last_action.filter(|step| Property::SendsRequest.is_of(step)) else {
+    let Some(request) = last_action.filter(|step| Property::SendsRequest.applies_to(step)) else {
         return Err(no_answer(last_action));
     };
     require_order(which, &repetition(request)?)
 }
 
 /// `line` is the command that the step with this index sends.
-fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> Step {
-    let command: Command = unescaped(line).parse().map_err(Failure::broken)?;
+fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> StepResult {
+    let command: StepCommand = unescaped(line).parse().map_err(Failure::broken)?;
 
     let next_check = steps
         .get(index + 1)
         .filter(|next| checked_answers(next).is_some())
-        .and_then(|next| Check::of_step(&next.value));
+        .and_then(|next| StepCheck::from_step_text(&next.value));
     let checks_status = next_check.as_ref().is_some_and(|check| check.comparison.is_about_status());
     let may_have_written =
-        steps[..index].iter().any(|step| Property::SendsRedisCommand.is_of(step));
+        steps[..index].iter().any(|step| Property::SendsRedisCommand.applies_to(step));
 
     match command.scope() {
-        Some(Scope::Connection) if next_check.is_none() => {
-            Err(Failure::broken(command.does_not_last()))
+        Some(CommandScope::Connection) if next_check.is_none() => {
+            Err(Failure::broken(command.connection_state_error()))
         }
-        Some(Scope::LastWrite) if !may_have_written && !checks_status => {
+        Some(CommandScope::LastWrite) if !may_have_written && !checks_status => {
             Err(no_write_before(&command))
         }
         _ => require_key(&command, &repetition(&steps[index])?),
@@ -70,30 +73,30 @@ fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> 
 }
 
 /// Checks the method and the path. A step that sends no HTTP request passes.
-fn validate_http_request(steps: &[gherkin::Step], step: &gherkin::Step) -> Step {
+fn validate_http_request(steps: &[gherkin::Step], step: &gherkin::Step) -> StepResult {
     let arguments = Property::SendsHttpRequest.arguments(step).unwrap_or_default();
     let [method, path, ..] = arguments[..] else { return Ok(()) };
     require_method(method)?;
 
     // A kept value may be the whole path.
-    if path.starts_with("${") && steps.iter().any(|step| Property::KeepsAnswer.is_of(step)) {
+    if path.starts_with("${") && steps.iter().any(|step| Property::KeepsAnswer.applies_to(step)) {
         return Ok(());
     }
     require_path(&unescaped(path))
 }
 
 /// Returns which answers the step checks or keeps, or `None` if it uses no answers.
-fn checked_answers(step: &gherkin::Step) -> Option<Which> {
-    if Property::KeepsAnswer.is_of(step) {
-        return Some(Which::Each);
+fn checked_answers(step: &gherkin::Step) -> Option<AnswerSelection> {
+    if Property::KeepsAnswer.applies_to(step) {
+        return Some(AnswerSelection::Each);
     }
-    match Check::of_step(&step.value)?.subject {
-        Subject::Answers(which) => Some(which),
-        Subject::Reading(_) => None,
+    match StepCheck::from_step_text(&step.value)?.subject {
+        CheckSubject::Answers(which) => Some(which),
+        CheckSubject::Reading(_) => None,
     }
 }
 
-fn repetition(request: &gherkin::Step) -> Step<Repetition> {
+fn repetition(request: &gherkin::Step) -> StepResult<Repetition> {
     let text = Property::SendsRequest.last_argument(request).unwrap_or_default();
     text.parse().map_err(Failure::broken)
 }
@@ -102,7 +105,7 @@ fn repetition(request: &gherkin::Step) -> Step<Repetition> {
 /// the check.
 pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
     let follows_block = action.is_some_and(|step| {
-        Property::RunsDocString.is_of(step) || Property::RunsRunbook.is_of(step)
+        Property::RunsDocString.applies_to(step) || Property::RunsRunbook.applies_to(step)
     });
     if follows_block {
         return Failure::broken(
@@ -115,7 +118,7 @@ pub(super) fn no_answer(action: Option<&gherkin::Step>) -> Failure {
 }
 
 /// The failure for a command such as `WAIT` that follows no write.
-pub(super) fn no_write_before(command: &Command) -> Failure {
+pub(super) fn no_write_before(command: &StepCommand) -> Failure {
     Failure::broken(format!(
         "{} counts the writes of its own connection, and there is none; send a write to the same \
          addressee in the step before it, and from Rust in the same call of `step`",
@@ -124,8 +127,8 @@ pub(super) fn no_write_before(command: &Command) -> Failure {
 }
 
 /// "The first answer" and "the last answer" need requests that are sent one after another.
-pub(super) fn require_order(which: Which, repetition: &Repetition) -> Step {
-    let needs_order = matches!(which, Which::First | Which::Last);
+pub(super) fn require_order(which: AnswerSelection, repetition: &Repetition) -> StepResult {
+    let needs_order = matches!(which, AnswerSelection::First | AnswerSelection::Last);
     let has_order = matches!(repetition, Repetition::Times(_));
     if needs_order && !has_order {
         return Err(Failure::broken(
@@ -136,7 +139,7 @@ pub(super) fn require_order(which: Which, repetition: &Repetition) -> Step {
 }
 
 /// A command must contain [`KEY`] if, and only if, it is sent for each key.
-pub(super) fn require_key(command: &Command, repetition: &Repetition) -> Step {
+pub(super) fn require_key(command: &StepCommand, repetition: &Repetition) -> StepResult {
     let is_for_each_key = matches!(repetition, Repetition::EachKey(_));
     let has_placeholder = command.to_string().contains(KEY);
     if is_for_each_key != has_placeholder {
@@ -147,7 +150,7 @@ pub(super) fn require_key(command: &Command, repetition: &Repetition) -> Step {
     Ok(())
 }
 
-pub(super) fn require_method(method: &str) -> Step {
+pub(super) fn require_method(method: &str) -> StepResult {
     if !method.bytes().all(|letter| letter.is_ascii_uppercase()) {
         return Err(Failure::broken(format!(
             "{method} is not an HTTP method; write it in capitals, such as GET"
@@ -156,7 +159,7 @@ pub(super) fn require_method(method: &str) -> Step {
     Ok(())
 }
 
-pub(super) fn require_path(path: &str) -> Step {
+pub(super) fn require_path(path: &str) -> StepResult {
     if !path.starts_with('/') || path.contains(char::is_whitespace) {
         return Err(Failure::broken(format!(
             "{path:?} is not a path: begin with / and write a space as %20"

@@ -4,24 +4,25 @@
 //! shows it as an assumption beside the passed step.
 
 use super::{
-    answer::{Answer, ErrorOrigin, Status},
-    part::{Seen, counts_name_and_value, select},
+    answer::{AnswerStatus, ErrorOrigin, RequestAnswer},
+    part::{SelectedValue, counts_name_and_value, select},
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
-    scenario::steps::words::{Check, Comparison, Part},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
+    scenario::steps::words::{AnswerPart, CheckComparison, StepCheck},
 };
 
 /// The codes of errors that depend on what a key holds.
 const CONTENT_ERRORS: [&str; 3] = ["BUSYGROUP", "BUSYKEY", "WRONGTYPE"];
 
 /// Returns the interpretations on which the pass of this check depends.
-pub(super) fn records(check: &Check, answers: &[Answer]) -> Vec<Assumption> {
+pub(super) fn assumptions(check: &StepCheck, answers: &[RequestAnswer]) -> Vec<Assumption> {
     answers.iter().filter_map(|answer| assumption_for_answer(check, answer)).collect()
 }
 
-fn assumption_for_answer(check: &Check, answer: &Answer) -> Option<Assumption> {
-    let accepts_any_error = matches!(&check.comparison, Comparison::Error(text) if text.is_empty());
+fn assumption_for_answer(check: &StepCheck, answer: &RequestAnswer) -> Option<Assumption> {
+    let accepts_any_error =
+        matches!(&check.comparison, CheckComparison::Error(text) if text.is_empty());
     if accepts_any_error && is_about_content(answer) {
         return Some(interpreted(
             "that any error counts",
@@ -29,30 +30,33 @@ fn assumption_for_answer(check: &Check, answer: &Answer) -> Option<Assumption> {
         ));
     }
 
-    let positive = check.comparison.denied().unwrap_or_else(|| check.comparison.clone());
-    if check.part == Part::Length && counts_name_and_value(answer, &positive) {
+    let positive = check.comparison.positive_form().unwrap_or_else(|| check.comparison.clone());
+    if check.part == AnswerPart::Length && counts_name_and_value(answer, &positive) {
         return Some(interpreted(
             "that name and value are counted",
             "CONFIG GET returns 2 items whatever the value is; compare the value",
         ));
     }
 
-    if answer.is_of_removed_key && matches!(check.comparison, Comparison::IsNot(_)) {
+    if answer.is_of_removed_key && matches!(check.comparison, CheckComparison::IsNot(_)) {
         return Some(interpreted(
             "that the key may be gone",
             "`is not` held because the key has no value; if that is meant, write: is absent",
         ));
     }
 
-    if !matches!(positive, Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)) {
+    if !matches!(
+        positive,
+        CheckComparison::Is(_) | CheckComparison::HasAt(..) | CheckComparison::Range(..)
+    ) {
         return None;
     }
-    let values = select(answer, &check.looks_at(), &positive).ok()?;
+    let values = select(answer, &check.compared_part(), &positive).ok()?;
     values.iter().find_map(|seen| assumption_for_number(&positive, seen))
 }
 
 /// Returns an assumption if the number's unit was guessed, or if it may stand for "no limit".
-fn assumption_for_number(comparison: &Comparison, seen: &Seen) -> Option<Assumption> {
+fn assumption_for_number(comparison: &CheckComparison, seen: &SelectedValue) -> Option<Assumption> {
     if let Some(unit) = assumed_unit(comparison, seen) {
         let name = if seen.name.is_empty() { "the number" } else { &seen.name };
         let text = format!(
@@ -64,7 +68,7 @@ fn assumption_for_number(comparison: &Comparison, seen: &Seen) -> Option<Assumpt
 
     let number = seen.value.text.as_str();
     let is_at_most_zero =
-        matches!(comparison, Comparison::Range(None, Some(high)) if high.text == "0");
+        matches!(comparison, CheckComparison::Range(None, Some(high)) if high.text == "0");
     if is_at_most_zero && ["-1", "-2"].contains(&number) {
         let text = format!(
             "{number} was compared as a number, but may mean that there is no limit; if it is \
@@ -76,14 +80,19 @@ fn assumption_for_number(comparison: &Comparison, seen: &Seen) -> Option<Assumpt
 }
 
 fn interpreted(subject: &str, text: &str) -> Assumption {
-    Assumption::new(Kind::Interpreted, Effect::Helps, subject, text)
+    Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, subject, text)
 }
 
 /// Returns `seconds` or `bytes` if a bare number of unknown unit is compared with a time or a size.
-pub(super) fn assumed_unit(comparison: &Comparison, seen: &Seen) -> Option<&'static str> {
+pub(super) fn assumed_unit(
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+) -> Option<&'static str> {
     let wanted = match comparison {
-        Comparison::Is(wanted) | Comparison::IsNot(wanted) | Comparison::HasAt(wanted, _) => wanted,
-        Comparison::Range(low, high) => high.as_ref().or(low.as_ref())?,
+        CheckComparison::Is(wanted)
+        | CheckComparison::IsNot(wanted)
+        | CheckComparison::HasAt(wanted, _) => wanted,
+        CheckComparison::Range(low, high) => high.as_ref().or(low.as_ref())?,
         _ => return None,
     };
     let first_value = match seen.value.items() {
@@ -94,15 +103,16 @@ pub(super) fn assumed_unit(comparison: &Comparison, seen: &Seen) -> Option<&'sta
 }
 
 /// Whether Redis accepted the command, which then failed because of what its key holds.
-pub(super) fn is_about_content(answer: &Answer) -> bool {
+pub(super) fn is_about_content(answer: &RequestAnswer) -> bool {
     let was_accepted = matches!(
         answer.status,
-        Status::Error(ErrorOrigin::Execution) | Status::PrintedError(ErrorOrigin::Execution)
+        AnswerStatus::Error(ErrorOrigin::Execution)
+            | AnswerStatus::PrintedError(ErrorOrigin::Execution)
     );
     if !was_accepted {
         return false;
     }
 
     CONTENT_ERRORS.iter().any(|code| answer.text.starts_with(code))
-        || answer.origin.kind.is("DECR DECRBY HINCRBY INCR INCRBY")
+        || answer.origin.kind.is_command("DECR DECRBY HINCRBY INCR INCRBY")
 }

@@ -5,10 +5,10 @@
 
 use crate::{
     manifest::{
-        Index, ObjectKey, Workload,
-        roles::{Command, Script, Server},
+        ObjectIndex, ObjectKey, Workload,
+        roles::{Script, ScriptCommand, Server},
     },
-    scenario::steps::{Step, World, caveat, later_loss::is_for_another_redis, words},
+    scenario::steps::{StepResult, World, caveat, later_loss::is_for_another_redis, words},
     survival::run::CommandStats,
 };
 use std::collections::BTreeSet;
@@ -29,16 +29,16 @@ pub(super) struct JobCommands {
 impl JobCommands {
     /// Finds the job's Redis commands and reads their current counts. Returns `None` if the job has
     /// no such commands, or sends them to another Redis.
-    pub(super) async fn watch(world: &World, job: &ObjectKey) -> Step<Option<Self>> {
+    pub(super) async fn watch(world: &World, job: &ObjectKey) -> StepResult<Option<Self>> {
         let set = world.stage.set()?;
         let Some(workload) = set.get(job).and_then(Workload::of) else { return Ok(None) };
         let Some(run) = world.engine.run.clone() else { return Ok(None) };
 
-        let index = Index::of(&set);
+        let index = ObjectIndex::new(&set);
         let roles = world.stage.roles()?;
         let servers: Vec<&Server> =
             run.deployment.servers.iter().map(|server| &server.role).collect();
-        let commands: Vec<Command> = workload
+        let commands: Vec<ScriptCommand> = workload
             .containers()
             .filter(|container| !is_for_another_redis(&index, container, &servers, &roles))
             .flat_map(|container| Script::all_commands(&index, &container))
@@ -59,7 +59,7 @@ impl JobCommands {
 
     /// Adds a caveat if Redis refused one of the commands, ran none of them, or cannot be asked.
     /// Call this for a job that succeeded and logged no error.
-    pub(super) async fn qualify_success(self, world: &mut World) -> Step {
+    pub(super) async fn qualify_success(self, world: &mut World) -> StepResult {
         let Self { job, names, before } = self;
         let Some(run) = world.engine.run.clone() else { return Ok(()) };
         let after = run.command_stats().await?;
@@ -98,7 +98,7 @@ impl JobCommands {
 
 /// Returns the Redis command that a call of `redis-cli` sends, in lower case. Returns `None` if it
 /// sends none, or one of [`UNCOUNTED`].
-fn redis_command_name(call: &Command) -> Option<String> {
+fn redis_command_name(call: &ScriptCommand) -> Option<String> {
     const OPTIONS_WITH_VALUE: [&str; 8] =
         ["-a", "-h", "-n", "-p", "-u", "--pass", "--pattern", "--user"];
 
@@ -112,7 +112,7 @@ fn redis_command_name(call: &Command) -> Option<String> {
                 arguments.next();
                 continue;
             }
-            name if words::Command::is_name(name) => name.to_lowercase(),
+            name if words::StepCommand::is_name(name) => name.to_lowercase(),
             _ => continue,
         };
         return if UNCOUNTED.contains(&name.as_str()) { None } else { Some(name) };

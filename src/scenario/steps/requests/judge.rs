@@ -4,20 +4,20 @@
 //! as many as the step says, as in "at least 2 of the answers".
 
 use super::{
-    answer::{Answer, ErrorOrigin, Kind, Origin, Status},
+    answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     compare::compare,
     interpretation::{assumed_unit, is_about_content},
-    message::{expected, said, unexpected_error, violation},
-    part::{Seen, select},
+    message::{describe_actual, describe_expected, unexpected_error, violation},
+    part::{SelectedValue, select},
     saw, title,
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
 use crate::{
     base::redact::Redactor,
     scenario::steps::{
-        Failure, Step,
-        words::{Check, Comparison, Part, Subject, Which},
+        Failure, StepResult,
+        words::{AnswerPart, AnswerSelection, CheckComparison, CheckSubject, StepCheck},
     },
 };
 
@@ -36,18 +36,22 @@ const LIST_COMMANDS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEY
 ///
 /// Answers with a status that the check asks for are marked as expected, for later checks.
 pub(super) fn judge(
-    check: &Check,
-    answers: &mut [Answer],
+    check: &StepCheck,
+    answers: &mut [RequestAnswer],
     answers_per_round: usize,
     redactor: &Redactor,
-) -> Step<String> {
+) -> StepResult<String> {
     let total = answers.len();
-    let which = if let Subject::Answers(which) = check.subject { which } else { Which::Each };
+    let which = if let CheckSubject::Answers(which) = check.subject {
+        which
+    } else {
+        AnswerSelection::Each
+    };
     let selected = match which {
-        Which::First => &mut answers[..answers_per_round.min(total)],
-        Which::Last => &mut answers[total.saturating_sub(answers_per_round)..],
-        Which::Each | Which::Count(..) => answers,
-        Which::Number => &mut [count_successes(answers, check)?][..],
+        AnswerSelection::First => &mut answers[..answers_per_round.min(total)],
+        AnswerSelection::Last => &mut answers[total.saturating_sub(answers_per_round)..],
+        AnswerSelection::Each | AnswerSelection::Count(..) => answers,
+        AnswerSelection::Number => &mut [count_successes(answers, check)?][..],
     };
 
     if check.comparison.is_about_status() {
@@ -59,7 +63,9 @@ pub(super) fn judge(
     let judged: Vec<JudgedAnswer<'_>> =
         selected.iter().map(|answer| JudgedAnswer::new(check, answer)).collect();
     match which {
-        Which::Count(least, most) => require_count(check, &judged, least, most, redactor)?,
+        AnswerSelection::Count(least, most) => {
+            require_count(check, &judged, least, most, redactor)?
+        }
         _ => require_all(check, &judged, redactor)?,
     }
 
@@ -68,28 +74,28 @@ pub(super) fn judge(
 }
 
 /// Builds the answer that "the number of answers" compares.
-fn count_successes(answers: &[Answer], check: &Check) -> Step<Answer> {
+fn count_successes(answers: &[RequestAnswer], check: &StepCheck) -> StepResult<RequestAnswer> {
     let successes = answers.iter().filter(|answer| answer.status.is_success()).count();
     let zero_would_pass =
-        matches!(check.comparison, Comparison::Range(None, _) | Comparison::IsNot(_));
+        matches!(check.comparison, CheckComparison::Range(None, _) | CheckComparison::IsNot(_));
     if successes == 0 && zero_would_pass {
         return Err(Failure::broken(
             "no answer is a success, so nothing was counted; if that is intended, write: is 0",
         ));
     }
-    if matches!(answers, [only] if only.origin.kind.is(LIST_COMMANDS)) {
+    if matches!(answers, [only] if only.origin.kind.is_command(LIST_COMMANDS)) {
         return Err(Failure::broken(
             "this list is one answer; to count its items, write: the length of the answer",
         ));
     }
 
     let title = "the number of successful answers".into();
-    let origin = Origin { title, place: None, kind: Kind::Number };
-    Ok(origin.typed(Typed::of_json(&successes.into())))
+    let origin = AnswerSource { title, place: None, kind: AnswerKind::Number };
+    Ok(origin.typed(TypedValue::from_json(&successes.into())))
 }
 
 /// Fails unless every answer fits.
-fn require_all(check: &Check, judged: &[JudgedAnswer<'_>], redactor: &Redactor) -> Step {
+fn require_all(check: &StepCheck, judged: &[JudgedAnswer<'_>], redactor: &Redactor) -> StepResult {
     let (unknown, unfit): (Vec<_>, Vec<_>) = judged
         .iter()
         .filter(|entry| entry.truth != Truth::Yes)
@@ -112,12 +118,12 @@ fn require_all(check: &Check, judged: &[JudgedAnswer<'_>], redactor: &Redactor) 
 
 /// Fails unless between `least` and `most` answers fit.
 fn require_count(
-    check: &Check,
+    check: &StepCheck,
     judged: &[JudgedAnswer<'_>],
     least: usize,
     most: usize,
     redactor: &Redactor,
-) -> Step {
+) -> StepResult {
     let total = judged.len();
     if least == 0 && most >= total {
         return Err(Failure::broken(format!(
@@ -173,8 +179,8 @@ fn describe_range(least: usize, most: usize) -> String {
     }
 }
 
-fn wrong_count(check: &Check, fitting: usize, total: usize, range: &str) -> Failure {
-    let condition = expected(check);
+fn wrong_count(check: &StepCheck, fitting: usize, total: usize, range: &str) -> Failure {
+    let condition = describe_expected(check);
     Failure::violated(format!("{fitting} of {total} answers fit, and {range} should: {condition}"))
         .titled(&format!("{fitting} of {total} answers fit, expected {range}"))
         .titled(&format!("{fitting} of {total} answers are {condition}, expected {range}"))
@@ -182,7 +188,11 @@ fn wrong_count(check: &Check, fitting: usize, total: usize, range: &str) -> Fail
 
 /// An upper limit is a negated check. So if no answer fits, the check passes only if the answers
 /// could have fit. If some answers have the checked part, only these are considered.
-fn require_could_have_fit(check: &Check, judged: &[JudgedAnswer<'_>], redactor: &Redactor) -> Step {
+fn require_could_have_fit(
+    check: &StepCheck,
+    judged: &[JudgedAnswer<'_>],
+    redactor: &Redactor,
+) -> StepResult {
     let any_has_part = judged.iter().any(|entry| entry.seen.is_some());
     for entry in judged {
         let is_considered = entry.seen.is_some() || !any_has_part;
@@ -195,21 +205,21 @@ fn require_could_have_fit(check: &Check, judged: &[JudgedAnswer<'_>], redactor: 
 
 /// One answer with the result of comparing it with the check.
 struct JudgedAnswer<'a> {
-    answer: &'a Answer,
+    answer: &'a RequestAnswer,
     truth: Truth,
     /// The value that decided the result, if there is one.
-    seen: Option<Seen>,
+    seen: Option<SelectedValue>,
     /// Whether the answer is an error that no step expected. Such an answer often quotes the
     /// request, so its text proves nothing.
     is_unexpected_error: bool,
 }
 
 impl<'a> JudgedAnswer<'a> {
-    fn new(check: &Check, answer: &'a Answer) -> Self {
+    fn new(check: &StepCheck, answer: &'a RequestAnswer) -> Self {
         // A command that failed is not a success, whatever other error it hides.
-        let fails_anyway = check.comparison == Comparison::Success
+        let fails_anyway = check.comparison == CheckComparison::Success
             && answer.status.is_error()
-            && !matches!(check.subject, Subject::Answers(Which::Count(..)));
+            && !matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(..)));
         if !fails_anyway && let Some(error) = &answer.hidden_error {
             return Self::without_value(answer, Truth::unknown(error));
         }
@@ -218,18 +228,18 @@ impl<'a> JudgedAnswer<'a> {
         }
 
         // A negated comparison is judged in its positive form, and the result is turned round.
-        let positive = check.comparison.denied();
+        let positive = check.comparison.positive_form();
         let is_negated = positive.is_some();
         let comparison = positive.as_ref().unwrap_or(&check.comparison);
         let PartVerdict { truth, seen } =
-            compare_part(comparison, is_negated, &check.looks_at(), answer);
+            compare_part(comparison, is_negated, &check.compared_part(), answer);
 
         // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
         let compares_text = matches!(
             check.comparison,
-            Comparison::Contains(_) | Comparison::Is(_) | Comparison::Matches(_)
+            CheckComparison::Contains(_) | CheckComparison::Is(_) | CheckComparison::Matches(_)
         );
-        let is_printed_error = matches!(answer.status, Status::PrintedError(_));
+        let is_printed_error = matches!(answer.status, AnswerStatus::PrintedError(_));
         let is_quoted_error = is_printed_error && compares_text && truth == Truth::Yes;
 
         if answer.status.is_success() || answer.is_expected_error || is_quoted_error {
@@ -240,7 +250,7 @@ impl<'a> JudgedAnswer<'a> {
         Self { answer, truth, seen: None, is_unexpected_error: true }
     }
 
-    fn without_value(answer: &'a Answer, truth: Truth) -> Self {
+    fn without_value(answer: &'a RequestAnswer, truth: Truth) -> Self {
         Self { answer, truth, seen: None, is_unexpected_error: false }
     }
 
@@ -253,19 +263,19 @@ impl<'a> JudgedAnswer<'a> {
     }
 
     /// Whether the value has the text of a `contains`, even if only within a longer word or number.
-    fn has_substring(&self, check: &Check) -> bool {
+    fn has_substring(&self, check: &StepCheck) -> bool {
         match (&check.comparison, &self.seen) {
-            (Comparison::Contains(text), Some(seen)) => seen.value.text.contains(text),
+            (CheckComparison::Contains(text), Some(seen)) => seen.value.text.contains(text),
             _ => false,
         }
     }
 
     /// Describes the answer, with the special meaning or the assumed unit of its value.
-    fn describe(&self, check: &Check, redactor: &Redactor) -> String {
-        let description = said(check, self.answer, self.seen.as_ref(), redactor);
+    fn describe(&self, check: &StepCheck, redactor: &Redactor) -> String {
+        let description = describe_actual(check, self.answer, self.seen.as_ref(), redactor);
         let Some(seen) = &self.seen else { return description };
 
-        if let Some(meaning) = seen.meaning.special(&seen.value.text) {
+        if let Some(meaning) = seen.meaning.explain_special(&seen.value.text) {
             return format!("{description} ({meaning})");
         }
         match assumed_unit(&check.comparison, seen) {
@@ -277,60 +287,63 @@ impl<'a> JudgedAnswer<'a> {
         }
     }
 
-    fn inconclusive(&self, reason: &str, check: &Check, redactor: &Redactor) -> Failure {
+    fn inconclusive(&self, reason: &str, check: &StepCheck, redactor: &Redactor) -> Failure {
         Failure::broken(format!("{}; {reason}", self.describe(check, redactor)))
     }
 
     /// Builds the failure for an answer that does not fit.
-    fn failure(&self, check: &Check, redactor: &Redactor) -> Failure {
+    fn failure(&self, check: &StepCheck, redactor: &Redactor) -> Failure {
         if self.is_unexpected_error {
             return unexpected_error(self.answer, redactor);
         }
 
-        let has_upper_limit_only = matches!(check.subject, Subject::Answers(Which::Count(0, _)));
+        let has_upper_limit_only =
+            matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)));
         let wanted = match &self.truth {
             Truth::Unknown(reason) => return self.inconclusive(reason, check, redactor),
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
             Truth::Neither if has_upper_limit_only => "that no part of it fits".into(),
             _ if self.has_substring(check) => format!(
                 "{} that stands alone; for a part of a number, write: matches \"*…*\"",
-                expected(check)
+                describe_expected(check)
             ),
-            _ => expected(check),
+            _ => describe_expected(check),
         };
 
         let text = format!("{}; expected {wanted}", self.describe(check, redactor));
         let failure = violation(check, &self.answer.origin, self.seen.as_ref(), &text);
-        title::of_check(failure, check, self.answer, self.seen.as_ref(), redactor)
+        title::add_for_check(failure, check, self.answer, self.seen.as_ref(), redactor)
     }
 }
 
 /// Returns [`Truth::Unknown`] if Redis rejected the arguments of the command, since that says
 /// nothing about the deployment.
-fn syntax_error(answer: &Answer) -> Option<Truth> {
-    if answer.status != Status::Error(ErrorOrigin::Syntax) {
+fn syntax_error(answer: &RequestAnswer) -> Option<Truth> {
+    if answer.status != AnswerStatus::Error(ErrorOrigin::Syntax) {
         return None;
     }
-    answer.status.doubt().map(Truth::unknown)
+    answer.status.doubt_about_refusal().map(Truth::unknown)
 }
 
 /// Judges a comparison about the status, such as `is a success` or `has status 200`.
-fn compare_status(check: &Check, answer: &Answer) -> Truth {
+fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
     let status = answer.status;
-    if status.is_silence() {
+    if status.is_unanswered() {
         // "No answer is an error" proves nothing if no answer came.
         if !answer.is_expected_error && check.forbids_a_status() {
             return Truth::Neither;
         }
-        return matches!(check.comparison, Comparison::NoAnswer).into();
+        return matches!(check.comparison, CheckComparison::NoAnswer).into();
     }
 
     match &check.comparison {
-        Comparison::NoAnswer => Truth::No,
-        Comparison::Status(wanted) => compare_code(status, *wanted),
-        Comparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
-        Comparison::Error(text) if status.is_error() => compare_error_text(text, check, answer),
-        Comparison::Success if status.is_success() => {
+        CheckComparison::NoAnswer => Truth::No,
+        CheckComparison::Status(wanted) => compare_code(status, *wanted),
+        CheckComparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
+        CheckComparison::Error(text) if status.is_error() => {
+            compare_error_text(text, check, answer)
+        }
+        CheckComparison::Success if status.is_success() => {
             let command = answer.origin.kind.command();
             command.is_none_or(|command| !command.is_declined_by(&answer.text)).into()
         }
@@ -339,8 +352,8 @@ fn compare_status(check: &Check, answer: &Answer) -> Truth {
 }
 
 /// Compares an HTTP status or an exit code.
-fn compare_code(status: Status, wanted: usize) -> Truth {
-    let is_possible = matches!(status, Status::Http(_)) || wanted <= MAX_EXIT_CODE;
+fn compare_code(status: AnswerStatus, wanted: usize) -> Truth {
+    let is_possible = matches!(status, AnswerStatus::Http(_)) || wanted <= MAX_EXIT_CODE;
     match status.code() {
         Some(code) if is_possible => (usize::try_from(code) == Ok(wanted)).into(),
         _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
@@ -348,12 +361,12 @@ fn compare_code(status: Status, wanted: usize) -> Truth {
 }
 
 /// Judges whether an answer that is an error is the one with this text.
-fn compare_error_text(wanted: &str, check: &Check, answer: &Answer) -> Truth {
+fn compare_error_text(wanted: &str, check: &StepCheck, answer: &RequestAnswer) -> Truth {
     if answer.text.contains(wanted) {
         // A vague text also matches errors that the step does not mean, such as a failed login.
         let is_vague = ["", "ERR"].contains(&wanted.trim())
-            || answer.status == Status::Error(ErrorOrigin::Name);
-        return match answer.status.doubt() {
+            || answer.status == AnswerStatus::Error(ErrorOrigin::Name);
+        return match answer.status.doubt_about_refusal() {
             Some(doubt) if is_vague && !check.forbids_a_status() => Truth::unknown(doubt),
             _ => Truth::Yes,
         };
@@ -367,31 +380,31 @@ fn compare_error_text(wanted: &str, check: &Check, answer: &Answer) -> Truth {
 
 /// Returns the result for an answer with another status than the wanted one. It is a plain "no"
 /// unless the error is one that does not prove a refusal.
-fn status_mismatch(answer: &Answer) -> Truth {
+fn status_mismatch(answer: &RequestAnswer) -> Truth {
     if let Some(unknown) = syntax_error(answer) {
         return unknown;
     }
-    answer.status.doubt().map_or(Truth::No, Truth::vacuous)
+    answer.status.doubt_about_refusal().map_or(Truth::No, Truth::vacuous)
 }
 
 /// The result of comparing one part of an answer.
 struct PartVerdict {
     truth: Truth,
     /// The value that shows why the check may fail. `None` if the answer lacks the part.
-    seen: Option<Seen>,
+    seen: Option<SelectedValue>,
 }
 
 /// Compares a part of the answer. `comparison` is in its positive form, and `is_negated` says
 /// whether the step asks for the opposite.
 fn compare_part(
-    comparison: &Comparison,
+    comparison: &CheckComparison,
     is_negated: bool,
-    part: &Part,
-    answer: &Answer,
+    part: &AnswerPart,
+    answer: &RequestAnswer,
 ) -> PartVerdict {
     let mut verdict = compare_selected_values(comparison, is_negated, part, answer);
 
-    let has_wrong_length = *part == Part::Length && verdict.truth == Truth::No && !is_negated;
+    let has_wrong_length = *part == AnswerPart::Length && verdict.truth == Truth::No && !is_negated;
     if has_wrong_length
         && let Some(seen) = &verdict.seen
         && let Some(doubt) = doubt_about_length(comparison, seen, answer)
@@ -403,10 +416,11 @@ fn compare_part(
     // In a list or in lines of text, a name means that field of each entry. In a map, or with a
     // pointer, it means a single field.
     let is_map = matches!(answer.value.shape, Shape::Map(_));
-    let is_single_field = matches!(part, Part::Field(name) if is_map || name.starts_with('/'));
+    let is_single_field =
+        matches!(part, AnswerPart::Field(name) if is_map || name.starts_with('/'));
     let has_found_single_field = is_single_field && verdict.seen.is_some();
     let needs_whole_content =
-        !matches!(part, Part::Header(_) | Part::Duration) && !has_found_single_field;
+        !matches!(part, AnswerPart::Header(_) | AnswerPart::Duration) && !has_found_single_field;
     if needs_whole_content
         && let Some(doubt) = doubt_about_content(comparison, &verdict.truth, answer)
     {
@@ -418,15 +432,15 @@ fn compare_part(
 /// Compares each value that the part selects. The first value that speaks against the step is the
 /// one that a message shows.
 fn compare_selected_values(
-    comparison: &Comparison,
+    comparison: &CheckComparison,
     is_negated: bool,
-    part: &Part,
-    answer: &Answer,
+    part: &AnswerPart,
+    answer: &RequestAnswer,
 ) -> PartVerdict {
     let values = match select(answer, part, comparison) {
         Ok(values) => values,
         // A mistyped name must not pass.
-        Err(Truth::No) if *comparison != Comparison::Present => {
+        Err(Truth::No) if *comparison != CheckComparison::Present => {
             let truth = Truth::vacuous("correct the name, or write: is absent");
             return PartVerdict { truth, seen: None };
         }
@@ -436,25 +450,29 @@ fn compare_selected_values(
     let truths: Vec<Truth> = values.iter().map(|seen| compare(comparison, seen, answer)).collect();
     let passing = if is_negated { Truth::No } else { Truth::Yes };
     let decisive = truths.iter().position(|truth| *truth != passing).unwrap_or(0);
-    PartVerdict { truth: Truth::of_each(truths), seen: values.into_iter().nth(decisive) }
+    PartVerdict { truth: Truth::combine_all(truths), seen: values.into_iter().nth(decisive) }
 }
 
 /// Returns the result that replaces `truth` if the answer is incomplete, is an error, or never
 /// came.
-fn doubt_about_content(comparison: &Comparison, truth: &Truth, answer: &Answer) -> Option<Truth> {
+fn doubt_about_content(
+    comparison: &CheckComparison,
+    truth: &Truth,
+    answer: &RequestAnswer,
+) -> Option<Truth> {
     // A text that is found in a part of the answer is also in the whole of it.
-    let is_found =
-        *truth == Truth::Yes && matches!(comparison, Comparison::Contains(_) | Comparison::Present);
-    if !is_found && let Some(reason) = &answer.gap {
+    let is_found = *truth == Truth::Yes
+        && matches!(comparison, CheckComparison::Contains(_) | CheckComparison::Present);
+    if !is_found && let Some(reason) = &answer.incomplete_reason {
         return Some(Truth::unknown(reason));
     }
 
-    let has_no_value = answer.status.is_silence()
-        || matches!(answer.status, Status::Error(_) | Status::PrintedError(_));
-    if has_no_value && *comparison == Comparison::Present {
+    let has_no_value = answer.status.is_unanswered()
+        || matches!(answer.status, AnswerStatus::Error(_) | AnswerStatus::PrintedError(_));
+    if has_no_value && *comparison == CheckComparison::Present {
         return Some(Truth::vacuous("an error has no value; write: is an error"));
     }
-    if answer.status.is_silence() && *truth == Truth::No {
+    if answer.status.is_unanswered() && *truth == Truth::No {
         return Some(Truth::vacuous("there is no answer to search; write: does not arrive"));
     }
     None
@@ -462,13 +480,17 @@ fn doubt_about_content(comparison: &Comparison, truth: &Truth, answer: &Answer) 
 
 /// Returns [`Truth::Unknown`] if the step expects exactly the length of the raw reply, as
 /// `redis-cli` numbers it. Then the step may be wrong, and not the manifests.
-fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> Option<Truth> {
+fn doubt_about_length(
+    comparison: &CheckComparison,
+    seen: &SelectedValue,
+    answer: &RequestAnswer,
+) -> Option<Truth> {
     let is_scan = answer.origin.kind.command()?.cursor().is_some();
     let (wanted, counted) = match (&answer.value.shape, comparison) {
-        (_, Comparison::Is(wanted)) if is_scan => {
+        (_, CheckComparison::Is(wanted)) if is_scan => {
             (wanted, "what the scan found, not its cursor and page")
         }
-        (Shape::Map(_), Comparison::Is(wanted) | Comparison::Range(Some(wanted), _))
+        (Shape::Map(_), CheckComparison::Is(wanted) | CheckComparison::Range(Some(wanted), _))
             if !is_scan =>
         {
             (wanted, "a name and its value as one")
@@ -493,34 +515,34 @@ fn doubt_about_length(comparison: &Comparison, seen: &Seen, answer: &Answer) -> 
 mod tests {
     use super::*;
     use crate::{
-        scenario::steps::words::Command,
-        survival::traffic::{Tree, Value},
+        scenario::steps::words::StepCommand,
+        survival::traffic::{ReplyTree, Value},
     };
     use rstest::rstest;
     use serde_json::{Value as Json, json};
 
-    fn origin(kind: Kind) -> Origin {
-        Origin { title: "it".into(), place: None, kind }
+    fn origin(kind: AnswerKind) -> AnswerSource {
+        AnswerSource { title: "it".into(), place: None, kind }
     }
 
-    fn tree(json: &Json) -> Tree {
+    fn tree(json: &Json) -> ReplyTree {
         match json {
-            Json::Array(items) => Tree::List(items.iter().map(tree).collect()),
-            Json::String(text) => Tree::Leaf(Value::Status(text.clone())),
-            other => Tree::Leaf(other.as_i64().map_or(Value::Nil, Value::Int)),
+            Json::Array(items) => ReplyTree::List(items.iter().map(tree).collect()),
+            Json::String(text) => ReplyTree::Leaf(Value::Status(text.clone())),
+            other => ReplyTree::Leaf(other.as_i64().map_or(Value::Nil, Value::Int)),
         }
     }
 
-    fn reply(command: &str, value: impl Into<Json>) -> Vec<Answer> {
-        let command: Command = command.parse().expect("a command");
-        vec![origin(Kind::Command(command.clone())).reply(&command, &tree(&value.into()))]
+    fn reply(command: &str, value: impl Into<Json>) -> Vec<RequestAnswer> {
+        let command: StepCommand = command.parse().expect("a command");
+        vec![origin(AnswerKind::Command(command.clone())).reply(&command, &tree(&value.into()))]
     }
 
-    fn setting(name: &str, value: &str) -> Vec<Answer> {
-        vec![origin(Kind::Setting(name.into())).setting(Some(value))]
+    fn setting(name: &str, value: &str) -> Vec<RequestAnswer> {
+        vec![origin(AnswerKind::Setting(name.into())).setting(Some(value))]
     }
 
-    fn buffer_limits() -> Vec<Answer> {
+    fn buffer_limits() -> Vec<RequestAnswer> {
         setting(
             "client-output-buffer-limit",
             "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
@@ -528,9 +550,14 @@ mod tests {
     }
 
     /// Two pages, a refusal with a header, and silence.
-    fn pages() -> Vec<Answer> {
-        let statuses = [Status::Http(200), Status::Http(200), Status::NoAnswer, Status::Http(429)];
-        let mut answers = statuses.map(|status| origin(Kind::Other).answer(status, "tea"));
+    fn pages() -> Vec<RequestAnswer> {
+        let statuses = [
+            AnswerStatus::Http(200),
+            AnswerStatus::Http(200),
+            AnswerStatus::NoAnswer,
+            AnswerStatus::Http(429),
+        ];
+        let mut answers = statuses.map(|status| origin(AnswerKind::Other).answer(status, "tea"));
         answers[3].headers.push(("retry-after".into(), "60".into()));
         answers.into()
     }
@@ -615,13 +642,14 @@ mod tests {
     )]
     #[case(pages(), "at most 4 of the answers are a success", "cannot fail")]
     fn a_check_passes_or_says_what_it_saw(
-        #[case] mut answers: Vec<Answer>,
+        #[case] mut answers: Vec<RequestAnswer>,
         #[case] steps: &str,
         #[case] expected: &str,
     ) {
         let redactor = Redactor::default();
         let judged = steps.split("; ").try_for_each(|step| {
-            judge(&Check::of_step(step).expect("a check"), &mut answers, 1, &redactor).map(drop)
+            judge(&StepCheck::from_step_text(step).expect("a check"), &mut answers, 1, &redactor)
+                .map(drop)
         });
         let message = judged.err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(

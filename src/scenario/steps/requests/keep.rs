@@ -4,8 +4,8 @@
 
 use super::{
     Exchange, Requests,
-    answer::Answer,
-    check::last,
+    answer::RequestAnswer,
+    check::current_exchange,
     cookies,
     message::unexpected_error,
     part::select,
@@ -16,8 +16,8 @@ use crate::{
     base::redact::Redactor,
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
-        words::{Comparison, Part, Which, unescaped},
+        Failure, StepResult, World,
+        words::{AnswerPart, AnswerSelection, CheckComparison, unescaped},
     },
 };
 use cucumber::{given, then, when};
@@ -28,7 +28,7 @@ declare!(the_answer_is_kept: KeepsAnswer);
 #[given(expr = "{part}the answer is kept as {string}")]
 #[when(expr = "{part}the answer is kept as {string}")]
 #[then(expr = "{part}the answer is kept as {string}")]
-async fn the_answer_is_kept(world: &mut World, part: Part, name: String) -> Step {
+async fn the_answer_is_kept(world: &mut World, part: AnswerPart, name: String) -> StepResult {
     keep(world, &part, name, |text| Some(text))
 }
 
@@ -41,9 +41,9 @@ async fn an_excerpt_is_kept(
     world: &mut World,
     before: String,
     after: String,
-    part: Part,
+    part: AnswerPart,
     name: String,
-) -> Step {
+) -> StepResult {
     keep(world, &part, name, |text| between(text, &unescaped(&before), &unescaped(&after)))
 }
 
@@ -56,12 +56,12 @@ fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
 /// Keeps a part of the last answer under this name. `excerpt` picks the text to keep from the part.
 fn keep(
     world: &mut World,
-    part: &Part,
+    part: &AnswerPart,
     name: String,
     excerpt: impl Fn(&str) -> Option<&str>,
-) -> Step {
+) -> StepResult {
     require_name(&name)?;
-    let exchange = last(world, Which::Each)?;
+    let exchange = current_exchange(world, AnswerSelection::Each)?;
     let [answer] = &exchange.answers[..] else {
         return Err(Failure::broken(format!(
             "there are {} answers; to keep a part, send the request once",
@@ -70,8 +70,8 @@ fn keep(
     };
 
     let redactor = world.evidence().redactor();
-    let texts =
-        texts_of(answer, part, redactor).map_err(|failure| cookies::explain(world, failure))?;
+    let texts = texts_of(answer, part, redactor)
+        .map_err(|failure| cookies::downgrade_failure(world, failure))?;
     let mut values: Vec<&str> =
         texts.iter().filter_map(|text| excerpt(text)).filter(|value| !value.is_empty()).collect();
     values.dedup();
@@ -96,18 +96,22 @@ fn keep(
 }
 
 /// Returns the texts of this part of the answer. The list is empty if the part is absent.
-fn texts_of(answer: &Answer, part: &Part, redactor: &Redactor) -> Step<Vec<String>> {
+fn texts_of(
+    answer: &RequestAnswer,
+    part: &AnswerPart,
+    redactor: &Redactor,
+) -> StepResult<Vec<String>> {
     if !answer.status.is_success() && !answer.is_expected_error {
         return Err(unexpected_error(answer, redactor));
     }
     // The headers are complete even if the body is not.
-    if let Some(reason) = &answer.gap
-        && !matches!(part, Part::Header(_))
+    if let Some(reason) = &answer.incomplete_reason
+        && !matches!(part, AnswerPart::Header(_))
     {
         return Err(Failure::broken(reason));
     }
 
-    let selected = select(answer, part, &Comparison::Present).unwrap_or_default();
+    let selected = select(answer, part, &CheckComparison::Present).unwrap_or_default();
     Ok(selected
         .into_iter()
         .filter(|seen| !matches!(seen.value.shape, Shape::Nothing))

@@ -4,12 +4,12 @@
 //! the scenario can distinguish the two.
 
 use super::{
-    answer::{Answer, Kind},
+    answer::{AnswerKind, RequestAnswer},
     typed::Shape,
 };
 use crate::{
     plan::spec::Property,
-    scenario::steps::{World, words::Command},
+    scenario::steps::{World, words::StepCommand},
 };
 use cucumber::gherkin::{Step, StepType};
 use std::collections::HashSet;
@@ -24,7 +24,7 @@ struct KeyHistory {
 
 /// Adds the keys of these answers to the history. Then marks each empty answer, depending on
 /// whether the scenario has seen its key before.
-pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
+pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer]) {
     let may_have_lost_data =
         world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
     let history = world.state.get_mut::<KeyHistory>();
@@ -38,7 +38,7 @@ pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
     for answer in answers {
         let command = answer.origin.kind.command();
         if answer.value.text.is_empty() {
-            let key = command.as_ref().and_then(Command::listed_key);
+            let key = command.as_ref().and_then(StepCommand::listed_key);
             answer.is_of_unknown_key = key.is_some_and(|key| !history.known.contains(&key));
         }
 
@@ -55,7 +55,7 @@ pub(super) fn mark_unknown(world: &mut World, answers: &mut [Answer]) {
 }
 
 impl KeyHistory {
-    fn record(&mut self, command: &Command) {
+    fn record(&mut self, command: &StepCommand) {
         self.known.extend(key_names(command));
         if deletes_or_expires(command) {
             self.removed.extend(key_names(command));
@@ -74,22 +74,22 @@ fn may_lose_data(step: &Step) -> bool {
     ];
 
     if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
-        let Ok(command) = line.parse::<Command>() else { return false };
+        let Ok(command) = line.parse::<StepCommand>() else { return false };
         return command.is("CLUSTER DEBUG FAILOVER REPLICAOF SENTINEL SHUTDOWN SLAVEOF");
     }
 
     let is_action = step.ty != StepType::Then;
-    is_action && !HARMLESS.iter().any(|property| property.is_of(step))
+    is_action && !HARMLESS.iter().any(|property| property.applies_to(step))
 }
 
-fn deletes_or_expires(command: &Command) -> bool {
+fn deletes_or_expires(command: &StepCommand) -> bool {
     let is_set_with_expiry = command.is("SET") && command.has_option("EX EXAT PX PXAT");
     is_set_with_expiry
         || command.is("DEL EXPIRE EXPIREAT GETDEL HDEL PEXPIRE PEXPIREAT PSETEX SETEX UNLINK ZREM")
 }
 
 /// Returns the arguments that may name a key. A field or a member is named `<key> <field>`.
-fn key_names(command: &Command) -> Vec<String> {
+fn key_names(command: &StepCommand) -> Vec<String> {
     if let [_, key, fields @ ..] = &command.words()[..]
         && command.is("HDEL HEXISTS HGET HINCRBY HMSET HSET HSETNX SADD ZADD ZINCRBY ZREM ZSCORE")
     {
@@ -106,7 +106,7 @@ fn key_names(command: &Command) -> Vec<String> {
 
 /// Returns the key whose content the command returns, with its field or member. Returns `None` if
 /// the command returns no such content.
-fn names_read_by(command: &Command) -> Option<Vec<String>> {
+fn names_read_by(command: &StepCommand) -> Option<Vec<String>> {
     if command.is("GET GETDEL GETEX HGET JSON.GET LINDEX LPOP RPOP SPOP ZSCORE") {
         return Some(key_names(command));
     }
@@ -115,16 +115,16 @@ fn names_read_by(command: &Command) -> Option<Vec<String>> {
 
 /// Whether the answer is nil or an empty collection. An empty text counts only in the output of
 /// `redis-cli`, which prints nil as an empty line.
-fn is_nil_or_empty(answer: &Answer) -> bool {
+fn is_nil_or_empty(answer: &RequestAnswer) -> bool {
     match (&answer.value.shape, &answer.origin.kind) {
         (Shape::Nothing, _) => true,
-        (Shape::Text, Kind::Command(_)) => false,
+        (Shape::Text, AnswerKind::Command(_)) => false,
         _ => answer.value.text.is_empty(),
     }
 }
 
 /// Whether the answer shows that the command changed or found something.
-fn has_content(answer: &Answer) -> bool {
+fn has_content(answer: &RequestAnswer) -> bool {
     answer.status.is_success()
         && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())
 }

@@ -4,7 +4,7 @@
 //! If the field is not found, it decides whether the field is really absent, or may be mistyped.
 
 use super::{spelling, truth::Truth};
-use crate::scenario::steps::words::Command;
+use crate::scenario::steps::words::StepCommand;
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -165,7 +165,8 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
 
     // The names of commands are known, and many of them are alike.
     if !outer.starts_with("cmdstat_")
-        && let Some(doubt) = spelling::doubt(outer, content_lines(text).flat_map(field_names))
+        && let Some(doubt) =
+            spelling::suspected_typo(outer, content_lines(text).flat_map(field_names))
     {
         return Truth::Vacuous(doubt);
     }
@@ -225,7 +226,7 @@ pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let name = outer_name(name);
     if let Some(command) = name.strip_prefix("cmdstat_") {
         let without_subcommand = command.split('|').next().unwrap_or(command);
-        if !Command::is_name(without_subcommand) {
+        if !StepCommand::is_name(without_subcommand) {
             return None;
         }
     }

@@ -3,7 +3,7 @@
 //! `redis-cli` prints such an error and exits with 0, so the job still succeeds.
 
 use super::{
-    answer::{Answer, ErrorOrigin, Status, shown},
+    answer::{AnswerStatus, ErrorOrigin, RequestAnswer, excerpt_for_message},
     shell::is_error_of_redis,
 };
 use crate::scenario::steps::{World, caveat};
@@ -16,11 +16,13 @@ const REPLY_PREFIXES: [&str; 3] = ["(error) ", "SYNC with master failed: -", "ER
 
 /// Returns the status of a job. Despite the exit code 0, it is an error if the log has a permanent
 /// refusal.
-pub(super) fn status(code: i32, log: &str) -> Status {
+pub(super) fn job_status(code: i32, log: &str) -> AnswerStatus {
     let refusal = log.lines().map(strip_reply_prefix).find(|reply| is_permanent_refusal(reply));
     match refusal {
-        Some(refusal) if code == 0 => Status::PrintedError(ErrorOrigin::of(refusal, None)),
-        _ => Status::Exit(code),
+        Some(refusal) if code == 0 => {
+            AnswerStatus::PrintedError(ErrorOrigin::classify(refusal, None))
+        }
+        _ => AnswerStatus::Exit(code),
     }
 }
 
@@ -30,19 +32,19 @@ fn is_permanent_refusal(reply: &str) -> bool {
 
 /// Adds a caveat for each successful job that logs an error. This is no failure, because the job
 /// may have expected the error, or tried again.
-pub(super) fn state_errors(world: &mut World, answers: &[Answer]) {
+pub(super) fn add_error_caveats(world: &mut World, answers: &[RequestAnswer]) {
     for answer in answers.iter().filter(|answer| answer.status.is_success()) {
         let Some(line) = answer.text.lines().find(|line| has_error(line)) else { continue };
 
         let job = &answer.origin.title;
-        let error = shown(line, world.evidence().redactor());
+        let error = excerpt_for_message(line, world.evidence().redactor());
         let reason = format!("{job} exits with 0, and logs: {error}");
         caveat::add(world, format!("although {job} logs an error"), reason);
     }
 }
 
 /// Whether the job succeeded and logged no error.
-pub(super) fn is_clean(answer: &Answer) -> bool {
+pub(super) fn is_clean(answer: &RequestAnswer) -> bool {
     answer.status.is_success() && !answer.text.lines().any(has_error)
 }
 

@@ -1,40 +1,42 @@
 //! Writes the message of a failed check: the actual value, the expected value, and the fix.
 
 use super::{
-    answer::{Answer, ErrorOrigin, Kind, Origin, Status, shown},
+    answer::{
+        AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer, excerpt_for_message,
+    },
     correction,
-    part::Seen,
-    title::{self, WITHOUT_SECRETS, wanted},
+    part::SelectedValue,
+    title::{self, WITHOUT_SECRETS, describe_expectation},
 };
 use crate::{
     base::redact::Redactor,
     scenario::steps::{
         Failure,
-        words::{Check, Comparison, Part, Reading, Subject},
+        words::{AnswerPart, CheckComparison, CheckSubject, Reading, StepCheck},
     },
 };
 
 /// Builds the failure for an answer that had to be a success. Wrong arguments are a mistake in the
 /// step, so they make it inconclusive.
-pub(super) fn unexpected_error(answer: &Answer, redactor: &Redactor) -> Failure {
+pub(super) fn unexpected_error(answer: &RequestAnswer, redactor: &Redactor) -> Failure {
     let description = answer.describe(redactor);
-    if answer.status == Status::Error(ErrorOrigin::Syntax) {
+    if answer.status == AnswerStatus::Error(ErrorOrigin::Syntax) {
         return Failure::broken(format!("{description}; correct the command"));
     }
 
     let failure = Failure::violated(format!("{description}; expected a success"));
-    title::of_status(failure, answer, "a success").standing_at(answer.origin.place.clone())
+    title::add_for_status(failure, answer, "a success").standing_at(answer.origin.place.clone())
 }
 
 /// Describes the value that the check has compared. `seen` is `None` if the answer lacks the part
 /// that the check is about.
-pub(super) fn said(
-    check: &Check,
-    answer: &Answer,
-    seen: Option<&Seen>,
+pub(super) fn describe_actual(
+    check: &StepCheck,
+    answer: &RequestAnswer,
+    seen: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> String {
-    let value = seen.map(|seen| shown(&seen.value.text, redactor));
+    let value = seen.map(|seen| excerpt_for_message(&seen.value.text, redactor));
     let value = value.as_deref();
 
     describe_by_kind(check, answer, value, redactor)
@@ -45,31 +47,33 @@ pub(super) fn said(
 /// Describes a Secret, a field of a document, a setting, a count, or something that is missing.
 /// Returns `None` for anything else.
 fn describe_by_kind(
-    check: &Check,
-    answer: &Answer,
+    check: &StepCheck,
+    answer: &RequestAnswer,
     value: Option<&str>,
     redactor: &Redactor,
 ) -> Option<String> {
-    let Origin { title, kind, .. } = &answer.origin;
+    let AnswerSource { title, kind, .. } = &answer.origin;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret");
     if is_secret && value.is_some() {
         return Some(format!("{title} has another value"));
     }
 
-    let description = match (kind, check.looks_at()) {
-        (Kind::Object(_), Part::Field(name)) if value.is_none() => format!(
+    let description = match (kind, check.compared_part()) {
+        (AnswerKind::Object(_), AnswerPart::Field(name)) if value.is_none() => format!(
             "{title} has nothing at {name} (the step reads the files, without the defaults of \
              Kubernetes)"
         ),
-        (Kind::Object(_) | Kind::File(Some(_)), Part::Field(name)) => {
+        (AnswerKind::Object(_) | AnswerKind::File(Some(_)), AnswerPart::Field(name)) => {
             format!("{title} has {} at {name}", value.unwrap_or("nothing"))
         }
-        (Kind::Setting(name), Part::Whole) if value.is_none() => {
+        (AnswerKind::Setting(name), AnswerPart::Whole) if value.is_none() => {
             format!("Redis knows no setting {name}")
         }
-        (Kind::Setting(_), Part::Whole) => format!("{title} is {:?}", redactor.text(&answer.text)),
-        (Kind::Number, _) => format!("{title} is {}", answer.text),
-        (Kind::Missing(_), _) => format!("there is no {title}"),
+        (AnswerKind::Setting(_), AnswerPart::Whole) => {
+            format!("{title} is {:?}", redactor.text(&answer.text))
+        }
+        (AnswerKind::Number, _) => format!("{title} is {}", answer.text),
+        (AnswerKind::Missing(_), _) => format!("there is no {title}"),
         _ => return None,
     };
     Some(description)
@@ -77,25 +81,29 @@ fn describe_by_kind(
 
 /// Describes a whole file or object, or a field that a file lacks. Returns `None` for anything
 /// else.
-fn describe_file_or_object(check: &Check, origin: &Origin, value: Option<&str>) -> Option<String> {
+fn describe_file_or_object(
+    check: &StepCheck,
+    origin: &AnswerSource,
+    value: Option<&str>,
+) -> Option<String> {
     let title = &origin.title;
     let reads_files =
-        matches!(check.subject, Subject::Reading(Reading::File(_) | Reading::Object(_)));
+        matches!(check.subject, CheckSubject::Reading(Reading::File(_) | Reading::Object(_)));
 
-    let description = match (&origin.kind, check.looks_at(), value) {
-        (_, Part::Whole, _) if reads_files && check.is_about_existence() => {
+    let description = match (&origin.kind, check.compared_part(), value) {
+        (_, AnswerPart::Whole, _) if reads_files && check.is_about_existence() => {
             format!("{title} exists")
         }
-        (Kind::Object(object), Part::Whole, Some(text))
+        (AnswerKind::Object(object), AnswerPart::Whole, Some(text))
             if WITHOUT_SECRETS.contains(&object.kind()) =>
         {
             format!("{title} does not fit: it is compared as {text}")
         }
         // A file may hold secrets that cannot be recognized by their names.
-        (_, Part::Whole, _) if reads_files => {
+        (_, AnswerPart::Whole, _) if reads_files => {
             format!("{title} does not fit (its text is not shown, as it may hold secrets)")
         }
-        (_, Part::Field(name), None) if reads_files => format!("{title} has no {name}"),
+        (_, AnswerPart::Field(name), None) if reads_files => format!("{title} has no {name}"),
         _ => return None,
     };
     Some(description)
@@ -103,52 +111,59 @@ fn describe_file_or_object(check: &Check, origin: &Origin, value: Option<&str>) 
 
 /// Describes the part of the answer that the step names, or else the whole answer.
 fn describe_part(
-    check: &Check,
-    answer: &Answer,
+    check: &StepCheck,
+    answer: &RequestAnswer,
     value: Option<&str>,
     redactor: &Redactor,
 ) -> String {
-    let part = match check.looks_at() {
-        Part::Field(name) if value.is_some() && check.part != Part::Whole => name,
-        Part::Header(name) => format!("the header {name}"),
-        Part::Duration => "its duration".into(),
-        Part::Length if value.is_some() => "its length".into(),
-        Part::Whole | Part::Field(_) | Part::Length => return answer.describe(redactor),
+    let part = match check.compared_part() {
+        AnswerPart::Field(name) if value.is_some() && check.part != AnswerPart::Whole => name,
+        AnswerPart::Header(name) => format!("the header {name}"),
+        AnswerPart::Duration => "its duration".into(),
+        AnswerPart::Length if value.is_some() => "its length".into(),
+        AnswerPart::Whole | AnswerPart::Field(_) | AnswerPart::Length => {
+            return answer.describe(redactor);
+        }
     };
-    format!("{}, and {part} is {}", answer.head(), value.unwrap_or("absent"))
+    format!("{}, and {part} is {}", answer.headline(), value.unwrap_or("absent"))
 }
 
 /// Describes the value that the check expects.
-pub(super) fn expected(check: &Check) -> String {
+pub(super) fn describe_expected(check: &StepCheck) -> String {
     match &check.part {
-        Part::Field(name) if !matches!(check.subject, Subject::Reading(_)) => {
-            format!("{} in the field {name}", wanted(check))
+        AnswerPart::Field(name) if !matches!(check.subject, CheckSubject::Reading(_)) => {
+            format!("{} in the field {name}", describe_expectation(check))
         }
-        _ => wanted(check),
+        _ => describe_expectation(check),
     }
 }
 
 /// Builds a violation with this text. It points to the line to edit, and suggests the edit if that
 /// follows from the check.
 pub(super) fn violation(
-    check: &Check,
-    origin: &Origin,
-    seen: Option<&Seen>,
+    check: &StepCheck,
+    origin: &AnswerSource,
+    seen: Option<&SelectedValue>,
     text: &str,
 ) -> Failure {
-    let edit = correction::of(check, &origin.kind, seen);
+    let edit = correction::for_failed_check(check, &origin.kind, seen);
     let failure = Failure::violated(text).corrected_by(edit);
     let place = origin.place.clone();
 
-    match (&origin.kind, check.looks_at(), &check.comparison) {
-        (Kind::Missing(None), ..) => {
+    match (&origin.kind, check.compared_part(), &check.comparison) {
+        (AnswerKind::Missing(None), ..) => {
             failure.standing_at(place).fixed_by(format!("Add the {}.", origin.title))
         }
-        (Kind::Object(object) | Kind::File(Some(object)), Part::Field(name), _) => {
+        (
+            AnswerKind::Object(object) | AnswerKind::File(Some(object)),
+            AnswerPart::Field(name),
+            _,
+        ) => {
             let pointer = if name.starts_with('/') { name } else { format!("/{name}") };
             failure.pointing_to(Some(object.place_of(&pointer)))
         }
-        (Kind::Setting(_), ..) | (Kind::Object(_) | Kind::File(Some(_)), _, Comparison::Absent) => {
+        (AnswerKind::Setting(_), ..)
+        | (AnswerKind::Object(_) | AnswerKind::File(Some(_)), _, CheckComparison::Absent) => {
             failure.pointing_to(place)
         }
         _ => failure.standing_at(place),

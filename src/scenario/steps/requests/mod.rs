@@ -49,9 +49,9 @@ use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Workload},
     plan::spec::declare,
     scenario::{
-        protocol::{Answered, Hidden},
+        protocol::{Hidden, RecordedAnswer},
         steps::{
-            Failure, Step, World,
+            Failure, StepResult, World,
             application::workloads,
             backup::SlowSnapshots,
             client_pods::client_in,
@@ -59,18 +59,21 @@ use crate::{
             own::{RustStep, command},
             stage::{
                 jobs, names,
-                services::{services, targets},
+                services::{container_ports_behind, services},
             },
-            words::{Addressee, Check, Comparison, Login, Repetition, Subject, Wait, unescaped},
+            words::{
+                Addressee, CheckComparison, CheckSubject, LoginOverride, Repetition, StepCheck,
+                Wait, unescaped,
+            },
         },
     },
     survival::traffic::{Client, HttpRequest, McpEndpoint},
 };
-use answer::{Answer, Kind, Origin};
+use answer::{AnswerKind, AnswerSource, RequestAnswer};
 use cookies::Cookies;
 use cucumber::{gherkin, given, when};
 use job_commands::JobCommands;
-use send::{Action, Call, Request};
+use send::{RequestAction, RequestCall, StepRequest};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
@@ -89,13 +92,13 @@ struct Requests {
 /// A request with its answers, in the order in which they were asked for.
 #[derive(Clone)]
 struct Exchange {
-    request: Request,
-    answers: Vec<Answer>,
+    request: StepRequest,
+    answers: Vec<RequestAnswer>,
     /// The index of the last step that sent or checked the request.
     step: usize,
     /// Whether a step written in Rust came next. Its checks cannot be known in advance, so the
     /// request has waited through any outage.
-    was_sent_alone: bool,
+    precedes_rust_step: bool,
 }
 
 declare!(a_command_is_sent: SendsRequest, SendsRedisCommand);
@@ -107,22 +110,24 @@ async fn a_command_is_sent(
     world: &mut World,
     command: String,
     to: Addressee,
-    login: Login,
+    login: LoginOverride,
     repetition: Repetition,
-) -> Step {
+) -> StepResult {
     let check = next_check(world);
     let request = RedisRequest::new(&unescaped(&command), to, login, check.as_ref())?;
     if check.is_none() {
         request.require_lasting_effect()?;
     }
-    exchange(world, Action::Redis(request), repetition).await
+    exchange(world, RequestAction::Redis(request), repetition).await
 }
 
 /// Sends one command to the master and returns the answers.
-pub(super) async fn ask_master(world: &mut World, command: &str) -> Step<Vec<Answer>> {
-    let redis_request = RedisRequest::new(command, Addressee::Master, Login::Usual, None)?;
-    let request =
-        Request { action: Action::Redis(redis_request), repetition: Repetition::Times(1) };
+pub(super) async fn ask_master(world: &mut World, command: &str) -> StepResult<Vec<RequestAnswer>> {
+    let redis_request = RedisRequest::new(command, Addressee::Master, LoginOverride::Usual, None)?;
+    let request = StepRequest {
+        action: RequestAction::Redis(redis_request),
+        repetition: Repetition::Times(1),
+    };
     let timeout = world.stage.default_timeout();
     Box::pin(request.send(world, timeout)).await
 }
@@ -139,17 +144,21 @@ async fn a_request_is_sent(
     path: String,
     service: String,
     repetition: Repetition,
-) -> Step {
+) -> StepResult {
     form::require_method(&method)?;
     let headers = read_headers(world, step)?;
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
-    let origin = Origin { title: format!("{method} {url}"), place: Some(place), kind: Kind::Other };
+    let origin = AnswerSource {
+        title: format!("{method} {url}"),
+        place: Some(place),
+        kind: AnswerKind::Other,
+    };
     let request =
         HttpRequest { method, url, headers, body: body(step).into(), ..HttpRequest::default() };
-    let call = Call::Http(client, request, Cookies::of(world));
-    exchange(world, Action::fixed(origin, call, workloads), repetition).await
+    let call = RequestCall::Http(client, request, Cookies::for_scenario(world));
+    exchange(world, RequestAction::fixed(origin, call, workloads), repetition).await
 }
 
 declare!(a_tool_is_called: SendsRequest, NeedsApplications, Names(3, "Service"));
@@ -164,7 +173,7 @@ async fn a_tool_is_called(
     path: String,
     service: String,
     repetition: Repetition,
-) -> Step {
+) -> StepResult {
     let arguments_json = if body(step).is_empty() { "{}" } else { body(step) };
     let arguments = serde_json::from_str(arguments_json).map(Value::Object).map_err(|error| {
         Failure::broken(format!("the arguments of {name} are not a JSON object: {error}"))
@@ -173,13 +182,14 @@ async fn a_tool_is_called(
     let ServiceRoute { client, url, workloads, place } =
         prepare_route(world, &service, &path).await?;
 
-    let origin = Origin {
+    let origin = AnswerSource {
         title: format!("the tool {name} at {url}"),
         place: Some(place),
-        kind: Kind::Other,
+        kind: AnswerKind::Other,
     };
-    let call = Call::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
-    exchange(world, Action::fixed(origin, call, workloads), repetition).await
+    let call =
+        RequestCall::Tool { client, endpoint: McpEndpoint { url, headers }, name, arguments };
+    exchange(world, RequestAction::fixed(origin, call, workloads), repetition).await
 }
 
 declare!(a_command_is_run: SendsRequest);
@@ -192,8 +202,8 @@ async fn a_command_is_run(
     command: String,
     to: Addressee,
     repetition: Repetition,
-) -> Step {
-    exchange(world, Action::Shell { script: unescaped(&command), to }, repetition).await
+) -> StepResult {
+    exchange(world, RequestAction::Shell { script: unescaped(&command), to }, repetition).await
 }
 
 declare!(a_command_is_run_here: SendsRequest, MayAddPods, RunsLocalCommand);
@@ -206,16 +216,19 @@ async fn a_command_is_run_here(
     step: &gherkin::Step,
     command: String,
     repetition: Repetition,
-) -> Step {
+) -> StepResult {
     world.stage.trust().admit_script(&step.value).map_err(Failure::skipped)?;
 
     let script = unescaped(&command);
-    let origin =
-        Origin { title: format!("`{script}`"), place: None, kind: Kind::Script(script.clone()) };
+    let origin = AnswerSource {
+        title: format!("`{script}`"),
+        place: None,
+        kind: AnswerKind::Script(script.clone()),
+    };
     let prelude = shell::prelude(&script);
     let local_command = Box::pin(command::local_command(world, &prelude, &script)).await?;
-    let call = Call::Local(Box::new(local_command));
-    exchange(world, Action::fixed(origin, call, Vec::new()), repetition).await
+    let call = RequestCall::Local(Box::new(local_command));
+    exchange(world, RequestAction::fixed(origin, call, Vec::new()), repetition).await
 }
 
 declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
@@ -225,20 +238,23 @@ declare!(a_job_is_run: SendsRequest, RunsJob, Names(1, "Job"));
 #[when(expr = "the Job {string} is run{repetition}")]
 #[given(expr = "the CronJob {string} is run{repetition}")]
 #[when(expr = "the CronJob {string} is run{repetition}")]
-async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> Step {
+async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -> StepResult {
     let job = Box::pin(jobs::prepare(world, &name)).await?;
     let commands = Box::pin(JobCommands::watch(world, &job.key)).await?;
 
-    let origin =
-        Origin { title: job.key.to_string(), place: Some(job.place.clone()), kind: Kind::Other };
-    let call = Call::Job(Box::new(job));
-    exchange(world, Action::fixed(origin, call, Vec::new()), repetition).await?;
+    let origin = AnswerSource {
+        title: job.key.to_string(),
+        place: Some(job.place.clone()),
+        kind: AnswerKind::Other,
+    };
+    let call = RequestCall::Job(Box::new(job));
+    exchange(world, RequestAction::fixed(origin, call, Vec::new()), repetition).await?;
 
     let answers = match &world.state.get::<Requests>().last {
         Some(last) => last.answers.clone(),
         None => Vec::new(),
     };
-    logged_errors::state_errors(world, &answers);
+    logged_errors::add_error_caveats(world, &answers);
     if let Some(commands) = commands
         && answers.iter().all(logged_errors::is_clean)
     {
@@ -248,13 +264,13 @@ async fn a_job_is_run(world: &mut World, name: String, repetition: Repetition) -
 }
 
 /// Sends the request and stores its answers for the checks that follow.
-async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> Step {
+async fn exchange(world: &mut World, action: RequestAction, repetition: Repetition) -> StepResult {
     let next_step = world.stage.case.scenario.steps.get(world.step + 1);
-    let is_next_step_rust = next_step.is_some_and(|step| RustStep::of(step).is_some());
+    let is_next_step_rust = next_step.is_some_and(|step| RustStep::find(step).is_some());
     let check = next_check(world);
-    let timeout = patience(world, check.as_ref());
+    let timeout = timeout_for_connection(world, check.as_ref());
 
-    if !matches!(action, Action::Redis(_)) {
+    if !matches!(action, RequestAction::Redis(_)) {
         forget_last_write(world);
     }
     let is_operation = disruption::is_operation(world, &action, check.as_ref());
@@ -263,14 +279,14 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
     }
     let current_step = world.stage.case.scenario.steps.get(world.step);
     let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
-    let slow_snapshots = Box::pin(SlowSnapshots::before(world, &step_text)).await?;
+    let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
 
     // If this request fails, the team's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
-    let request = Request { action, repetition };
+    let request = StepRequest { action, repetition };
     let answers = Box::pin(request.send(world, timeout)).await?;
     let exchange =
-        Exchange { request, answers, step: world.step, was_sent_alone: is_next_step_rust };
+        Exchange { request, answers, step: world.step, precedes_rust_step: is_next_step_rust };
     exchange.record(world);
     slow_snapshots.end(world).await?;
 
@@ -285,13 +301,17 @@ async fn exchange(world: &mut World, action: Action, repetition: Repetition) -> 
 
 /// Fails if an answer is an error or hides one. An operation on the deployment may fail because it
 /// has ended Redis.
-async fn require_no_errors(world: &mut World, answers: &[Answer], is_operation: bool) -> Step {
+async fn require_no_errors(
+    world: &mut World,
+    answers: &[RequestAnswer],
+    is_operation: bool,
+) -> StepResult {
     for failed in answers.iter().filter(|answer| !answer.status.is_success()) {
         if is_operation && Box::pin(disruption::has_ended_redis(world, failed)).await? {
             continue;
         }
         let failure = message::unexpected_error(failed, world.evidence().redactor());
-        return Err(cookies::explain(world, failure));
+        return Err(cookies::downgrade_failure(world, failure));
     }
 
     match answers.iter().find_map(|answer| answer.hidden_error.clone()) {
@@ -301,24 +321,27 @@ async fn require_no_errors(world: &mut World, answers: &[Answer], is_operation: 
 }
 
 /// Returns the check of the next step, if that step checks answers.
-fn next_check(world: &World) -> Option<Check> {
+fn next_check(world: &World) -> Option<StepCheck> {
     let next_step = world.stage.case.scenario.steps.get(world.step + 1)?;
-    Check::of_step(&next_step.value).filter(|check| matches!(check.subject, Subject::Answers(_)))
+    StepCheck::from_step_text(&next_step.value)
+        .filter(|check| matches!(check.subject, CheckSubject::Answers(_)))
 }
 
 /// Returns how long a request waits for a connection. Waiting must not hide an outage from a check
 /// that has a time limit or a duration.
-fn patience(world: &World, check: Option<&Check>) -> Duration {
+fn timeout_for_connection(world: &World, check: Option<&StepCheck>) -> Duration {
     match check {
-        Some(Check { wait: Wait::Within(_), .. }) => Duration::ZERO,
-        Some(Check { comparison: Comparison::NoAnswer, .. }) => ENDPOINT_DELAY,
-        Some(Check { wait: Wait::For(_), .. }) if world.fault.began().is_some() => Duration::ZERO,
+        Some(StepCheck { wait: Wait::Within(_), .. }) => Duration::ZERO,
+        Some(StepCheck { comparison: CheckComparison::NoAnswer, .. }) => ENDPOINT_DELAY,
+        Some(StepCheck { wait: Wait::For(_), .. }) if world.fault.began().is_some() => {
+            Duration::ZERO
+        }
         _ => world.stage.default_timeout(),
     }
 }
 
 impl Exchange {
-    fn require_answers(&self) -> Step {
+    fn require_answers(&self) -> StepResult {
         if !self.answers.is_empty() {
             return Ok(());
         }
@@ -342,7 +365,7 @@ impl Exchange {
             [only] => only.text.clone(),
             several => several
                 .iter()
-                .map(|answer| format!("{}:\n{}\n", answer.head(), answer.text))
+                .map(|answer| format!("{}:\n{}\n", answer.headline(), answer.text))
                 .collect::<Vec<_>>()
                 .join("\n"),
         };
@@ -359,7 +382,7 @@ fn body(step: &gherkin::Step) -> &str {
 
 /// Returns the headers in the table below a step. Registers the passwords in the headers and in
 /// the body, so that they are redacted.
-fn read_headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String)>> {
+fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, String)>> {
     world.evidence().secrets_of(&json!(body(step)));
 
     let mut headers = Vec::new();
@@ -376,7 +399,7 @@ fn read_headers(world: &World, step: &gherkin::Step) -> Step<Vec<(String, String
 }
 
 /// Returns the answers to the last request, for the team's own code.
-pub(super) fn last_answers(world: &World) -> Step<Vec<Answered>> {
+pub(super) fn last_answers(world: &World) -> StepResult<Vec<RecordedAnswer>> {
     let last = match &world.state.get::<Requests>().last {
         Some(last) if !last.answers.is_empty() => last,
         _ => return Err(Failure::broken("there is no answer: send a request first")),
@@ -385,7 +408,7 @@ pub(super) fn last_answers(world: &World) -> Step<Vec<Answered>> {
     let redactor = world.evidence().redactor();
     let mut answers = Vec::new();
     for answer in &last.answers {
-        answers.push(Answered {
+        answers.push(RecordedAnswer {
             text: Hidden(answer.text.clone()),
             json: Hidden(answer.reply.as_ref().map(|(_, json)| json.clone())),
             status: answer.status.code(),
@@ -408,7 +431,11 @@ struct ServiceRoute {
 }
 
 /// Starts the workloads behind a Service, and a client pod in its namespace.
-async fn prepare_route(world: &mut World, service_name: &str, path: &str) -> Step<ServiceRoute> {
+async fn prepare_route(
+    world: &mut World,
+    service_name: &str,
+    path: &str,
+) -> StepResult<ServiceRoute> {
     form::require_path(path)?;
     let set = world.stage.set()?;
     let (service, mut port) = names::service(&set, service_name)?;
@@ -420,11 +447,11 @@ async fn prepare_route(world: &mut World, service_name: &str, path: &str) -> Ste
     })?;
     // The name of a headless Service leads straight to the pods.
     if service.json["spec"]["clusterIP"] == "None" {
-        port = targets(&[service], first, port).first().copied().unwrap_or(port);
+        port = container_ports_behind(&[service], first, port).first().copied().unwrap_or(port);
     }
 
     for workload in &backends {
-        workloads::start(world, workload).await?;
+        workloads::ensure_started(world, workload).await?;
     }
     let client = client_in(world, &key.namespace).await?;
     Ok(ServiceRoute {

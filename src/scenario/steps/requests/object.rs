@@ -5,25 +5,25 @@
 
 use super::{
     spelling,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
 use crate::{
     manifest::{
         ManifestSet, Object, defaults, json,
         resources::{is_kind, names_kind},
-        setters::complete,
+        setters::fill_missing,
     },
     scenario::steps::stage::names::claim_template,
 };
 use serde_json::{Value, json};
 
 /// Returns the object as it is written in the manifests.
-pub(super) fn written(object: &Object) -> Typed {
+pub(super) fn written(object: &Object) -> TypedValue {
     with_decoded_secret(&object.json)
 }
 
 /// Returns the object with the defaults that the API server fills in, and without a status.
-pub(super) fn with_defaults(object: &Object) -> Typed {
+pub(super) fn with_defaults(object: &Object) -> TypedValue {
     let mut json = object.json.clone();
     defaults::fill(&mut json);
 
@@ -35,7 +35,7 @@ pub(super) fn with_defaults(object: &Object) -> Typed {
             "successfulJobsHistoryLimit": 3,
             "failedJobsHistoryLimit": 1
         });
-        complete(&mut json, json!({ "spec": spec }));
+        fill_missing(&mut json, json!({ "spec": spec }));
     }
 
     if let Some(fields) = json.as_object_mut() {
@@ -46,8 +46,8 @@ pub(super) fn with_defaults(object: &Object) -> Typed {
 
 /// Converts an object. Each value in the `data` of a Secret is decoded, and keeps its base64 as an
 /// alias.
-fn with_decoded_secret(object: &Value) -> Typed {
-    let mut typed = Typed::of_json(object);
+fn with_decoded_secret(object: &Value) -> TypedValue {
+    let mut typed = TypedValue::from_json(object);
     if object["kind"] == "Secret"
         && let Shape::Map(fields) = &mut typed.shape
         && let Some((_, data)) = fields.iter_mut().find(|(name, _)| name == "data")
@@ -55,8 +55,8 @@ fn with_decoded_secret(object: &Value) -> Typed {
     {
         for (name, value) in entries {
             if let Some(bytes) = json::bytes(&object["data"][name.as_str()]) {
-                let decoded = Typed::text(String::from_utf8_lossy(&bytes));
-                *value = Typed { alias: Some(value.text.clone()), ..decoded };
+                let decoded = TypedValue::text(String::from_utf8_lossy(&bytes));
+                *value = TypedValue { alias: Some(value.text.clone()), ..decoded };
             }
         }
     }
@@ -97,7 +97,7 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
     let objects_of_kind =
         set.objects.iter().filter(|object| kind.is_none_or(|kind| names_kind(kind, object.kind())));
     let other_names = objects_of_kind.map(Object::name).filter(|other| *other != bare_name);
-    if let Some(doubt) = spelling::doubt(bare_name, other_names) {
+    if let Some(doubt) = spelling::suspected_typo(bare_name, other_names) {
         return Some(doubt);
     }
 

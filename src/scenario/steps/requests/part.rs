@@ -5,15 +5,18 @@
 //! [`Truth`] says whether that proves its absence.
 
 use super::{
-    answer::{Answer, Kind, Status},
-    field::{self, Found},
+    answer::{AnswerKind, AnswerStatus, RequestAnswer},
+    field::{self, FoundField},
     lines, object, spelling,
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
 use crate::{
     manifest::{Object, compose, pointer, schema},
-    scenario::steps::words::{Command, Comparison, Layout, Meaning, Part, Unit, Units, Value},
+    scenario::steps::words::{
+        AnswerPart, CheckComparison, ExpectedValue, ImplicitUnit, ReplyLayout, StepCommand,
+        SuffixConvention, ValueMeaning,
+    },
 };
 
 /// The counters of `INFO` whose line is left out while they are 0.
@@ -25,10 +28,10 @@ pub(super) const NOTHING_SEARCHED: &str =
     "nothing was searched; correct the key, or write: is absent";
 
 /// One value to compare.
-pub(super) struct Seen {
-    pub(super) value: Typed,
-    pub(super) meaning: Meaning,
-    pub(super) units: Units,
+pub(super) struct SelectedValue {
+    pub(super) value: TypedValue,
+    pub(super) meaning: ValueMeaning,
+    pub(super) units: SuffixConvention,
     /// The name of its field or setting; empty if it has none.
     pub(super) name: String,
     /// Whether the value stands for the whole answer.
@@ -37,33 +40,37 @@ pub(super) struct Seen {
 
 /// The selected values, each of which must fit the comparison. If there is no value, the error says
 /// whether the part is present.
-pub(super) type Selected = Result<Vec<Seen>, Truth>;
+pub(super) type SelectedValues = Result<Vec<SelectedValue>, Truth>;
 
 /// Selects a part of an answer. `comparison` must be a positive one, such as `is`, and not its
 /// denial.
-pub(super) fn select(answer: &Answer, part: &Part, comparison: &Comparison) -> Selected {
+pub(super) fn select(
+    answer: &RequestAnswer,
+    part: &AnswerPart,
+    comparison: &CheckComparison,
+) -> SelectedValues {
     let kind = &answer.origin.kind;
-    if let Kind::Missing(doubt) = kind {
+    if let AnswerKind::Missing(doubt) = kind {
         return Err(doubt.clone().map_or(Truth::No, Truth::Vacuous));
     }
 
     let is_nil = matches!(answer.value.shape, Shape::Nothing);
     match part {
-        Part::Duration => {
+        AnswerPart::Duration => {
             let duration = format!("{:.1} ms", answer.took.as_secs_f64() * 1000.0);
-            Ok(vec![unnamed_value(answer, Typed::text(duration), Meaning::UNKNOWN)])
+            Ok(vec![unnamed_value(answer, TypedValue::text(duration), ValueMeaning::UNKNOWN)])
         }
-        Part::Header(name) => select_header(answer, name, comparison),
+        AnswerPart::Header(name) => select_header(answer, name, comparison),
         _ if is_nil && kind.setting().is_some() => {
             Err(Truth::vacuous("this Redis has no such setting; correct the name"))
         }
-        _ if answer.text.is_empty() && kind.is("CONFIG|GET INFO") => {
+        _ if answer.text.is_empty() && kind.is_command("CONFIG|GET INFO") => {
             Err(Truth::vacuous("this Redis has nothing of this name; correct it"))
         }
-        Part::Whole => Ok(vec![whole_value(answer, comparison)]),
+        AnswerPart::Whole => Ok(vec![whole_value(answer, comparison)]),
         _ if is_nil => Err(Truth::vacuous(NOTHING_SEARCHED)),
-        Part::Length => select_length(answer, comparison),
-        Part::Field(name) => match kind.document() {
+        AnswerPart::Length => select_length(answer, comparison),
+        AnswerPart::Field(name) => match kind.document() {
             Some(document) => select_in_document(answer, document, name, comparison),
             None if is_pointer(name) => select_by_pointer(answer, name),
             None => select_by_name(answer, name, comparison),
@@ -76,59 +83,81 @@ fn is_pointer(field: &str) -> bool {
     field.is_empty() || field.starts_with('/')
 }
 
-fn unnamed_value(answer: &Answer, value: Typed, meaning: Meaning) -> Seen {
-    Seen { value, meaning, units: answer.origin.kind.units(), name: String::new(), is_whole: false }
+fn unnamed_value(
+    answer: &RequestAnswer,
+    value: TypedValue,
+    meaning: ValueMeaning,
+) -> SelectedValue {
+    SelectedValue {
+        value,
+        meaning,
+        units: answer.origin.kind.units(),
+        name: String::new(),
+        is_whole: false,
+    }
 }
 
-fn whole_value(answer: &Answer, comparison: &Comparison) -> Seen {
+fn whole_value(answer: &RequestAnswer, comparison: &CheckComparison) -> SelectedValue {
     let kind = &answer.origin.kind;
     let layout = kind.command().and_then(|command| command.layout());
 
     // In a reply such as that of `ROLE`, one item is the answer and the others describe it.
     let main_item = match (layout, comparison) {
-        (Some(Layout::Record(index)), Comparison::Is(wanted)) if wanted.text != answer.text => {
+        (Some(ReplyLayout::Record(index)), CheckComparison::Is(wanted))
+            if wanted.text != answer.text =>
+        {
             answer.value.items().and_then(|items| items.get(index))
         }
         _ => None,
     };
     let value = main_item.unwrap_or(&answer.value).clone();
-    Seen {
+    SelectedValue {
         name: kind.setting().unwrap_or_default(),
         is_whole: true,
         ..unnamed_value(answer, value, kind.meaning())
     }
 }
 
-fn select_header(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
-    if !matches!(answer.status, Status::Http(_)) {
+fn select_header(
+    answer: &RequestAnswer,
+    name: &str,
+    comparison: &CheckComparison,
+) -> SelectedValues {
+    if !matches!(answer.status, AnswerStatus::Http(_)) {
         return Err(Truth::unknown("it has no headers; only an HTTP answer has"));
     }
     if name.is_empty() || name.contains([':', ' ', '*']) {
         return Err(Truth::unknown("no header can have this name; write it like Retry-After"));
     }
 
-    let meaning = Meaning::of_header(name);
+    let meaning = ValueMeaning::for_header(name);
     let lines = answer.header(name);
     if lines.is_empty() {
         let header_names = answer.headers.iter().map(|(header, _)| header.as_str());
-        return Err(spelling::doubt(name, header_names).map_or(Truth::No, Truth::Vacuous));
+        return Err(spelling::suspected_typo(name, header_names).map_or(Truth::No, Truth::Vacuous));
     }
-    if matches!(comparison, Comparison::Contains(_)) {
-        return Ok(vec![unnamed_value(answer, Typed::text(lines.join(", ")), meaning)]);
+    if matches!(comparison, CheckComparison::Contains(_)) {
+        return Ok(vec![unnamed_value(answer, TypedValue::text(lines.join(", ")), meaning)]);
     }
-    Ok(lines.into_iter().map(|line| unnamed_value(answer, Typed::text(line), meaning)).collect())
+    Ok(lines
+        .into_iter()
+        .map(|line| unnamed_value(answer, TypedValue::text(line), meaning))
+        .collect())
 }
 
-fn select_length(answer: &Answer, comparison: &Comparison) -> Selected {
+fn select_length(answer: &RequestAnswer, comparison: &CheckComparison) -> SelectedValues {
     let (length, unit) = measure(answer, comparison)?;
-    let meaning = Meaning { unit, ..Meaning::UNKNOWN };
-    Ok(vec![unnamed_value(answer, Typed::of_json(&length.into()), meaning)])
+    let meaning = ValueMeaning { unit, ..ValueMeaning::UNKNOWN };
+    Ok(vec![unnamed_value(answer, TypedValue::from_json(&length.into()), meaning)])
 }
 
 /// Returns the length of an answer, and the unit of that length.
-fn measure(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Truth> {
+fn measure(
+    answer: &RequestAnswer,
+    comparison: &CheckComparison,
+) -> Result<(usize, ImplicitUnit), Truth> {
     if counts_name_and_value(answer, comparison) {
-        return Ok((2, Unit::Plain));
+        return Ok((2, ImplicitUnit::Plain));
     }
 
     let kind = &answer.origin.kind;
@@ -139,11 +168,11 @@ fn measure(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Tr
                  or XRANGE",
             ))
         }
-        Shape::List(items) if kind.is("HMGET MGET ZMSCORE") && has_nil(items) => {
+        Shape::List(items) if kind.is_command("HMGET MGET ZMSCORE") && has_nil(items) => {
             Err(Truth::unknown("some of its items are nil; write: the answer is present"))
         }
-        Shape::List(items) | Shape::Set(items) => Ok((items.len(), Unit::Plain)),
-        Shape::Map(fields) => Ok((fields.len(), Unit::Plain)),
+        Shape::List(items) | Shape::Set(items) => Ok((items.len(), ImplicitUnit::Plain)),
+        Shape::Map(fields) => Ok((fields.len(), ImplicitUnit::Plain)),
         Shape::Text => measure_text(answer, comparison),
         Shape::Nothing | Shape::Flag | Shape::Number => {
             Err(Truth::unknown("a number has no length; leave out: the length of"))
@@ -151,23 +180,26 @@ fn measure(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Tr
     }
 }
 
-fn has_nil(items: &[Typed]) -> bool {
+fn has_nil(items: &[TypedValue]) -> bool {
     items.iter().any(|item| matches!(item.shape, Shape::Nothing))
 }
 
 /// Returns the length of a text: in lines for a listing, in bytes if the check names a unit, and
 /// otherwise in characters.
-fn measure_text(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit), Truth> {
+fn measure_text(
+    answer: &RequestAnswer,
+    comparison: &CheckComparison,
+) -> Result<(usize, ImplicitUnit), Truth> {
     let kind = &answer.origin.kind;
-    if kind.is("CLIENT|LIST CLUSTER|NODES") {
-        return Ok((answer.text.lines().count(), Unit::Plain));
+    if kind.is_command("CLIENT|LIST CLUSTER|NODES") {
+        return Ok((answer.text.lines().count(), ImplicitUnit::Plain));
     }
-    if kind.has_cli() && !kind.is("CONFIG|GET GET HGET") {
+    if kind.has_cli() && !kind.is_command("CONFIG|GET GET HGET") {
         return Err(Truth::unknown(
             "this output may be a list or a number; send the command with: is sent to Redis",
         ));
     }
-    if answer.value.opened().is_some_and(|inner| inner.items().is_some()) {
+    if answer.value.embedded_json().is_some_and(|inner| inner.items().is_some()) {
         return Err(Truth::unknown(
             "this text holds a list of JSON; send STRLEN for its size, or check that a field such \
              as /2 is present",
@@ -175,45 +207,49 @@ fn measure_text(answer: &Answer, comparison: &Comparison) -> Result<(usize, Unit
     }
 
     let is_in_bytes = match comparison {
-        Comparison::Is(wanted) => wanted.has_unit(),
-        Comparison::Range(low, high) => low.iter().chain(high).any(Value::has_unit),
+        CheckComparison::Is(wanted) => wanted.has_unit(),
+        CheckComparison::Range(low, high) => low.iter().chain(high).any(ExpectedValue::has_unit),
         _ => false,
     };
     let text = &answer.value.text;
     let length = if is_in_bytes { text.len() } else { text.chars().count() };
-    Ok((length, Unit::Size(1.0)))
+    Ok((length, ImplicitUnit::Size(1.0)))
 }
 
 /// Whether a length is that of the reply to `CONFIG GET`, and not that of the value in it.
-pub(super) fn counts_name_and_value(answer: &Answer, comparison: &Comparison) -> bool {
+pub(super) fn counts_name_and_value(answer: &RequestAnswer, comparison: &CheckComparison) -> bool {
     let is_of_one_setting = answer.reply.is_some() && answer.origin.kind.setting().is_some();
-    is_of_one_setting && matches!(comparison, Comparison::Is(wanted) if wanted.text == "2")
+    is_of_one_setting && matches!(comparison, CheckComparison::Is(wanted) if wanted.text == "2")
 }
 
 /// Returns the value of a field, with the meaning that its name has in this answer.
-fn field_value(answer: &Answer, mut value: Typed, name: &str) -> Seen {
+fn field_value(answer: &RequestAnswer, mut value: TypedValue, name: &str) -> SelectedValue {
     let kind = &answer.origin.kind;
-    let report_command = kind.command().filter(Command::is_report);
+    let report_command = kind.command().filter(StepCommand::is_report);
     let is_redis_field = REDIS_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
     let meaning = match (&report_command, kind) {
-        (Some(command), _) => Meaning::of_report(&command.name(), name),
-        (None, Kind::Object(_) | Kind::File(Some(_))) => Meaning::of_resource(name),
+        (Some(command), _) => ValueMeaning::for_report_field(&command.name(), name),
+        (None, AnswerKind::Object(_) | AnswerKind::File(Some(_))) => {
+            ValueMeaning::for_resource(name)
+        }
         // A `redis.conf`, the metrics of an exporter, or fields of `INFO` that an application
         // passes on.
-        (None, Kind::File(None)) => Meaning { choices: "", ..Meaning::of_report("", name) },
-        _ if is_redis_field => Meaning::of_report("", name),
-        _ => Meaning::of_field(name),
+        (None, AnswerKind::File(None)) => {
+            ValueMeaning { choices: "", ..ValueMeaning::for_report_field("", name) }
+        }
+        _ if is_redis_field => ValueMeaning::for_report_field("", name),
+        _ => ValueMeaning::for_field(name),
     };
 
     if report_command.is_some() && matches!(value.shape, Shape::Text) {
-        value = Typed::reported(&value.text);
+        value = TypedValue::from_reported(&value.text);
     }
-    let units = if name.ends_with("_human") { Units::Compose } else { kind.units() };
-    Seen { value, meaning, units, name: name.into(), is_whole: false }
+    let units = if name.ends_with("_human") { SuffixConvention::Compose } else { kind.units() };
+    SelectedValue { value, meaning, units, name: name.into(), is_whole: false }
 }
 
 /// Adds the meaning to the value that a JSON pointer has led to.
-fn pointer_value(answer: &Answer, target: Found) -> Seen {
+fn pointer_value(answer: &RequestAnswer, target: FoundField) -> SelectedValue {
     match target.name {
         Some(name) => field_value(answer, target.value, &name),
         None if answer.reply.is_some() => {
@@ -223,7 +259,7 @@ fn pointer_value(answer: &Answer, target: Found) -> Seen {
     }
 }
 
-fn select_by_pointer(answer: &Answer, pointer: &str) -> Selected {
+fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
     let root = answer.reply.as_ref().map_or(&answer.value, |(whole, _)| whole);
     let dead_end = match field::at_pointer(root, pointer, answer.reply.is_some()) {
         Ok(target) => return Ok(vec![pointer_value(answer, target)]),
@@ -231,7 +267,8 @@ fn select_by_pointer(answer: &Answer, pointer: &str) -> Selected {
     };
 
     let kind = &answer.origin.kind;
-    let has_only_lines = matches!(kind, Kind::File(_) | Kind::Log) || kind.is("INFO CLUSTER|INFO");
+    let has_only_lines = matches!(kind, AnswerKind::File(_) | AnswerKind::Log)
+        || kind.is_command("INFO CLUSTER|INFO");
     if has_only_lines && !root.has_parts() {
         return Err(Truth::unknown(
             "it is not one document of YAML or JSON; name the object instead, or the field \
@@ -241,7 +278,7 @@ fn select_by_pointer(answer: &Answer, pointer: &str) -> Selected {
     if is_missing_key(answer) {
         return Err(Truth::vacuous(NOTHING_SEARCHED));
     }
-    if kind.is("CONFIG|GET") {
+    if kind.is_command("CONFIG|GET") {
         return Err(Truth::vacuous(
             "the command did not ask for it; write: the setting \"…\" of Redis",
         ));
@@ -250,23 +287,23 @@ fn select_by_pointer(answer: &Answer, pointer: &str) -> Selected {
 }
 
 /// Whether the command has read a key that does not exist.
-pub(super) fn is_missing_key(answer: &Answer) -> bool {
+pub(super) fn is_missing_key(answer: &RequestAnswer) -> bool {
     answer.is_of_unknown_key
-        || (answer.text.is_empty() && answer.origin.kind.is("HGETALL HKEYS HVALS"))
+        || (answer.text.is_empty() && answer.origin.kind.is_command("HGETALL HKEYS HVALS"))
 }
 
 /// Selects a field of an object of the manifests, or of a YAML or JSON file.
 fn select_in_document(
-    answer: &Answer,
+    answer: &RequestAnswer,
     document: &Object,
     name: &str,
-    comparison: &Comparison,
-) -> Selected {
+    comparison: &CheckComparison,
+) -> SelectedValues {
     let pointer = if is_pointer(name) { name.to_owned() } else { pointer::join("", name) };
     let dead_end = match field::at_pointer(&answer.value, &pointer, false) {
         Ok(target) => {
             let is_null = matches!(target.value.shape, Shape::Nothing);
-            if is_null && *comparison == Comparison::Present {
+            if is_null && *comparison == CheckComparison::Present {
                 return Err(presence_of_null(&pointer, answer.origin.kind.units()));
             }
             let seen = pointer_value(answer, target);
@@ -278,7 +315,7 @@ fn select_in_document(
         return Err(Truth::unknown("write the whole JSON pointer, such as /spec/replicas"));
     }
 
-    if matches!(answer.origin.kind, Kind::Object(_)) {
+    if matches!(answer.origin.kind, AnswerKind::Object(_)) {
         if pointer.starts_with("/status") {
             return Err(Truth::unknown(
                 "the manifests have no status; check what the workload does",
@@ -310,11 +347,11 @@ fn select_in_document(
 fn find_in_stored_object(
     document: &Object,
     pointer: &str,
-    comparison: &Comparison,
-) -> Option<Found> {
+    comparison: &CheckComparison,
+) -> Option<FoundField> {
     // The API server moves the `stringData` of a Secret to its `data`.
     let stored_pointer = pointer.replacen("/stringData/", "/data/", 1);
-    if *comparison == Comparison::Present && !stored_pointer.starts_with("/data/") {
+    if *comparison == CheckComparison::Present && !stored_pointer.starts_with("/data/") {
         return None;
     }
     field::at_pointer(&object::with_defaults(document), &stored_pointer, false).ok()
@@ -335,35 +372,43 @@ fn unknown_compose_field<'p>(document: &Object, pointer: &'p str) -> Option<&'p 
 }
 
 /// Gives the `value` of a container's environment variable the unit that its `name` implies.
-fn with_unit_of_variable(mut seen: Seen, document: &Object, pointer: &str) -> Seen {
+fn with_unit_of_variable(
+    mut seen: SelectedValue,
+    document: &Object,
+    pointer: &str,
+) -> SelectedValue {
     if let Some(variable) = pointer.strip_suffix("/value")
         && let Some(name) = document.str_at(&format!("{variable}/name"))
     {
-        seen.meaning.unit = Meaning::of_field(name).unit;
+        seen.meaning.unit = ValueMeaning::for_field(name).unit;
     }
     seen
 }
 
 /// Whether a field whose value is null counts as present. Compose declares a volume, a network or a
 /// variable by its name alone.
-fn presence_of_null(pointer: &str, units: Units) -> Truth {
+fn presence_of_null(pointer: &str, units: SuffixConvention) -> Truth {
     let parent_name = pointer.rsplit('/').nth(1);
     match (units, parent_name) {
-        (Units::Compose, Some("volumes" | "networks")) => Truth::Yes,
-        (Units::Compose, Some("environment")) => {
+        (SuffixConvention::Compose, Some("volumes" | "networks")) => Truth::Yes,
+        (SuffixConvention::Compose, Some("environment")) => {
             Truth::unknown("Compose takes its value from the shell; check the running service")
         }
         _ => Truth::No,
     }
 }
 
-fn select_by_name(answer: &Answer, name: &str, comparison: &Comparison) -> Selected {
+fn select_by_name(
+    answer: &RequestAnswer,
+    name: &str,
+    comparison: &CheckComparison,
+) -> SelectedValues {
     let kind = &answer.origin.kind;
     if kind.setting().is_some_and(|setting| setting == name) {
         return Ok(vec![whole_value(answer, comparison)]);
     }
 
-    let embedded_json = answer.value.opened();
+    let embedded_json = answer.value.embedded_json();
     let root = embedded_json.as_ref().unwrap_or(&answer.value);
     let values = if root.has_parts() {
         field::named(root, name)
@@ -375,7 +420,7 @@ fn select_by_name(answer: &Answer, name: &str, comparison: &Comparison) -> Selec
             Ok(values.into_iter().map(|value| field_value(answer, value, name)).collect())
         }
         Err(_) if is_missing_key(answer) => Err(Truth::vacuous(NOTHING_SEARCHED)),
-        Err(_) if kind.is("CONFIG|GET") => Err(Truth::unknown(format!(
+        Err(_) if kind.is_command("CONFIG|GET") => Err(Truth::unknown(format!(
             "the command did not ask for {name}; write: the setting \"{name}\" of Redis"
         ))),
         Err(presence) => Err(presence),
@@ -384,33 +429,33 @@ fn select_by_name(answer: &Answer, name: &str, comparison: &Comparison) -> Selec
 
 /// Finds the values of a field in an answer that consists of lines, such as that of `INFO`.
 fn find_in_lines(
-    answer: &Answer,
+    answer: &RequestAnswer,
     name: &str,
-    comparison: &Comparison,
-) -> Result<Vec<Typed>, Truth> {
+    comparison: &CheckComparison,
+) -> Result<Vec<TypedValue>, Truth> {
     let text = &answer.value.text;
     let values = most_exact_values(text, name, comparison);
     if !values.is_empty() {
-        return Ok(values.into_iter().map(Typed::text).collect());
+        return Ok(values.into_iter().map(TypedValue::text).collect());
     }
-    if !answer.origin.kind.is("INFO") {
+    if !answer.origin.kind.is_command("INFO") {
         return Err(lines::presence(text, name));
     }
 
     let presence = lines::presence_in_info(text, name);
     let is_counter = COUNTERS.iter().any(|counter| name.ends_with(counter));
-    if is_counter && presence == Truth::No && *comparison != Comparison::Present {
-        return Ok(vec![Typed::text("0")]);
+    if is_counter && presence == Truth::No && *comparison != CheckComparison::Present {
+        return Ok(vec![TypedValue::text("0")]);
     }
     Err(presence)
 }
 
 /// Returns the values of the lines with this name. A field such as `maxmemory_human` is rounded, so
 /// a comparison of amounts prefers the exact field, `maxmemory`.
-fn most_exact_values<'t>(text: &'t str, name: &str, comparison: &Comparison) -> Vec<&'t str> {
+fn most_exact_values<'t>(text: &'t str, name: &str, comparison: &CheckComparison) -> Vec<&'t str> {
     let is_amount = match comparison {
-        Comparison::Range(..) => true,
-        Comparison::Is(wanted) => wanted.is_number,
+        CheckComparison::Range(..) => true,
+        CheckComparison::Is(wanted) => wanted.is_number,
         _ => false,
     };
     if is_amount && let Some(exact_name) = name.strip_suffix("_human") {

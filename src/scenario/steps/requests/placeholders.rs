@@ -6,8 +6,8 @@
 use crate::{
     plan::spec::Property,
     scenario::steps::{
-        Failure, Step, World,
-        words::{Check, Comparison},
+        Failure, StepResult, World,
+        words::{CheckComparison, StepCheck},
     },
 };
 use cucumber::gherkin;
@@ -30,7 +30,7 @@ fn is_name(name: &str) -> bool {
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
 }
 
-pub(super) fn require_name(name: &str) -> Step {
+pub(super) fn require_name(name: &str) -> StepResult {
     if !is_name(name) {
         return Err(Failure::broken(format!(
             "{name:?} is no name for a value; begin with a small letter, and use letters, digits \
@@ -41,18 +41,18 @@ pub(super) fn require_name(name: &str) -> Step {
 }
 
 /// Returns the step with its placeholders replaced, or `None` if it has no placeholder.
-pub(in crate::scenario::steps) fn filled(
+pub(in crate::scenario::steps) fn with_kept_values(
     world: &World,
     step: &gherkin::Step,
-) -> Step<Option<gherkin::Step>> {
+) -> StepResult<Option<gherkin::Step>> {
     let KeptValues(values) = world.state.get();
-    let keeps_values = world.stage.case.scenario.steps.have(Property::KeepsAnswer);
+    let keeps_values = world.stage.case.scenario.steps.any_has(Property::KeepsAnswer);
     let filled = fill_step(step, values, keeps_values)?;
     Ok(if filled == *step { None } else { Some(filled) })
 }
 
 /// Fails if the step with this index uses a name that no earlier step keeps.
-pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
+pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
     let step = &steps[index];
     if let Some(name) = Property::KeepsAnswer.last_argument(step) {
         require_name(name)?;
@@ -62,7 +62,7 @@ pub(super) fn validate(steps: &[gherkin::Step], index: usize) -> Step {
     let kept_names =
         steps[..index].iter().filter_map(|earlier| Property::KeepsAnswer.last_argument(earlier));
     let dummy_values = kept_names.map(|name| (name.to_owned(), "1".to_owned())).collect();
-    let keeps_values = steps.iter().any(|other| Property::KeepsAnswer.is_of(other));
+    let keeps_values = steps.iter().any(|other| Property::KeepsAnswer.applies_to(other));
     fill_step(step, &dummy_values, keeps_values)?;
     Ok(())
 }
@@ -73,7 +73,7 @@ fn fill_step(
     step: &gherkin::Step,
     values: &BTreeMap<String, String>,
     keeps_values: bool,
-) -> Step<gherkin::Step> {
+) -> StepResult<gherkin::Step> {
     let mut filled = step.clone();
     let cells = step.table.iter().flat_map(|table| table.rows.iter().flatten());
     let mut texts = iter::once(&step.value).chain(&step.docstring).chain(cells);
@@ -83,16 +83,19 @@ fn fill_step(
 
     // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be
     // a text, so there it is always a placeholder.
-    let is_range = Check::of_step(&step.value)
-        .is_some_and(|check| matches!(check.comparison, Comparison::Range(..)));
+    let is_range = StepCheck::from_step_text(&step.value)
+        .is_some_and(|check| matches!(check.comparison, CheckComparison::Range(..)));
     if !keeps_values && !is_range {
         return Ok(filled);
     }
 
     filled.value = fill(&step.value, values, Position::for_step_text(step))?;
     if let Some(text) = &mut filled.docstring {
-        let position =
-            if Property::RunsDocString.is_of(step) { Position::Command } else { Position::Data };
+        let position = if Property::RunsDocString.applies_to(step) {
+            Position::Command
+        } else {
+            Position::Data
+        };
         *text = fill(text, values, position)?;
     }
     for cell in filled.table.iter_mut().flat_map(|table| table.rows.iter_mut().flatten()) {
@@ -101,7 +104,7 @@ fn fill_step(
     Ok(filled)
 }
 
-fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> Step<String> {
+fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> StepResult<String> {
     let mut pieces = text.split("${");
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -138,11 +141,13 @@ enum Position {
 
 impl Position {
     fn for_step_text(step: &gherkin::Step) -> Self {
-        if Property::SendsHttpRequest.is_of(step) {
+        if Property::SendsHttpRequest.applies_to(step) {
             Self::Path
-        } else if Property::SendsRedisCommand.is_of(step) {
+        } else if Property::SendsRedisCommand.applies_to(step) {
             Self::RedisCommand
-        } else if Property::KeepsAnswer.is_of(step) || Check::of_step(&step.value).is_some() {
+        } else if Property::KeepsAnswer.applies_to(step)
+            || StepCheck::from_step_text(&step.value).is_some()
+        {
             Self::Check
         } else {
             Self::Command
@@ -150,7 +155,7 @@ impl Position {
     }
 
     /// Returns the value as it must be written here. Fails if it would change a command.
-    fn escape(self, name: &str, value: &str) -> Step<String> {
+    fn escape(self, name: &str, value: &str) -> StepResult<String> {
         let forbidden_letter = match self {
             Self::Data => None,
             Self::Check => return Ok(value.replace('"', "\\\"")),

@@ -4,11 +4,11 @@
 //! A stand-in for the image may answer such questions differently from production. `stand_in.rs`
 //! uses the result to qualify the verdict.
 
-use super::answer::Kind;
+use super::answer::AnswerKind;
 use crate::{
     base::products::mentions_redis,
-    manifest::roles::{Command, commands_of, has_words},
-    scenario::steps::words::{Check, Comparison, Part},
+    manifest::roles::{ScriptCommand, commands_of, has_words},
+    scenario::steps::words::{AnswerPart, CheckComparison, StepCheck},
 };
 
 /// The limits that the kernel decides, as they are named in settings, in `INFO` and in the log.
@@ -22,23 +22,23 @@ const VERSION_FIELDS: [&str; 4] =
 const NUMBERS_IN_FULL_VERSION: usize = 3;
 
 /// A request together with the check of its answer.
-pub(super) struct Question<'q> {
-    request: &'q Kind,
-    check: Option<&'q Check>,
+pub(super) struct ServerQuestion<'q> {
+    request: &'q AnswerKind,
+    check: Option<&'q StepCheck>,
     /// The commands that the request runs, if it is a shell script.
-    commands: Vec<Command>,
+    commands: Vec<ScriptCommand>,
 }
 
 /// How exactly a scenario asks for the version of the server.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Version {
+pub(super) struct VersionPrecision {
     /// How many numbers of the version are compared: 2 for `7.4`.
     pub(super) numbers: usize,
     /// Whether any later version fits too.
     pub(super) is_minimum: bool,
 }
 
-impl Version {
+impl VersionPrecision {
     /// Returns how many numbers the longest version in a text or a regular expression has. Four
     /// numbers are an IP address, and do not count.
     pub(super) fn numbers_in(text: &str) -> usize {
@@ -54,10 +54,10 @@ impl Version {
     }
 }
 
-impl<'q> Question<'q> {
-    pub(super) fn of(request: &'q Kind, check: Option<&'q Check>) -> Self {
+impl<'q> ServerQuestion<'q> {
+    pub(super) fn new(request: &'q AnswerKind, check: Option<&'q StepCheck>) -> Self {
         let commands = match request {
-            Kind::Script(script) => {
+            AnswerKind::Script(script) => {
                 commands_of(&["sh", "-c", script.as_str()].map(serde_json::Value::from))
             }
             _ => Vec::new(),
@@ -67,7 +67,7 @@ impl<'q> Question<'q> {
 
     pub(super) fn is_about_kernel(&self) -> bool {
         let reads_kernel_file = match self.request {
-            Kind::Script(script) => script.contains("/proc/") || script.contains("/sys/"),
+            AnswerKind::Script(script) => script.contains("/proc/") || script.contains("/sys/"),
             _ => false,
         };
         let runs_kernel_tool =
@@ -77,34 +77,39 @@ impl<'q> Question<'q> {
 
     /// Returns how exactly the version is compared, or `None` if the result does not depend on the
     /// version in this answer.
-    pub(super) fn version(&self, answer: &str) -> Option<Version> {
-        let numbers_in_check =
-            self.compared_texts().into_iter().map(Version::numbers_in).max().unwrap_or_default();
+    pub(super) fn version(&self, answer: &str) -> Option<VersionPrecision> {
+        let numbers_in_check = self
+            .compared_texts()
+            .into_iter()
+            .map(VersionPrecision::numbers_in)
+            .max()
+            .unwrap_or_default();
         if !self.reads_version(answer, numbers_in_check) {
             return None;
         }
         if self.commands.iter().any(may_process_version) {
-            return Some(Version { numbers: NUMBERS_IN_FULL_VERSION, is_minimum: false });
+            return Some(VersionPrecision { numbers: NUMBERS_IN_FULL_VERSION, is_minimum: false });
         }
 
         // A single number in a script is an option or a file descriptor.
-        let numbers_in_request = Version::numbers_in(&self.request_text());
+        let numbers_in_request = VersionPrecision::numbers_in(&self.request_text());
         if numbers_in_request > 1 {
             let numbers = numbers_in_check.max(numbers_in_request);
-            return Some(Version { numbers, is_minimum: false });
+            return Some(VersionPrecision { numbers, is_minimum: false });
         }
 
-        let is_minimum =
-            self.check.is_some_and(|check| matches!(check.comparison, Comparison::Range(_, None)));
-        Some(Version { numbers: numbers_in_check, is_minimum })
+        let is_minimum = self
+            .check
+            .is_some_and(|check| matches!(check.comparison, CheckComparison::Range(_, None)));
+        Some(VersionPrecision { numbers: numbers_in_check, is_minimum })
     }
 
     /// Whether the version is selected by name, searched for in the whole answer, or printed by a
     /// program.
     fn reads_version(&self, answer: &str, numbers_in_check: usize) -> bool {
         // `HELLO` and the log call it just `version`.
-        let is_greeting =
-            self.request.is("HELLO") || (matches!(self.request, Kind::Log) && numbers_in_check > 0);
+        let is_greeting = self.request.is_command("HELLO")
+            || (matches!(self.request, AnswerKind::Log) && numbers_in_check > 0);
         let is_named = self.selects(&VERSION_FIELDS) || (is_greeting && self.selects(&["version"]));
 
         let searches_whole_answer = numbers_in_check > 1 && self.checked_field().is_none();
@@ -132,15 +137,15 @@ impl<'q> Question<'q> {
     /// Returns the Redis command, the script or the name of the setting.
     fn request_text(&self) -> String {
         match self.request {
-            Kind::Command(command) => command.to_string(),
-            Kind::Script(text) | Kind::Setting(text) => text.clone(),
+            AnswerKind::Command(command) => command.to_string(),
+            AnswerKind::Script(text) | AnswerKind::Setting(text) => text.clone(),
             _ => String::new(),
         }
     }
 
     fn checked_field(&self) -> Option<String> {
-        match self.check?.looks_at() {
-            Part::Field(name) => Some(name),
+        match self.check?.compared_part() {
+            AnswerPart::Field(name) => Some(name),
             _ => None,
         }
     }
@@ -151,13 +156,17 @@ impl<'q> Question<'q> {
             return Vec::new();
         };
         match &check.comparison {
-            Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => {
+            CheckComparison::Is(value)
+            | CheckComparison::IsNot(value)
+            | CheckComparison::HasAt(value, _) => {
                 vec![value.text.as_str()]
             }
-            Comparison::Contains(text) | Comparison::Lacks(text) | Comparison::Matches(text) => {
+            CheckComparison::Contains(text)
+            | CheckComparison::Lacks(text)
+            | CheckComparison::Matches(text) => {
                 vec![text.as_str()]
             }
-            Comparison::Range(low, high) => {
+            CheckComparison::Range(low, high) => {
                 low.iter().chain(high).map(|value| value.text.as_str()).collect()
             }
             _ => Vec::new(),
@@ -166,13 +175,13 @@ impl<'q> Question<'q> {
 }
 
 /// Whether a shell command may compare a version, or cut any of its numbers out of it.
-fn may_process_version(command: &Command) -> bool {
+fn may_process_version(command: &ScriptCommand) -> bool {
     let compares = ["[", "[[", "expr", "test"].contains(&command.program());
     let splits_at_dots = ["-d.", "-F.", "."].iter().any(|word| command.has_argument(word));
     compares || splits_at_dots
 }
 
-fn prints_version(command: &Command) -> bool {
+fn prints_version(command: &ScriptCommand) -> bool {
     mentions_redis(command.program())
         && (command.has_argument("--version") || command.has_argument("-v"))
 }
@@ -181,8 +190,8 @@ fn prints_version(command: &Command) -> bool {
 mod tests {
     use super::*;
 
-    fn command(line: &str) -> Kind {
-        Kind::Command(line.parse().expect("a command"))
+    fn command(line: &str) -> AnswerKind {
+        AnswerKind::Command(line.parse().expect("a command"))
     }
 
     #[rstest::rstest]
@@ -199,20 +208,20 @@ mod tests {
         None,
         false
     )]
-    #[case(Kind::Script("redis-server  -v 2>&1".into()), r#"the answer contains "v=7.""#, Some(1), false)]
-    #[case(Kind::Script("redis-server -v | cut -d. -f2".into()), "the answer is at most 3", Some(3), false)]
-    #[case(Kind::Log, r#"the log of Redis contains "Redis version=7.0""#, Some(2), false)]
+    #[case(AnswerKind::Script("redis-server  -v 2>&1".into()), r#"the answer contains "v=7.""#, Some(1), false)]
+    #[case(AnswerKind::Script("redis-server -v | cut -d. -f2".into()), "the answer is at most 3", Some(3), false)]
+    #[case(AnswerKind::Log, r#"the log of Redis contains "Redis version=7.0""#, Some(2), false)]
     #[case(command("HGET redis_version maxclients"), r#"the answer is "/proc/1""#, None, false)]
     #[case(command("CONFIG GET maxclients"), "the answer is at least 1", None, true)]
-    #[case(Kind::Script("ulimit -n".into()), "the answer is at least 1", None, true)]
+    #[case(AnswerKind::Script("ulimit -n".into()), "the answer is at least 1", None, true)]
     fn the_request_and_the_check_decide(
-        #[case] request: Kind,
+        #[case] request: AnswerKind,
         #[case] check: &str,
         #[case] numbers: Option<usize>,
         #[case] is_of_kernel: bool,
     ) {
-        let check = Check::of_step(check).expect("a check");
-        let question = Question::of(&request, Some(&check));
+        let check = StepCheck::from_step_text(check).expect("a check");
+        let question = ServerQuestion::new(&request, Some(&check));
         assert_eq!(
             question.version("redis_version:7.0.15").map(|version| version.numbers),
             numbers

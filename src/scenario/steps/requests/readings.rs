@@ -3,23 +3,23 @@
 
 use super::{
     addressee::{Receivers, receivers},
-    answer::{Answer, Kind, Origin, Status},
+    answer::{AnswerKind, AnswerSource, AnswerStatus, RequestAnswer},
     object::{doubt_about_name, written},
     spelling,
-    typed::Typed,
+    typed::TypedValue,
 };
 use crate::{
     manifest::{Object, Place, decode, only_document},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         application::workloads,
-        earlier_logs::{self, Log},
+        earlier_logs::{self, FollowedLog},
         stage::{
             live::{container_in, is_terminating, pods_of},
             names,
         },
-        words::{Addressee, Check, Reading},
-        world::runtime::Instance,
+        words::{Addressee, Reading, StepCheck},
+        world::runtime::ServerInstance,
     },
     survival::traffic,
     targets::{ContainerRef, Target, TargetError},
@@ -35,16 +35,16 @@ const BANNER: &str = " is starting oO0Oo";
 pub(super) async fn read(
     world: &mut World,
     reading: &Reading,
-    check: &Check,
+    check: &StepCheck,
     timeout: Duration,
-) -> Step<Vec<Answer>> {
+) -> StepResult<Vec<RequestAnswer>> {
     let may_be_absent = check.is_about_existence();
     // A check that denies a text must also see the logs of earlier runs.
-    let needs_earlier_logs = check.comparison.denied().is_some();
+    let needs_earlier_logs = check.comparison.positive_form().is_some();
 
     match reading {
         Reading::Object(name) => Ok(vec![read_object(world, name, may_be_absent)?]),
-        Reading::Container => Ok(vec![of_object(&world.stage.redis_object()?)]),
+        Reading::Container => Ok(vec![answer_for_object(&world.stage.redis_object()?)]),
         Reading::File(name) => Ok(vec![read_file(world, name, may_be_absent).await?]),
         Reading::Log(Addressee::Workload(name)) => {
             Ok(vec![read_workload_log(world, name, needs_earlier_logs).await?])
@@ -60,22 +60,22 @@ async fn read_setting(
     name: &str,
     to: &Addressee,
     timeout: Duration,
-) -> Step<Vec<Answer>> {
+) -> StepResult<Vec<RequestAnswer>> {
     let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
 
     let mut answers = Vec::new();
     for instance in &instances {
-        let origin = Origin {
-            title: format!("{name}{}", instance.among(&instances)),
+        let origin = AnswerSource {
+            title: format!("{name}{}", instance.message_suffix(&instances)),
             place: Some(instance.place_of_setting(name)),
-            kind: Kind::Setting(name.to_owned()),
+            kind: AnswerKind::Setting(name.to_owned()),
         };
         let answer = if instance.answers {
             let value = world.setting_of(instance, name).await?;
             world.evidence().secrets_of(&json!({ name: value }));
             origin.setting(value.as_deref())
         } else {
-            origin.answer(Status::NoAnswer, &format!("{} does not answer", instance.name))
+            origin.answer(AnswerStatus::NoAnswer, &format!("{} does not answer", instance.name))
         };
         answers.push(answer);
     }
@@ -89,7 +89,7 @@ async fn read_redis_logs(
     to: &Addressee,
     needs_earlier_logs: bool,
     timeout: Duration,
-) -> Step<Vec<Answer>> {
+) -> StepResult<Vec<RequestAnswer>> {
     let Receivers { all: instances, missing } = receivers(world, to, timeout).await?;
 
     let mut answers = Vec::new();
@@ -103,18 +103,19 @@ async fn read_redis_logs(
     Ok(answers)
 }
 
-fn answer_for_missing_receivers(description: &str) -> Answer {
-    let origin = Origin { title: "the request".into(), place: None, kind: Kind::Other };
-    origin.answer(Status::NotSent, description)
+fn answer_for_missing_receivers(description: &str) -> RequestAnswer {
+    let origin = AnswerSource { title: "the request".into(), place: None, kind: AnswerKind::Other };
+    origin.answer(AnswerStatus::NotSent, description)
 }
 
 /// Returns the answer for an object or a file that does not exist. `doubt` says why its name may be
 /// mistyped.
-fn answer_for_absence(title: String, place: Option<Place>, doubt: Option<String>) -> Answer {
-    Origin { title, place, kind: Kind::Missing(doubt) }.typed(Typed::of_json(&Value::Null))
+fn answer_for_absence(title: String, place: Option<Place>, doubt: Option<String>) -> RequestAnswer {
+    AnswerSource { title, place, kind: AnswerKind::Missing(doubt) }
+        .typed(TypedValue::from_json(&Value::Null))
 }
 
-fn read_object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
+fn read_object(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
     let set = world.stage.written()?;
 
     let exists = set.objects.iter().any(|object| object.is_called(name));
@@ -131,21 +132,21 @@ fn read_object(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
     }
 
     let objects: Vec<&Object> = set.objects.iter().collect();
-    names::only("object", name, &objects).map(of_object)
+    names::only("object", name, &objects).map(answer_for_object)
 }
 
 /// Returns an object of the manifests as an answer.
-pub(super) fn of_object(object: &Object) -> Answer {
-    let origin = Origin {
+pub(super) fn answer_for_object(object: &Object) -> RequestAnswer {
+    let origin = AnswerSource {
         title: object.key().to_string(),
         place: Some(object.place.clone()),
-        kind: Kind::Object(Arc::new(object.clone())),
+        kind: AnswerKind::Object(Arc::new(object.clone())),
     };
     origin.typed(written(object))
 }
 
 /// Reads a file below the repository's root.
-async fn read_file(world: &World, name: &str, may_be_absent: bool) -> Step<Answer> {
+async fn read_file(world: &World, name: &str, may_be_absent: bool) -> StepResult<RequestAnswer> {
     let path = world.stage.case.subject.config.root().join(name);
     if !world.stage.trust().admits_path(&path) {
         return Err(Failure::skipped(world.stage.trust().refuse_path(&path)));
@@ -173,20 +174,20 @@ async fn read_file(world: &World, name: &str, may_be_absent: bool) -> Step<Answe
 
 /// If the file is one YAML or JSON object, the answer has fields whose lines are known. Otherwise
 /// it is a text.
-fn answer_for_file(name: &str, text: String) -> Answer {
+fn answer_for_file(name: &str, text: String) -> RequestAnswer {
     let title = format!("the file {name}");
     let place = Place::of_file(name);
     let document = only_document(&text, &place.file).filter(|object| object.json.is_object());
     let Some(object) = document else {
-        let origin = Origin { title, place: Some(place), kind: Kind::File(None) };
-        return origin.answer(Status::Result, &text);
+        let origin = AnswerSource { title, place: Some(place), kind: AnswerKind::File(None) };
+        return origin.answer(AnswerStatus::Result, &text);
     };
 
-    let value = Typed { text, ..Typed::of_json(&object.json) };
-    let origin = Origin {
+    let value = TypedValue { text, ..TypedValue::from_json(&object.json) };
+    let origin = AnswerSource {
         title,
         place: Some(object.place.clone()),
-        kind: Kind::File(Some(Arc::new(object))),
+        kind: AnswerKind::File(Some(Arc::new(object))),
     };
     origin.typed(value)
 }
@@ -203,45 +204,58 @@ fn doubt_about_file(path: &Path) -> Option<String> {
             neighbours.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
-    spelling::doubt(first_missing.file_name()?.to_str()?, neighbours.iter().map(String::as_str))
+    spelling::suspected_typo(
+        first_missing.file_name()?.to_str()?,
+        neighbours.iter().map(String::as_str),
+    )
 }
 
 /// Returns the logs that were followed during the scenario: those of the instance's pod, and those
 /// of the pods of its workload that were replaced under another name.
-async fn followed_logs(world: &mut World, instance: &Instance) -> Step<Vec<Log>> {
+async fn followed_logs(
+    world: &mut World,
+    instance: &ServerInstance,
+) -> StepResult<Vec<FollowedLog>> {
     let workload = &instance.server.id.workload;
     let target = world.stage.target().await?;
     let mut other_pods = pods_of(target.as_ref(), workload).await?;
     other_pods
         .retain(|pod| pod["metadata"]["name"] != instance.container.pod && !is_terminating(pod));
 
-    Ok(earlier_logs::of(world, workload, |run| {
+    Ok(earlier_logs::for_workload(world, workload, |run| {
         let is_of_other_pod = other_pods.iter().any(|pod| pod["metadata"]["name"] == run.pod);
         run.container == instance.container.container && !is_of_other_pod
     }))
 }
 
 /// Prepends the logs of the runs that the current log does not contain.
-fn prepend_earlier_runs(current: Answer, runs: &[Log]) -> Answer {
+fn prepend_earlier_runs(current: RequestAnswer, runs: &[FollowedLog]) -> RequestAnswer {
     let mut earlier_texts: Vec<_> =
         runs.iter().map(|run| String::from_utf8_lossy(&run.bytes)).collect();
     earlier_texts.retain(|text| !current.text.contains(text.trim()));
     let text = earlier_texts.concat() + &current.text;
 
-    let reason_for_cut = runs.iter().find_map(|run| run.cut.as_ref());
+    let reason_for_cut = runs.iter().find_map(|run| run.truncation_reason.as_ref());
     let gap = reason_for_cut.map(|why| {
         format!("a part of the log is missing: {why}; check the log in an earlier step")
     });
-    Answer { gap: current.gap.or(gap), ..current.origin.answer(Status::Result, &text) }
+    RequestAnswer {
+        incomplete_reason: current.incomplete_reason.or(gap),
+        ..current.origin.answer(AnswerStatus::Result, &text)
+    }
 }
 
 /// Reads the output of one Redis, and its `logfile` if it has one. The answer has a gap if that
 /// file covers fewer starts than `run_count`.
-async fn read_redis_log(world: &mut World, instance: &Instance, run_count: usize) -> Step<Answer> {
-    let origin = Origin {
+async fn read_redis_log(
+    world: &mut World,
+    instance: &ServerInstance,
+    run_count: usize,
+) -> StepResult<RequestAnswer> {
+    let origin = AnswerSource {
         title: format!("the log of {}", instance.name),
         place: Some(instance.server.id.place.clone()),
-        kind: Kind::Log,
+        kind: AnswerKind::Log,
     };
     let target = world.stage.target().await?;
     let output = container_log(target.as_ref(), &instance.container).await?;
@@ -249,7 +263,7 @@ async fn read_redis_log(world: &mut World, instance: &Instance, run_count: usize
     let file = live_or_written_setting(world, instance, "logfile").await?;
     let logs_to_output = file.is_empty() || file.starts_with("/dev/std") || file.contains("/fd/");
     if logs_to_output {
-        return Ok(origin.answer(Status::Result, &output));
+        return Ok(origin.answer(AnswerStatus::Result, &output));
     }
 
     let directory = live_or_written_setting(world, instance, "dir").await?;
@@ -257,14 +271,17 @@ async fn read_redis_log(world: &mut World, instance: &Instance, run_count: usize
     let Some(content) = read_log_file(target.as_ref(), instance, &path).await? else {
         let gap =
             format!("Redis logs to {file}, which is empty or cannot be read; set `logfile \"\"`");
-        return Ok(Answer { gap: Some(gap), ..origin.answer(Status::Result, &output) });
+        return Ok(RequestAnswer {
+            incomplete_reason: Some(gap),
+            ..origin.answer(AnswerStatus::Result, &output)
+        });
     };
 
     let text = output + &content;
-    let mut answer = origin.answer(Status::Result, &text);
+    let mut answer = origin.answer(AnswerStatus::Result, &text);
     let logged_starts = text.matches(BANNER).count().max(1);
     if run_count > logged_starts {
-        answer.gap = Some(format!(
+        answer.incomplete_reason = Some(format!(
             "{file} did not outlive the restart; check the log before it, or set `logfile \"\"`"
         ));
     }
@@ -274,9 +291,9 @@ async fn read_redis_log(world: &mut World, instance: &Instance, run_count: usize
 /// Returns `None` if Redis does not answer, or if the file is empty or cannot be read.
 async fn read_log_file(
     target: &dyn Target,
-    instance: &Instance,
+    instance: &ServerInstance,
     path: &str,
-) -> Step<Option<String>> {
+) -> StepResult<Option<String>> {
     if !instance.answers {
         return Ok(None);
     }
@@ -291,9 +308,9 @@ async fn read_log_file(
 /// manifests stand in for `CONFIG GET`.
 async fn live_or_written_setting(
     world: &mut World,
-    instance: &Instance,
+    instance: &ServerInstance,
     name: &str,
-) -> Step<String> {
+) -> StepResult<String> {
     if instance.answers {
         let reply = world.reply(&instance.endpoint, &["CONFIG", "GET", name]).await?;
         if let traffic::Answer::Value(name_and_value) = reply.answer
@@ -313,10 +330,10 @@ async fn read_workload_log(
     world: &mut World,
     name: &str,
     needs_earlier_logs: bool,
-) -> Step<Answer> {
+) -> StepResult<RequestAnswer> {
     let set = world.stage.set()?;
     let (workload, container) = names::workload(&set, name)?;
-    let pods = Box::pin(workloads::running_or_completed(world, &workload)).await?;
+    let pods = Box::pin(workloads::running_or_completed_pods(world, &workload)).await?;
 
     let target = world.stage.target().await?;
     let mut text = String::new();
@@ -324,19 +341,19 @@ async fn read_workload_log(
         text += &container_log(target.as_ref(), &container_in(pod, container)).await?;
     }
 
-    let origin = Origin {
+    let origin = AnswerSource {
         title: format!("the log of {}", workload.object.key()),
         place: Some(workload.object.place.clone()),
-        kind: Kind::Log,
+        kind: AnswerKind::Log,
     };
-    let runs = earlier_logs::of(world, &workload.object.key(), |run| {
+    let runs = earlier_logs::for_workload(world, &workload.object.key(), |run| {
         needs_earlier_logs && run.container == container
     });
-    Ok(prepend_earlier_runs(origin.answer(Status::Result, &text), &runs))
+    Ok(prepend_earlier_runs(origin.answer(AnswerStatus::Result, &text), &runs))
 }
 
 /// Returns the log of a container, preceded by its log from before the last restart, if any.
-async fn container_log(target: &dyn Target, container: &ContainerRef) -> Step<String> {
+async fn container_log(target: &dyn Target, container: &ContainerRef) -> StepResult<String> {
     let previous = match target.logs(container, true).await {
         Err(TargetError::Missing(_)) => Vec::new(),
         result => result?,

@@ -6,20 +6,24 @@
 //! of a write stays open if a later step sends `WAIT`.
 
 use super::{
-    addressee::{Receivers, receivers, service},
-    answer::{Answer, ErrorOrigin, Kind, Origin, Status},
+    addressee::{Receivers, receivers, service_endpoint},
+    answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     form::{KEY, no_write_before, require_key},
 };
 use crate::{
     manifest::Place,
     plan::spec::Property,
     scenario::steps::{
-        Failure, Step, World,
-        words::{Addressee, Check, Command, Comparison, Login, MOST_REQUESTS, Repetition, Scope},
-        world::runtime::Instance,
+        Failure, StepResult, World,
+        words::{
+            Addressee, CheckComparison, CommandScope, LoginOverride, MAX_REQUESTS, Repetition,
+            StepCheck, StepCommand,
+        },
+        world::runtime::ServerInstance,
     },
     survival::traffic::{
-        self, Bytes, Client, Endpoint, Limits, Outcome, Question, Session, was_not_sent,
+        self, Bytes, Client, CommandOutcome, CommandRequest, Endpoint, Limits, SessionMode,
+        was_not_sent,
     },
 };
 use cucumber::gherkin;
@@ -41,11 +45,11 @@ const SCRIPTS: &str = "EVAL EVALSHA FCALL";
 /// A Redis command as a step writes it, with its addressee and login.
 #[derive(Clone)]
 pub(super) struct RedisRequest {
-    pub(super) command: Command,
+    pub(super) command: StepCommand,
     pub(super) to: Addressee,
-    login: Login,
+    login: LoginOverride,
     /// The step expects an error, so the command does not follow `rename-command`.
-    pub(super) keeps_name: bool,
+    pub(super) expects_refusal: bool,
 }
 
 /// The calls that one request consists of.
@@ -60,7 +64,7 @@ pub(super) struct RedisCalls {
 pub(super) struct RedisCall {
     client: Arc<Client>,
     pub(super) receiver: Receiver,
-    pub(super) command: Command,
+    pub(super) command: StepCommand,
     connection: ConnectionUse,
     /// Whether the call follows `MOVED`, as a cluster client does.
     follows_redirects: bool,
@@ -115,20 +119,20 @@ impl RedisRequest {
     pub(super) fn new(
         line: &str,
         to: Addressee,
-        login: Login,
-        check: Option<&Check>,
-    ) -> Step<Self> {
-        let command: Command = line.parse().map_err(Failure::broken)?;
+        login: LoginOverride,
+        check: Option<&StepCheck>,
+    ) -> StepResult<Self> {
+        let command: StepCommand = line.parse().map_err(Failure::broken)?;
         let expects_error = check.is_some_and(|check| {
-            matches!(check.comparison, Comparison::Error(_)) && !check.forbids_a_status()
+            matches!(check.comparison, CheckComparison::Error(_)) && !check.forbids_a_status()
         });
-        Ok(Self { command, to, login, keeps_name: expects_error })
+        Ok(Self { command, to, login, expects_refusal: expects_error })
     }
 
     /// Fails for a command whose effect no later step could see.
-    pub(super) fn require_lasting_effect(&self) -> Step {
-        if self.command.scope() == Some(Scope::Connection) {
-            Err(Failure::broken(self.command.does_not_last()))
+    pub(super) fn require_lasting_effect(&self) -> StepResult {
+        if self.command.scope() == Some(CommandScope::Connection) {
+            Err(Failure::broken(self.command.connection_state_error()))
         } else {
             Ok(())
         }
@@ -140,14 +144,15 @@ impl RedisRequest {
         world: &mut World,
         repetition: &Repetition,
         timeout: Duration,
-    ) -> Step<RedisCalls> {
+    ) -> StepResult<RedisCalls> {
         require_key(&self.command, repetition)?;
         let key_pattern = match repetition {
             Repetition::EachKey(pattern) => Some(pattern),
             _ => None,
         };
 
-        let is_wait = self.command.scope() == Some(Scope::LastWrite) && !self.keeps_name;
+        let is_wait =
+            self.command.scope() == Some(CommandScope::LastWrite) && !self.expects_refusal;
         let ReceiverSet { running, missing } = if is_wait {
             ReceiverSet { running: self.receivers_of_last_write(world, repetition)?, missing: None }
         } else {
@@ -187,8 +192,8 @@ impl RedisRequest {
 
     fn is_probe(&self) -> bool {
         match &self.login {
-            Login::As { password: None, .. } => true,
-            Login::As { user: None, .. } if self.command.is(PROBES) => true,
+            LoginOverride::As { password: None, .. } => true,
+            LoginOverride::As { user: None, .. } if self.command.is(PROBES) => true,
             _ => self.command.is("PING"),
         }
     }
@@ -196,9 +201,11 @@ impl RedisRequest {
     /// Gives the endpoint the step's login, and undoes `rename-command` if the step needs that.
     fn configure_endpoint(&self, world: &World, endpoint: &mut Endpoint) {
         match &self.login {
-            Login::Usual => {}
-            Login::Database(database) => endpoint.db = u32::try_from(*database).unwrap_or(u32::MAX),
-            Login::As { user, password } => {
+            LoginOverride::Usual => {}
+            LoginOverride::Database(database) => {
+                endpoint.db = u32::try_from(*database).unwrap_or(u32::MAX)
+            }
+            LoginOverride::As { user, password } => {
                 if let Some(password) = password {
                     world.evidence().secret(password);
                 }
@@ -207,7 +214,7 @@ impl RedisRequest {
             }
         }
 
-        if self.keeps_name {
+        if self.expects_refusal {
             endpoint.renamed.retain(|name, _| !name.eq_ignore_ascii_case(&self.command.name()));
         }
     }
@@ -217,7 +224,7 @@ impl RedisRequest {
         world: &mut World,
         is_for_each_key: bool,
         timeout: Duration,
-    ) -> Step<ReceiverSet> {
+    ) -> StepResult<ReceiverSet> {
         if let Addressee::Service(name) = &self.to {
             if is_for_each_key {
                 return Err(Failure::broken(
@@ -233,7 +240,7 @@ impl RedisRequest {
             instances.into_iter().map(|instance| self.instance_receiver(instance)).collect();
         let needs_one_master = self.to == Addressee::Master
             && !is_for_each_key
-            && self.command.scope() != Some(Scope::Server);
+            && self.command.scope() != Some(CommandScope::Server);
         if !needs_one_master || running.is_empty() {
             return Ok(ReceiverSet { running, missing });
         }
@@ -245,7 +252,7 @@ impl RedisRequest {
             let client = world.client().await?;
             if self.differs_between_shards(&client, first).await? {
                 for other in other_masters {
-                    world.not_asked(
+                    world.record_not_checked(
                         format!("master {}", other.title),
                         &format!("was not asked, only {}", first.title),
                     );
@@ -256,7 +263,7 @@ impl RedisRequest {
         Ok(ReceiverSet { running, missing: None })
     }
 
-    fn instance_receiver(&self, instance: Instance) -> Receiver {
+    fn instance_receiver(&self, instance: ServerInstance) -> Receiver {
         // In `CONFIG GET name` and `CONFIG SET name …`, the third word names the setting.
         let setting_position = if self.command.is("CONFIG") { 2 } else { 0 };
         let setting = self.command.words().into_iter().nth(setting_position).unwrap_or_default();
@@ -271,9 +278,13 @@ impl RedisRequest {
 
     /// Whether another shard could answer differently. A command with a key is redirected to its
     /// shard, and `COMMAND GETKEYS` shows whether it has one.
-    async fn differs_between_shards(&self, client: &Client, receiver: &Receiver) -> Step<bool> {
+    async fn differs_between_shards(
+        &self,
+        client: &Client,
+        receiver: &Receiver,
+    ) -> StepResult<bool> {
         if let Some(scope) = self.command.scope() {
-            return Ok(scope == Scope::Shard);
+            return Ok(scope == CommandScope::Shard);
         }
 
         let words = self.command.words();
@@ -297,7 +308,7 @@ impl RedisRequest {
         world: &mut World,
         client: &Client,
         running: &[Receiver],
-    ) -> Step<ConnectionUse> {
+    ) -> StepResult<ConnectionUse> {
         let has_later_wait =
             world.stage.case.scenario.steps.iter().skip(world.step + 1).any(sends_wait);
         if !has_later_wait || running.is_empty() {
@@ -313,7 +324,7 @@ impl RedisRequest {
     }
 
     /// Asks Redis whether the command may write.
-    async fn may_write(&self, client: &Client, receiver: &Receiver) -> Step<bool> {
+    async fn may_write(&self, client: &Client, receiver: &Receiver) -> StepResult<bool> {
         let name = self.command.name();
         let command_info = ["COMMAND", "INFO", name.as_str()];
         let reply =
@@ -355,7 +366,7 @@ impl RedisRequest {
         &self,
         world: &World,
         repetition: &Repetition,
-    ) -> Step<Vec<Receiver>> {
+    ) -> StepResult<Vec<Receiver>> {
         match (&world.state.get::<LastWrite>().0, repetition) {
             (Some(series), Repetition::Times(_)) if series.to == self.to => {
                 let servers = series.servers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -372,7 +383,7 @@ impl WriteSeries {
     fn has_ended(&self, world: &World) -> bool {
         let earlier_steps = world.stage.case.scenario.steps.iter().take(world.step);
         let mut steps_since = earlier_steps.skip(self.last_step);
-        steps_since.any(|step| sends_wait(step) || Property::InjectsFault.is_of(step))
+        steps_since.any(|step| sends_wait(step) || Property::InjectsFault.applies_to(step))
     }
 }
 
@@ -382,19 +393,23 @@ pub(super) fn forget_last_write(world: &mut World) {
     world.state.get_mut::<LastWrite>().0 = None;
 }
 
-async fn service_receiver(world: &mut World, name: &str, timeout: Duration) -> Step<Receiver> {
-    let (endpoint, place) = service(world, name, timeout).await?;
+async fn service_receiver(
+    world: &mut World,
+    name: &str,
+    timeout: Duration,
+) -> StepResult<Receiver> {
+    let (endpoint, place) = service_endpoint(world, name, timeout).await?;
     let is_during_fault = world.engine.run.as_ref().is_some_and(|run| run.has_lasting_fault());
     let limits = if is_during_fault { LIMITS_DURING_FAULT } else { Limits::PATIENT };
     Ok(Receiver { title: format!("the Service {name}"), place, endpoint, limits })
 }
 
 /// Whether the command may have reached the server that has its key.
-fn has_arrived(outcome: &Outcome) -> bool {
+fn has_arrived(outcome: &CommandOutcome) -> bool {
     match outcome {
-        Outcome::Error(error) => !error.starts_with("MOVED "),
-        Outcome::Reply(_) | Outcome::Unknown(_) => true,
-        Outcome::NotSent(_) | Outcome::SessionEnded => false,
+        CommandOutcome::Error(error) => !error.starts_with("MOVED "),
+        CommandOutcome::Reply(_) | CommandOutcome::Unknown(_) => true,
+        CommandOutcome::NotSent(_) | CommandOutcome::SessionEnded => false,
     }
 }
 
@@ -403,7 +418,8 @@ fn sends_wait(step: &gherkin::Step) -> bool {
     let Some(line) = Property::SendsRedisCommand.first_argument(step) else {
         return false;
     };
-    line.parse::<Command>().is_ok_and(|command| command.scope() == Some(Scope::LastWrite))
+    line.parse::<StepCommand>()
+        .is_ok_and(|command| command.scope() == Some(CommandScope::LastWrite))
 }
 
 /// Returns the keys of one Redis that match the pattern. Keys beyond the limit, and keys whose
@@ -412,7 +428,7 @@ async fn scan_keys(
     world: &mut World,
     receiver: &Receiver,
     pattern: &str,
-) -> Step<BTreeSet<String>> {
+) -> StepResult<BTreeSet<String>> {
     let Receiver { title, endpoint, .. } = receiver;
     let mut keys = BTreeSet::new();
     let mut cursor = "0".to_owned();
@@ -434,7 +450,7 @@ async fn scan_keys(
             }
         }
         if has_binary_key {
-            world.not_asked(
+            world.record_not_checked(
                 format!("some keys of {title}"),
                 "were not asked, because their names are no text",
             );
@@ -443,8 +459,8 @@ async fn scan_keys(
         if cursor == "0" {
             return Ok(keys);
         }
-        if keys.len() >= MOST_REQUESTS {
-            world.not_asked(
+        if keys.len() >= MAX_REQUESTS {
+            world.record_not_checked(
                 format!("further keys of {title}"),
                 &format!("were not asked, only the first {}", keys.len()),
             );
@@ -454,17 +470,17 @@ async fn scan_keys(
 }
 
 impl RedisCall {
-    pub(super) fn origin(&self) -> Origin {
-        Origin {
+    pub(super) fn origin(&self) -> AnswerSource {
+        AnswerSource {
             title: self.receiver.title.clone(),
             place: Some(self.receiver.place.clone()),
-            kind: Kind::Command(self.command.clone()),
+            kind: AnswerKind::Command(self.command.clone()),
         }
     }
 
     /// Sends the command once on each of several connections. They are all open before the first
     /// command is sent, and until the last answer has come.
-    pub(super) async fn send(&self, connections: usize) -> Step<Vec<Answer>> {
+    pub(super) async fn send(&self, connections: usize) -> StepResult<Vec<RequestAnswer>> {
         let began = Instant::now();
         let outcomes = self.send_to(&self.receiver, connections).await?;
         let redirects = outcomes.into_iter().map(|outcome| self.follow_redirect(outcome));
@@ -473,21 +489,25 @@ impl RedisCall {
 
         let mut answers = Vec::new();
         for outcome in outcomes {
-            answers.push(Answer { took, ..self.answer_from(outcome, connections)? });
+            answers.push(RequestAnswer { took, ..self.answer_from(outcome, connections)? });
         }
         Ok(answers)
     }
 
-    async fn send_to(&self, receiver: &Receiver, connections: usize) -> Step<Vec<Outcome>> {
+    async fn send_to(
+        &self,
+        receiver: &Receiver,
+        connections: usize,
+    ) -> StepResult<Vec<CommandOutcome>> {
         let address = format!("{}:{}", receiver.endpoint.host, receiver.endpoint.port);
         let session = match self.connection {
-            ConnectionUse::New => Session::None,
-            ConnectionUse::KeepForWait(_) => Session::Keep(address.clone()),
-            ConnectionUse::ResumeLastWrite => Session::Resume(address.clone()),
+            ConnectionUse::New => SessionMode::None,
+            ConnectionUse::KeepForWait(_) => SessionMode::Keep(address.clone()),
+            ConnectionUse::ResumeLastWrite => SessionMode::Resume(address.clone()),
         };
         // Only a scan that starts at its first page is continued to the end.
         let cursor = if self.command.begins_at_first_page() { self.command.cursor() } else { None };
-        let question = Question {
+        let question = CommandRequest {
             command: self.command.bytes().iter().cloned().map(Bytes).collect(),
             connections,
             wants_types: self.command.wants_types(),
@@ -508,9 +528,9 @@ impl RedisCall {
 
     /// After a `MOVED` error, sends the command again to the master that the error names. Any other
     /// outcome is returned unchanged.
-    async fn follow_redirect(&self, outcome: Outcome) -> Step<Outcome> {
+    async fn follow_redirect(&self, outcome: CommandOutcome) -> StepResult<CommandOutcome> {
         if self.follows_redirects
-            && let Outcome::Error(error) = &outcome
+            && let CommandOutcome::Error(error) = &outcome
             && let Some(owner) = self.redirect_target(error)
         {
             return Ok(self.send_to(&owner, 1).await?.remove(0));
@@ -530,22 +550,26 @@ impl RedisCall {
         })
     }
 
-    fn answer_from(&self, outcome: Outcome, connections: usize) -> Step<Answer> {
+    fn answer_from(
+        &self,
+        outcome: CommandOutcome,
+        connections: usize,
+    ) -> StepResult<RequestAnswer> {
         let origin = self.origin();
         match outcome {
-            Outcome::Reply(tree) => Ok(origin.reply(&self.command, &tree)),
-            Outcome::Unknown(reason) => Ok(origin.answer(Status::NoAnswer, &reason)),
-            Outcome::SessionEnded => Err(no_write_before(&self.command)),
-            Outcome::NotSent(reason) if was_not_sent(&reason) => {
-                Ok(origin.answer(Status::NotSent, &reason))
+            CommandOutcome::Reply(tree) => Ok(origin.reply(&self.command, &tree)),
+            CommandOutcome::Unknown(reason) => Ok(origin.answer(AnswerStatus::NoAnswer, &reason)),
+            CommandOutcome::SessionEnded => Err(no_write_before(&self.command)),
+            CommandOutcome::NotSent(reason) if was_not_sent(&reason) => {
+                Ok(origin.answer(AnswerStatus::NotSent, &reason))
             }
             // This error would pass for the refusal of a wrong password.
-            Outcome::NotSent(error) if error.contains("without any password configured") => {
+            CommandOutcome::NotSent(error) if error.contains("without any password configured") => {
                 let failure = Failure::violated(format!("{} asks for no password", origin.title));
                 Err(failure.pointing_to(origin.place))
             }
-            Outcome::NotSent(error) | Outcome::Error(error) => {
-                let status = Status::Error(self.classify_error(&error, connections));
+            CommandOutcome::NotSent(error) | CommandOutcome::Error(error) => {
+                let status = AnswerStatus::Error(self.classify_error(&error, connections));
                 Ok(origin.answer(status, &error))
             }
         }
@@ -557,7 +581,7 @@ impl RedisCall {
         // An error of Redis begins with its code in capitals.
         let is_from_redis = error.starts_with(char::is_uppercase) || self.command.is(SCRIPTS);
         let refused = if is_from_redis {
-            ErrorOrigin::of(error, Some(&self.command))
+            ErrorOrigin::classify(error, Some(&self.command))
         } else {
             ErrorOrigin::Connection
         };

@@ -4,8 +4,8 @@
 //! answer. Values that may be secret are shown only by their size.
 
 use super::{
-    answer::{Answer, Kind},
-    part::Seen,
+    answer::{AnswerKind, RequestAnswer},
+    part::SelectedValue,
     typed::Shape,
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     },
     scenario::steps::{
         World,
-        words::{Check, Comparison, Part},
+        words::{AnswerPart, CheckComparison, StepCheck},
     },
 };
 
@@ -31,12 +31,12 @@ const MAX_SUMMARIES: usize = 10;
 struct CheckSummaries(Vec<String>);
 
 /// Stores the summary of one check.
-pub(in crate::scenario::steps) fn keep(world: &mut World, summary: String) {
+pub(in crate::scenario::steps) fn store_summary(world: &mut World, summary: String) {
     world.state.get_mut::<CheckSummaries>().0.push(summary);
 }
 
 /// Removes and returns the summaries that were stored since the last call.
-pub(crate) fn take(world: &mut World) -> impl Iterator<Item = String> + use<> {
+pub(crate) fn take_summaries(world: &mut World) -> impl Iterator<Item = String> + use<> {
     let summaries = std::mem::take(&mut world.state.get_mut::<CheckSummaries>().0);
     summaries.into_iter().take(MAX_SUMMARIES)
 }
@@ -44,8 +44,8 @@ pub(crate) fn take(world: &mut World) -> impl Iterator<Item = String> + use<> {
 /// Summarizes the compared values, such as `"PONG" (3 times)`. Each answer comes with the value
 /// that the check selected from it, if there is one.
 pub(super) fn summary<'a>(
-    check: &Check,
-    compared: impl Iterator<Item = (&'a Answer, Option<&'a Seen>)>,
+    check: &StepCheck,
+    compared: impl Iterator<Item = (&'a RequestAnswer, Option<&'a SelectedValue>)>,
     redactor: &Redactor,
 ) -> String {
     let mut counts: Vec<(String, usize)> = Vec::new();
@@ -66,7 +66,7 @@ pub(super) fn summary<'a>(
 
     let mut parts = Vec::new();
     for (text, count) in counts {
-        let text = bounded(&text, redactor);
+        let text = to_short_line(&text, redactor);
         parts.push(if count == 1 { text } else { format!("{text} ({count} times)") });
     }
     if others > 0 {
@@ -77,7 +77,7 @@ pub(super) fn summary<'a>(
 
 /// Puts a text on one line and shortens it. Passwords are redacted first, because the cut could
 /// split one.
-pub(in crate::scenario::steps) fn bounded(text: &str, redactor: &Redactor) -> String {
+pub(in crate::scenario::steps) fn to_short_line(text: &str, redactor: &Redactor) -> String {
     redactor.learn_from_output(text.as_bytes());
     let line = redactor.text(text).replace(char::is_control, " ");
     let cut = line.char_indices().nth(MAX_VALUE_CHARACTERS);
@@ -88,13 +88,13 @@ pub(in crate::scenario::steps) fn bounded(text: &str, redactor: &Redactor) -> St
 }
 
 /// Describes an answer from which the check has selected no value.
-fn describe_without_value(check: &Check, answer: &Answer) -> String {
-    if matches!(answer.origin.kind, Kind::Missing(_)) {
+fn describe_without_value(check: &StepCheck, answer: &RequestAnswer) -> String {
+    if matches!(answer.origin.kind, AnswerKind::Missing(_)) {
         return format!("no {}", answer.origin.title);
     }
     match (&check.part, answer.status.code()) {
-        (Part::Header(_), _) => format!("no such header among {}", answer.headers.len()),
-        (Part::Field(_), _) => {
+        (AnswerPart::Header(_), _) => format!("no such header among {}", answer.headers.len()),
+        (AnswerPart::Field(_), _) => {
             format!("no such field in {}", describe_size(&answer.value.shape, &answer.text))
         }
         (_, Some(code)) => format!("status {code}"),
@@ -102,7 +102,7 @@ fn describe_without_value(check: &Check, answer: &Answer) -> String {
     }
 }
 
-fn describe_value(check: &Check, answer: &Answer, seen: &Seen) -> String {
+fn describe_value(check: &StepCheck, answer: &RequestAnswer, seen: &SelectedValue) -> String {
     let shape = &seen.value.shape;
     let text = &seen.value.text;
     let size = describe_size(shape, text);
@@ -113,7 +113,7 @@ fn describe_value(check: &Check, answer: &Answer, seen: &Seen) -> String {
     let has_several_lines = text.contains('\n');
     match (shape, &check.comparison) {
         (Shape::Nothing | Shape::Flag | Shape::Number, _) => text.clone(),
-        (Shape::Text, Comparison::Contains(wanted)) if has_several_lines => {
+        (Shape::Text, CheckComparison::Contains(wanted)) if has_several_lines => {
             let line = text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted);
             format!("{size}, with \"{line}\"")
         }
@@ -124,7 +124,7 @@ fn describe_value(check: &Check, answer: &Answer, seen: &Seen) -> String {
 }
 
 /// Whether the value may be a secret.
-fn must_hide_value(check: &Check, kind: &Kind, seen: &Seen) -> bool {
+fn must_hide_value(check: &StepCheck, kind: &AnswerKind, seen: &SelectedValue) -> bool {
     if kind.document().is_some_and(|object| object.kind() == "Secret") {
         return true;
     }
@@ -133,14 +133,14 @@ fn must_hide_value(check: &Check, kind: &Kind, seen: &Seen) -> bool {
     // step names is safe.
     let is_named_by_step = matches!(
         check.comparison,
-        Comparison::Is(_) | Comparison::HasAt(..) | Comparison::Range(..)
+        CheckComparison::Is(_) | CheckComparison::HasAt(..) | CheckComparison::Range(..)
     );
     let source_may_hold_secret = match kind {
-        Kind::File(_) => true,
-        Kind::Object(_) => seen.value.has_parts(),
+        AnswerKind::File(_) => true,
+        AnswerKind::Object(_) => seen.value.has_parts(),
         _ => false,
     };
-    let is_header = matches!(check.part, Part::Header(_));
+    let is_header = matches!(check.part, AnswerPart::Header(_));
     let may_be_secret = mentions(&seen.name, ANY) || source_may_hold_secret || is_header;
     may_be_secret && !is_named_by_step
 }

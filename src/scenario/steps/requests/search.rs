@@ -5,17 +5,17 @@
 //! carries a reason and a remedy instead.
 
 use super::{
-    answer::{Answer, Kind, Status},
+    answer::{AnswerKind, AnswerStatus, RequestAnswer},
     boundary::{begins_a_word, stands_alone},
     lines, object,
-    part::{NOTHING_SEARCHED, Seen, is_missing_key},
+    part::{NOTHING_SEARCHED, SelectedValue, is_missing_key},
     truth::Truth,
-    typed::{Shape, Typed},
+    typed::{Shape, TypedValue},
 };
-use crate::{base::glob::Glob, scenario::steps::words::Command};
+use crate::{base::glob::Glob, scenario::steps::words::StepCommand};
 
 /// Whether the selected value contains the wanted text.
-pub(super) fn contains(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
+pub(super) fn contains(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let value = &seen.value;
     let kind = &answer.origin.kind;
     let alias = requested_alias(wanted, seen);
@@ -53,21 +53,22 @@ pub(super) fn contains(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
 
 /// Returns the value's alias if the step asks for it. The name of a setting, and the base64 of a
 /// Secret, are searched only then.
-fn requested_alias<'s>(wanted: &str, seen: &'s Seen) -> Option<&'s str> {
+fn requested_alias<'s>(wanted: &str, seen: &'s SelectedValue) -> Option<&'s str> {
     let alias = seen.value.alias.as_deref()?;
     let includes_name = !seen.name.is_empty() && wanted.contains(&seen.name);
     (includes_name || alias == wanted).then_some(alias)
 }
 
 /// Whether a configuration has the text, but only after a `#`.
-fn is_commented_out(wanted: &str, seen: &Seen, answer: &Answer) -> bool {
-    let may_have_comments = matches!(answer.origin.kind, Kind::Object(_) | Kind::File(_))
-        && !answer.origin.title.ends_with(".md");
+fn is_commented_out(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> bool {
+    let may_have_comments =
+        matches!(answer.origin.kind, AnswerKind::Object(_) | AnswerKind::File(_))
+            && !answer.origin.title.ends_with(".md");
     if !may_have_comments || wanted.contains('#') {
         return false;
     }
 
-    let is_whole_file = matches!(answer.origin.kind, Kind::File(_)) && seen.is_whole;
+    let is_whole_file = matches!(answer.origin.kind, AnswerKind::File(_)) && seen.is_whole;
     let text = if is_whole_file { seen.value.text.clone() } else { seen.value.outline() };
     let active_lines: Vec<&str> = text.lines().map(without_comment).collect();
     text.contains(wanted) && !active_lines.join("\n").contains(wanted)
@@ -79,18 +80,19 @@ fn without_comment(line: &str) -> &str {
 
 /// Returns the names and values of a structure as texts that can be searched whatever its syntax
 /// is: as it is written, and perhaps with the API server's defaults.
-fn outlines(seen: &Seen, answer: &Answer, wanted: &str) -> Vec<String> {
+fn outlines(seen: &SelectedValue, answer: &RequestAnswer, wanted: &str) -> Vec<String> {
     let mut texts = Vec::new();
-    if seen.value.has_parts() || seen.value.opened().is_some() {
+    if seen.value.has_parts() || seen.value.embedded_json().is_some() {
         texts.push(seen.value.outline());
     }
 
     // A default counts with its value, as in `type: ClusterIP`. Its name alone is not written.
-    if let Kind::Object(object) = &answer.origin.kind
+    if let AnswerKind::Object(object) = &answer.origin.kind
         && seen.is_whole
     {
         let with_defaults = object::with_defaults(object);
-        let is_wanted = |value: &Typed| matches!(value.shape, Shape::Text) && value.text == wanted;
+        let is_wanted =
+            |value: &TypedValue| matches!(value.shape, Shape::Text) && value.text == wanted;
         let is_name_and_value = without_syntax(wanted).contains(": ");
         if is_name_and_value || with_defaults.has(&is_wanted) {
             texts.push(with_defaults.outline());
@@ -135,7 +137,7 @@ fn normalized(text: &str) -> String {
 
 /// Returns a vacuous result if the value lacks the wanted text but may mean it all the same, as an
 /// image without a tag means `latest`.
-pub(super) fn implied(wanted: &str, seen: &Seen, kind: &Kind) -> Option<Truth> {
+pub(super) fn implied(wanted: &str, seen: &SelectedValue, kind: &AnswerKind) -> Option<Truth> {
     let text = &seen.value.text;
 
     let binds_all =
@@ -153,8 +155,9 @@ pub(super) fn implied(wanted: &str, seen: &Seen, kind: &Kind) -> Option<Truth> {
         ));
     }
 
-    let may_run_all = kind.is("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
-    if may_run_all && (wanted.starts_with(['+', '@']) || Command::is_name(wanted)) {
+    let may_run_all =
+        kind.is_command("ACL|GETUSER") && text.contains("+@all") && !text.contains(" -");
+    if may_run_all && (wanted.starts_with(['+', '@']) || StepCommand::is_name(wanted)) {
         return Some(Truth::vacuous("+@all allows every command; send ACL DRYRUN"));
     }
     None
@@ -162,7 +165,7 @@ pub(super) fn implied(wanted: &str, seen: &Seen, kind: &Kind) -> Option<Truth> {
 
 /// Decides whether a search that found nothing is a plain "no", or more likely a mistake in the
 /// step.
-fn judge_failed_search(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
+fn judge_failed_search(wanted: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let text = &seen.value.text;
     let kind = &answer.origin.kind;
     if let Some(doubt) = nothing_to_search(seen, answer).or_else(|| implied(wanted, seen, kind)) {
@@ -190,13 +193,13 @@ fn judge_failed_search(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
 
     let name = wanted.split(':').next().unwrap_or(wanted);
     let names_a_field = wanted.contains([':', '_']) || lines::section_of(name).is_some();
-    let is_whole_info = seen.is_whole && kind.is("INFO");
+    let is_whole_info = seen.is_whole && kind.is_command("INFO");
     if is_whole_info && names_a_field && !text.lines().any(|line| line.starts_with(name)) {
         return lines::presence_in_info(text, name);
     }
 
     let role = wanted.trim_start_matches("role:");
-    if kind.is("INFO ROLE") && ["replica", "primary"].contains(&role) {
+    if kind.is_command("INFO ROLE") && ["replica", "primary"].contains(&role) {
         return Truth::unknown("Redis calls its roles master and slave; write one of these");
     }
     Truth::No
@@ -204,20 +207,20 @@ fn judge_failed_search(wanted: &str, seen: &Seen, answer: &Answer) -> Truth {
 
 /// Returns a vacuous result if there was nothing to search. An empty list of keys, an empty setting
 /// and an empty output are real answers.
-fn nothing_to_search(seen: &Seen, answer: &Answer) -> Option<Truth> {
+fn nothing_to_search(seen: &SelectedValue, answer: &RequestAnswer) -> Option<Truth> {
     if !seen.is_whole || !answer.value.text.is_empty() {
         return None;
     }
 
     let kind = &answer.origin.kind;
     let reason = match (kind, answer.status) {
-        (Kind::Log, _) | (Kind::Other, Status::Exit(_)) => {
+        (AnswerKind::Log, _) | (AnswerKind::Other, AnswerStatus::Exit(_)) => {
             "the log has no lines, so nothing was searched; let the program log to its output"
         }
-        (_, Status::Http(_)) => {
+        (_, AnswerStatus::Http(_)) => {
             "the body is empty, so nothing was searched; check the status, or write: is absent"
         }
-        (Kind::Script(_), _) if kind.is("GET HGET") => NOTHING_SEARCHED,
+        (AnswerKind::Script(_), _) if kind.is_command("GET HGET") => NOTHING_SEARCHED,
         _ if is_missing_key(answer) => NOTHING_SEARCHED,
         _ => return None,
     };
@@ -226,7 +229,7 @@ fn nothing_to_search(seen: &Seen, answer: &Answer) -> Option<Truth> {
 
 /// Whether the selected value, or each item of a list, matches a pattern in which only `*` is
 /// special.
-pub(super) fn matches(pattern: &str, seen: &Seen, answer: &Answer) -> Truth {
+pub(super) fn matches(pattern: &str, seen: &SelectedValue, answer: &RequestAnswer) -> Truth {
     let glob = Glob::stars(pattern);
     let truth = match_value(&glob, &seen.value, answer);
     if truth != Truth::No {
@@ -239,11 +242,12 @@ pub(super) fn matches(pattern: &str, seen: &Seen, answer: &Answer) -> Truth {
     nothing_to_search(seen, answer).unwrap_or(Truth::No)
 }
 
-fn match_value(glob: &Glob, value: &Typed, answer: &Answer) -> Truth {
-    let fits = |item: &Typed| !matches!(item.shape, Shape::Nothing) && glob.matches(&item.text);
+fn match_value(glob: &Glob, value: &TypedValue, answer: &RequestAnswer) -> Truth {
+    let fits =
+        |item: &TypedValue| !matches!(item.shape, Shape::Nothing) && glob.matches(&item.text);
     match &value.shape {
         Shape::List(items) | Shape::Set(items) => {
-            Truth::of_each(items.iter().map(fits).map(Truth::from))
+            Truth::combine_all(items.iter().map(fits).map(Truth::from))
         }
         Shape::Map(_) if answer.reply.is_some() => {
             Truth::unknown("it is a map; compare a field of it, or send HKEYS or HVALS")
@@ -264,7 +268,7 @@ fn looks_like_regex(pattern: &str) -> bool {
 }
 
 /// Whether a scalar within the value would match only if `.*` and `?` were wildcards too.
-fn needs_other_wildcards(pattern: &str, glob: &Glob, value: &Typed) -> bool {
+fn needs_other_wildcards(pattern: &str, glob: &Glob, value: &TypedValue) -> bool {
     let lenient_glob = Glob::stars(&pattern.replace(".*", "*").replace('?', "*"));
     value.has(&|item| {
         !item.has_parts() && !glob.matches(&item.text) && lenient_glob.matches(&item.text)

@@ -1,33 +1,33 @@
 //! Sends a request of any kind to its addressees, as often as its step says.
 //!
-//! A [`Request`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent, and
+//! A [`StepRequest`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent, and
 //! sent again until it gets a connection or the time is up.
 
 use super::{
     addressee::{Receivers, receivers},
-    answer::{Answer, ErrorOrigin, Kind, Origin, Status},
+    answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
     body,
     cookies::{self, Cookies},
     keys, logged_errors,
     readings::read,
     redis::{RedisCall, RedisCalls, RedisRequest},
     shell, stand_in,
-    typed::Typed,
+    typed::TypedValue,
 };
 use crate::{
     base::wait::{Poll, poll},
     manifest::{ObjectKey, Place},
     plan::spec::Property,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         application::workloads,
         backup, data,
         faults::watch,
         own::{LocalCommand, ports},
-        stage::{jobs::Job, live::container_in, names},
-        words::{Addressee, Check, NO_SUCH_KEY, Reading, Repetition},
+        stage::{jobs::RunnableJob, live::container_in, names},
+        words::{Addressee, NO_SUCH_KEY, Reading, Repetition, StepCheck},
     },
-    survival::traffic::{Called, Client, HttpRequest, McpEndpoint, was_not_sent},
+    survival::traffic::{Client, HttpRequest, McpEndpoint, ToolCallResult, was_not_sent},
     targets::{ContainerRef, ExecOutput, Target},
 };
 use futures::future::try_join_all;
@@ -53,14 +53,14 @@ const CANNOT_RUN_CODES: [i32; 2] = [126, 127];
 
 /// The action of a step, and how often it is performed.
 #[derive(Clone)]
-pub(super) struct Request {
-    pub(super) action: Action,
+pub(super) struct StepRequest {
+    pub(super) action: RequestAction,
     pub(super) repetition: Repetition,
 }
 
 /// The thing that a step sends, runs or reads. Its addressees are looked up again each time.
 #[derive(Clone)]
-pub(super) enum Action {
+pub(super) enum RequestAction {
     /// A call whose receiver is already known, with the workloads that must run for it.
     Fixed(Box<Leg>, Vec<ObjectKey>),
     Redis(RedisRequest),
@@ -70,20 +70,20 @@ pub(super) enum Action {
     },
     Reading {
         reading: Reading,
-        check: Box<Check>,
+        check: Box<StepCheck>,
     },
 }
 
 /// A request to one receiver.
 #[derive(Clone)]
 pub(super) struct Leg {
-    pub(super) origin: Origin,
-    pub(super) call: Call,
+    pub(super) origin: AnswerSource,
+    pub(super) call: RequestCall,
 }
 
 /// Everything that is needed to send one [`Leg`].
 #[derive(Clone)]
-pub(super) enum Call {
+pub(super) enum RequestCall {
     Http(Arc<Client>, HttpRequest, Cookies),
     /// A call of an MCP tool.
     Tool {
@@ -96,7 +96,7 @@ pub(super) enum Call {
     Shell(ContainerRef, String),
     /// A script to run on this machine.
     Local(Box<LocalCommand>),
-    Job(Box<Job>),
+    Job(Box<RunnableJob>),
     Redis(Box<RedisCall>),
     /// Sends nothing. The text describes the receivers that are not running.
     Missing(String),
@@ -109,34 +109,42 @@ struct ResolvedRequest {
     workloads: Vec<ObjectKey>,
 }
 
-impl Action {
-    pub(super) fn fixed(origin: Origin, call: Call, workloads: Vec<ObjectKey>) -> Self {
+impl RequestAction {
+    pub(super) fn fixed(
+        origin: AnswerSource,
+        call: RequestCall,
+        workloads: Vec<ObjectKey>,
+    ) -> Self {
         Self::Fixed(Box::new(Leg { origin, call }), workloads)
     }
 }
 
-impl Request {
+impl StepRequest {
     /// Returns an answer for each receiver and repetition. The first request to each receiver waits
     /// up to `timeout` for a connection.
-    pub(super) async fn send(&self, world: &mut World, timeout: Duration) -> Step<Vec<Answer>> {
+    pub(super) async fn send(
+        &self,
+        world: &mut World,
+        timeout: Duration,
+    ) -> StepResult<Vec<RequestAnswer>> {
         let ResolvedRequest { mut legs, workloads } = match &self.action {
-            Action::Reading { reading, check } => {
+            RequestAction::Reading { reading, check } => {
                 return Box::pin(read(world, reading, check, timeout)).await;
             }
-            Action::Fixed(leg, workloads) => {
+            RequestAction::Fixed(leg, workloads) => {
                 ResolvedRequest { legs: vec![Leg::clone(leg)], workloads: workloads.clone() }
             }
-            Action::Redis(request) => {
+            RequestAction::Redis(request) => {
                 let calls = Box::pin(request.calls(world, &self.repetition, timeout)).await?;
                 resolve_redis_calls(calls)
             }
-            Action::Shell { script, to } => {
+            RequestAction::Shell { script, to } => {
                 Box::pin(resolve_script(world, script, to, timeout)).await?
             }
         };
 
-        if legs.iter().any(|leg| matches!(leg.call, Call::Local(_))) {
-            Box::pin(ports::point_ports_again(world)).await?;
+        if legs.iter().any(|leg| matches!(leg.call, RequestCall::Local(_))) {
+            Box::pin(ports::poll_and_update_routes(world)).await?;
         }
         if timeout < SHORT_TIMEOUT {
             for leg in &mut legs {
@@ -152,10 +160,10 @@ impl Request {
         let mut answers = if workloads.is_empty() {
             sending.await?
         } else {
-            world.stage.while_these_start(&workloads, sending).await?
+            world.stage.await_unless_start_fails(&workloads, sending).await?
         };
 
-        keys::mark_unknown(world, &mut answers);
+        keys::mark_empty_answers(world, &mut answers);
         cookies::qualify_pass(world);
         stand_in::record(world, &answers, None);
         // A key may expire between the scan and its command.
@@ -175,15 +183,16 @@ impl Request {
         let Some(step) = world.stage.case.scenario.steps.get(world.step) else {
             return;
         };
-        let is_for_application =
-            legs.iter().any(|leg| matches!(leg.call, Call::Http(..) | Call::Tool { .. }));
-        if !Property::SendsRequest.is_of(step) || is_for_application {
+        let is_for_application = legs
+            .iter()
+            .any(|leg| matches!(leg.call, RequestCall::Http(..) | RequestCall::Tool { .. }));
+        if !Property::SendsRequest.applies_to(step) || is_for_application {
             return;
         }
         let step_text = world.evidence().redactor().text(&step.value);
 
         let has_polled = match &self.action {
-            Action::Redis(request) => !matches!(request.to, Addressee::Service(_)),
+            RequestAction::Redis(request) => !matches!(request.to, Addressee::Service(_)),
             _ => false,
         };
         if !has_polled {
@@ -199,7 +208,7 @@ impl Request {
             world.fault.requests.entry(workload.clone()).or_default().insert(world.step);
         }
 
-        if let Action::Redis(request) = &self.action
+        if let RequestAction::Redis(request) = &self.action
             && let Some(run) = &world.engine.run
             && may_read_data_of_replicas(request)
         {
@@ -210,8 +219,8 @@ impl Request {
     }
 
     /// If the request, which has succeeded, has emptied a database, records that.
-    async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> Step {
-        let Some(Leg { call: Call::Redis(call), .. }) = legs.first() else {
+    async fn record_deletion(&self, world: &mut World, legs: &[Leg]) -> StepResult {
+        let Some(Leg { call: RequestCall::Redis(call), .. }) = legs.first() else {
             return Ok(());
         };
         let is_for_all_keys =
@@ -219,9 +228,9 @@ impl Request {
         let deletes_each_key = is_for_all_keys && call.command.is("DEL UNLINK");
 
         if call.command.is("FLUSHALL") {
-            data::flushed(world, None);
+            data::record_flush(world, None);
         } else if call.command.is("FLUSHDB") || deletes_each_key {
-            data::flushed(world, Some(call.receiver.endpoint.db));
+            data::record_flush(world, Some(call.receiver.endpoint.db));
         } else {
             return Ok(());
         }
@@ -235,12 +244,12 @@ impl Request {
         legs: &[Leg],
         target: &dyn Target,
         timeout: Duration,
-    ) -> Step<Vec<Answer>> {
+    ) -> StepResult<Vec<RequestAnswer>> {
         let (rounds, copies) = match self.repetition {
             Repetition::Times(times) => (times, 1),
             Repetition::AtOnce(times) => (1, times),
             // There is already a leg for each key.
-            Repetition::EachKey(_) if matches!(self.action, Action::Redis(_)) => (1, 1),
+            Repetition::EachKey(_) if matches!(self.action, RequestAction::Redis(_)) => (1, 1),
             Repetition::EachKey(_) => {
                 return Err(Failure::broken("only a Redis command can be sent for each key"));
             }
@@ -257,12 +266,15 @@ impl Request {
             for leg in legs {
                 require_no_series_of_timeouts(&answers)?;
 
-                let may_wait = round == 0 && !matches!(leg.call, Call::Missing(_));
+                let may_wait = round == 0 && !matches!(leg.call, RequestCall::Missing(_));
                 let deadline = if may_wait { began + timeout } else { began };
                 // Connections to Redis must be open together. Any other request waits for its own
                 // connection.
-                let (batches, batch_size) =
-                    if matches!(leg.call, Call::Redis(_)) { (1, copies) } else { (copies, 1) };
+                let (batches, batch_size) = if matches!(leg.call, RequestCall::Redis(_)) {
+                    (1, copies)
+                } else {
+                    (copies, 1)
+                };
                 let deliveries = (0..batches).map(|_| leg.deliver(batch_size, target, deadline));
                 answers.extend(try_join_all(deliveries).await?.into_iter().flatten());
             }
@@ -274,7 +286,7 @@ impl Request {
 fn resolve_redis_calls(redis_calls: RedisCalls) -> ResolvedRequest {
     let mut legs = Vec::new();
     for call in redis_calls.calls {
-        legs.push(Leg { origin: call.origin(), call: Call::Redis(Box::new(call)) });
+        legs.push(Leg { origin: call.origin(), call: RequestCall::Redis(Box::new(call)) });
     }
     legs.extend(redis_calls.missing.map(Leg::for_missing_receivers));
     ResolvedRequest { legs, workloads: Vec::new() }
@@ -287,11 +299,11 @@ async fn resolve_script(
     script: &str,
     to: &Addressee,
     timeout: Duration,
-) -> Step<ResolvedRequest> {
+) -> StepResult<ResolvedRequest> {
     if let Addressee::Workload(name) = to {
         let set = world.stage.set()?;
         let (workload, container_name) = names::workload(&set, name)?;
-        let pods = workloads::running(world, &workload).await?;
+        let pods = workloads::running_pods(world, &workload).await?;
         let container = container_in(&pods[0], container_name);
         let leg = Leg::for_script(script, container, workload.object.place.clone());
         return Ok(ResolvedRequest { legs: vec![leg], workloads: vec![workload.object.key()] });
@@ -312,15 +324,15 @@ fn may_read_data_of_replicas(request: &RedisRequest) -> bool {
 }
 
 /// Whether the answer is a special value that means a missing key, such as the -2 of `TTL`.
-fn says_no_such_key(answer: &Answer) -> bool {
+fn says_no_such_key(answer: &RequestAnswer) -> bool {
     !answer.value.has_parts()
-        && answer.origin.kind.meaning().special(&answer.text) == Some(NO_SUCH_KEY)
+        && answer.origin.kind.meaning().explain_special(&answer.text) == Some(NO_SUCH_KEY)
 }
 
 /// Fails if a request got no answer because the client pod ran out of file descriptors.
-fn require_enough_file_descriptors(answers: &[Answer]) -> Step {
+fn require_enough_file_descriptors(answers: &[RequestAnswer]) -> StepResult {
     for answer in answers {
-        if answer.status.is_silence() && answer.text.contains("Too many open files") {
+        if answer.status.is_unanswered() && answer.text.contains("Too many open files") {
             return Err(Failure::broken(format!(
                 "the client pod cannot open so many connections; lower their number: {}",
                 answer.text
@@ -331,8 +343,9 @@ fn require_enough_file_descriptors(answers: &[Answer]) -> Step {
 }
 
 /// Fails if the last [`MAX_TIMEOUTS`] requests have all timed out.
-fn require_no_series_of_timeouts(answers: &[Answer]) -> Step {
-    let is_timeout = |answer: &&Answer| answer.status.is_silence() && answer.took.as_secs() >= 1;
+fn require_no_series_of_timeouts(answers: &[RequestAnswer]) -> StepResult {
+    let is_timeout =
+        |answer: &&RequestAnswer| answer.status.is_unanswered() && answer.took.as_secs() >= 1;
     let timeouts_in_a_row = answers.iter().rev().take_while(is_timeout).count();
     if timeouts_in_a_row >= MAX_TIMEOUTS
         && let Some(last) = answers.last()
@@ -346,34 +359,38 @@ fn require_no_series_of_timeouts(answers: &[Answer]) -> Step {
 
 impl Leg {
     fn for_script(script: &str, container: ContainerRef, place: Place) -> Self {
-        let origin = Origin {
+        let origin = AnswerSource {
             title: format!("`{script}` in {container}"),
             place: Some(place),
-            kind: Kind::Script(script.to_owned()),
+            kind: AnswerKind::Script(script.to_owned()),
         };
-        Self { origin, call: Call::Shell(container, script.to_owned()) }
+        Self { origin, call: RequestCall::Shell(container, script.to_owned()) }
     }
 
     fn for_missing_receivers(description: String) -> Self {
         Self {
-            origin: Origin { title: "the request".into(), place: None, kind: Kind::Other },
-            call: Call::Missing(description),
+            origin: AnswerSource {
+                title: "the request".into(),
+                place: None,
+                kind: AnswerKind::Other,
+            },
+            call: RequestCall::Missing(description),
         }
     }
 
     fn starts_process(&self) -> bool {
-        matches!(self.call, Call::Shell(..) | Call::Local(_) | Call::Job(_))
+        matches!(self.call, RequestCall::Shell(..) | RequestCall::Local(_) | RequestCall::Job(_))
     }
 
     fn shorten_connect_timeout(&mut self) {
         match &mut self.call {
-            Call::Http(_, request, _) => request.limits.connect_ms = QUICK_CONNECT_MS,
-            Call::Redis(call) => call.receiver.limits.connect_ms = QUICK_CONNECT_MS,
-            Call::Tool { .. }
-            | Call::Shell(..)
-            | Call::Local(_)
-            | Call::Job(_)
-            | Call::Missing(_) => {}
+            RequestCall::Http(_, request, _) => request.limits.connect_ms = QUICK_CONNECT_MS,
+            RequestCall::Redis(call) => call.receiver.limits.connect_ms = QUICK_CONNECT_MS,
+            RequestCall::Tool { .. }
+            | RequestCall::Shell(..)
+            | RequestCall::Local(_)
+            | RequestCall::Job(_)
+            | RequestCall::Missing(_) => {}
         }
     }
 
@@ -383,11 +400,11 @@ impl Leg {
         copies: usize,
         target: &dyn Target,
         deadline: Instant,
-    ) -> Step<Vec<Answer>> {
+    ) -> StepResult<Vec<RequestAnswer>> {
         poll(RETRY_INTERVAL, async || {
             let answers = self.attempt(copies, target).await?;
             let time_left = deadline.saturating_duration_since(Instant::now());
-            let was_sent = answers.iter().any(|answer| answer.status != Status::NotSent);
+            let was_sent = answers.iter().any(|answer| answer.status != AnswerStatus::NotSent);
             if was_sent || time_left.is_zero() {
                 Ok(Poll::Ready(answers))
             } else {
@@ -398,63 +415,67 @@ impl Leg {
     }
 
     /// Makes one attempt to send the request. Only a Redis command has several `copies` here.
-    async fn attempt(&self, copies: usize, target: &dyn Target) -> Step<Vec<Answer>> {
+    async fn attempt(&self, copies: usize, target: &dyn Target) -> StepResult<Vec<RequestAnswer>> {
         let began = Instant::now();
         let origin = &self.origin;
 
         let answer = match &self.call {
-            Call::Http(client, request, cookies) => {
+            RequestCall::Http(client, request, cookies) => {
                 let outgoing = cookies.add_to(request);
                 match client.http(&outgoing.request).await? {
                     Ok(response) => {
                         cookies.store(outgoing, &response);
-                        body::answer(origin, response)
+                        body::to_answer(origin, response)
                     }
                     Err(reason) => answer_for_silence(origin, &reason),
                 }
             }
-            Call::Tool { client, endpoint, name, arguments } => {
+            RequestCall::Tool { client, endpoint, name, arguments } => {
                 let result = client.call_tool_at(endpoint, name, arguments.clone()).await?;
                 answer_for_tool(origin, result)
             }
-            Call::Shell(container, script) => {
+            RequestCall::Shell(container, script) => {
                 let full_script = shell::prelude(script) + script;
                 let output = target.exec(container, &["sh", "-c", &full_script], b"").await?;
                 answer_for_script(origin, &output)?
             }
-            Call::Local(command) => {
+            RequestCall::Local(command) => {
                 let (code, output, standard_error) = Box::pin(command.run()).await?;
                 origin.output(code, &output, &standard_error)
             }
-            Call::Job(job) => {
+            RequestCall::Job(job) => {
                 let (code, log) = Box::pin(job.run(target)).await?;
-                origin.answer(logged_errors::status(code, &log), &log)
+                origin.answer(logged_errors::job_status(code, &log), &log)
             }
-            Call::Redis(call) => return call.send(copies).await,
-            Call::Missing(description) => origin.answer(Status::NotSent, description),
+            RequestCall::Redis(call) => return call.send(copies).await,
+            RequestCall::Missing(description) => origin.answer(AnswerStatus::NotSent, description),
         };
 
-        Ok(vec![Answer { took: began.elapsed(), ..answer }])
+        Ok(vec![RequestAnswer { took: began.elapsed(), ..answer }])
     }
 }
 
 /// Returns the answer for a request that got no response. The reason shows whether it was sent.
-fn answer_for_silence(origin: &Origin, reason: &str) -> Answer {
-    let status = if was_not_sent(reason) { Status::NotSent } else { Status::NoAnswer };
+fn answer_for_silence(origin: &AnswerSource, reason: &str) -> RequestAnswer {
+    let status = if was_not_sent(reason) { AnswerStatus::NotSent } else { AnswerStatus::NoAnswer };
     origin.answer(status, reason)
 }
 
-fn answer_for_tool(origin: &Origin, result: Called) -> Answer {
+fn answer_for_tool(origin: &AnswerSource, result: ToolCallResult) -> RequestAnswer {
     match result {
-        Called::Done(content) => origin.answer(Status::Result, &Typed::of_json(&content).text),
-        Called::Refused(reason) => origin.answer(Status::Error(ErrorOrigin::Request), &reason),
-        Called::Unreached(reason) => answer_for_silence(origin, &reason),
-        Called::Failed(reason) => origin.answer(Status::NoAnswer, &reason),
+        ToolCallResult::Done(content) => {
+            origin.answer(AnswerStatus::Result, &TypedValue::from_json(&content).text)
+        }
+        ToolCallResult::Refused(reason) => {
+            origin.answer(AnswerStatus::Error(ErrorOrigin::Request), &reason)
+        }
+        ToolCallResult::Unreached(reason) => answer_for_silence(origin, &reason),
+        ToolCallResult::Failed(reason) => origin.answer(AnswerStatus::NoAnswer, &reason),
     }
 }
 
 /// Fails if the shell could not run the script at all.
-fn answer_for_script(origin: &Origin, output: &ExecOutput) -> Step<Answer> {
+fn answer_for_script(origin: &AnswerSource, output: &ExecOutput) -> StepResult<RequestAnswer> {
     let stderr = String::from_utf8_lossy(&output.stderr);
     if CANNOT_RUN_CODES.contains(&output.code) {
         return Err(Failure::broken(format!(

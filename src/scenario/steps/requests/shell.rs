@@ -4,7 +4,7 @@
 //! [`prelude`] wraps each call of `redis-cli` in a small shell script, the watcher, which reports
 //! errors on standard error. [`hidden_error`] reads these reports after the command has run.
 
-use crate::{base::products::FORKS, scenario::steps::words::Command};
+use crate::{base::products::FORKS, scenario::steps::words::StepCommand};
 
 /// The codes with which the errors of Redis begin. `redis-cli` prints such an error, and still
 /// exits with 0.
@@ -72,7 +72,7 @@ fn needs_watcher(script: &str) -> bool {
         script.replace("&&", "").replace(">&", "").replace("&>", "").contains('&');
     let would_be_disturbed = has_background_job || script.contains("command -v");
     let expects_failure = ["until ", "while !", "PONG"].iter().any(|word| script.contains(word));
-    if !Command::has_cli(script) || would_be_disturbed || expects_failure {
+    if !StepCommand::has_cli(script) || would_be_disturbed || expects_failure {
         return false;
     }
 
@@ -83,7 +83,7 @@ fn needs_watcher(script: &str) -> bool {
 /// Whether the script calls `redis-cli` without the watcher. An alias does not apply to a path.
 fn escapes_watcher(script: &str) -> bool {
     let is_called_by_path = FORKS.iter().any(|fork| script.contains(&format!("/{fork}-cli ")));
-    Command::has_cli(script) && (is_called_by_path || !needs_watcher(script))
+    StepCommand::has_cli(script) && (is_called_by_path || !needs_watcher(script))
 }
 
 /// Whether a pipe or `$(…)` would have given this output for an error too.
@@ -130,7 +130,7 @@ fn programs_to_watch(script: &str) -> Vec<String> {
     let mut programs = Vec::from(FORKS.map(|fork| format!("{fork}-cli")));
     programs.retain(|program| script.contains(program));
 
-    for command in script.split(['|', ';', '&']).filter(|command| Command::has_cli(command)) {
+    for command in script.split(['|', ';', '&']).filter(|command| StepCommand::has_cli(command)) {
         let launchers = LAUNCHERS.into_iter().filter(|launcher| command.contains(launcher));
         programs.extend(launchers.map(String::from));
     }

@@ -38,7 +38,10 @@ fn normalize(name: &str) -> String {
 }
 
 /// For a name that is not among `names`, returns a message if it looks like a typo of one of them.
-pub(super) fn doubt<'n>(name: &str, names: impl IntoIterator<Item = &'n str>) -> Option<String> {
+pub(super) fn suspected_typo<'n>(
+    name: &str,
+    names: impl IntoIterator<Item = &'n str>,
+) -> Option<String> {
     let similar = names.into_iter().find(|existing| is_alike(existing, name))?;
     Some(format!("there is {similar}, so {name} may be mistyped; correct the name"))
 }

@@ -5,17 +5,17 @@
 //! an assumption says how far the verdict of the scenario still counts.
 
 use super::{
-    answer::{Answer, Kind as RequestKind},
-    question::{Question, Version},
+    answer::{AnswerKind as RequestKind, RequestAnswer},
+    question::{ServerQuestion, VersionPrecision},
     typed::NIL,
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::ImageRef,
     scenario::steps::{
         World,
-        stage::{Stage, assumed},
-        words::{Check, Command},
+        stage::{ScenarioStage, assumed},
+        words::{StepCheck, StepCommand},
     },
 };
 
@@ -34,7 +34,7 @@ struct ReplacedImage {
 
 impl ReplacedImage {
     /// Returns `None` unless Redis runs as a stand-in.
-    fn find(stage: &Stage) -> Option<Self> {
+    fn find(stage: &ScenarioStage) -> Option<Self> {
         let server = stage.redis().ok()?.role.server;
         let id = server.id;
         let set = stage.set().ok()?;
@@ -44,7 +44,8 @@ impl ReplacedImage {
             return None;
         }
 
-        let records = applied.assumed.iter().filter(|record| record.kind == Kind::StandIn);
+        let records =
+            applied.assumed.iter().filter(|record| record.kind == AssumptionKind::StandIn);
         let mut turned_off: Vec<String> = records.map(|record| record.subject.clone()).collect();
         let is_before_version_7 = id.image.major().is_some_and(|major| major < 7);
         if is_before_version_7 && server.config.is_on("protected-mode", false) {
@@ -61,22 +62,26 @@ impl ReplacedImage {
     }
 
     /// Builds an assumption. `difference` continues the sentence "the stand-in for IMAGE …".
-    fn assumption(&self, effect: Effect, difference: &str) -> Assumption {
+    fn assumption(&self, effect: VerdictEffect, difference: &str) -> Assumption {
         let remedy =
             "run with access to the registry, or name a program under `images:` in the config file";
         let text = format!("the stand-in for {} {difference}; {remedy}", self.name);
-        let topic = if effect == Effect::Hinders { Topic::Version } else { Topic::Any };
-        Assumption::new(Kind::StandIn, effect, &self.name, text).about(topic)
+        let topic = if effect == VerdictEffect::Hinders {
+            VerdictTopic::Version
+        } else {
+            VerdictTopic::Any
+        };
+        Assumption::new(AssumptionKind::StandIn, effect, &self.name, text).about(topic)
     }
 
     /// Returns an assumption if the image might have answered differently.
-    fn assumption_for_answer(&self, answer: &Answer) -> Option<Assumption> {
+    fn assumption_for_answer(&self, answer: &RequestAnswer) -> Option<Assumption> {
         if let Some(name) = unknown_command_name(&answer.text) {
-            if !self.image.may_add_command(&name, Command::is_name(&name)) {
+            if !self.image.may_add_command(&name, StepCommand::is_name(&name)) {
                 return None;
             }
             let difference = format!("lacks {name}, which the image may have");
-            return Some(self.assumption(Effect::Decides, &difference));
+            return Some(self.assumption(VerdictEffect::Decides, &difference));
         }
 
         if let Some(setting) = answer.origin.kind.setting() {
@@ -84,10 +89,12 @@ impl ReplacedImage {
                 let is_unknown =
                     ["", NIL].contains(&answer.text.as_str()) || answer.status.is_error();
                 return is_unknown
-                    .then(|| self.assumption(Effect::Decides, &format!("lacks {setting}")));
+                    .then(|| self.assumption(VerdictEffect::Decides, &format!("lacks {setting}")));
             }
             if self.turned_off.contains(&setting) && !answer.text.contains("yes") {
-                return Some(self.assumption(Effect::Decides, &format!("runs without {setting}")));
+                return Some(
+                    self.assumption(VerdictEffect::Decides, &format!("runs without {setting}")),
+                );
             }
         }
 
@@ -95,31 +102,36 @@ impl ReplacedImage {
         self.assumption_for_command(&command, answer)
     }
 
-    fn assumption_for_command(&self, command: &Command, answer: &Answer) -> Option<Assumption> {
+    fn assumption_for_command(
+        &self,
+        command: &StepCommand,
+        answer: &RequestAnswer,
+    ) -> Option<Assumption> {
         if self.image.lacks_command(&command.name()) {
             let difference = format!("has {}, which the image lacks", command.name());
-            return Some(self.assumption(Effect::Decides, &difference));
+            return Some(self.assumption(VerdictEffect::Decides, &difference));
         }
         if command.is("MODULE|LIST") && self.image.has_modules() {
-            return Some(self.assumption(Effect::Decides, "lacks the modules of the image"));
+            return Some(self.assumption(VerdictEffect::Decides, "lacks the modules of the image"));
         }
         if answer.text.starts_with("ERR syntax error") && self.runs_other_version {
             let difference = "has another version, which may lack an option of this command";
-            return Some(self.assumption(Effect::Hinders, difference));
+            return Some(self.assumption(VerdictEffect::Hinders, difference));
         }
         None
     }
 
     /// Returns the assumption for a check of the version. A pass counts only if it is true of each
     /// version that the tag can stand for.
-    fn assumption_for_version(&self, asked: Version) -> Assumption {
+    fn assumption_for_version(&self, asked: VersionPrecision) -> Assumption {
         let tag = self.image.tag.as_deref().unwrap_or_default();
-        let numbers_in_tag = Version::numbers_in(tag.split('-').next().unwrap_or_default());
+        let numbers_in_tag =
+            VersionPrecision::numbers_in(tag.split('-').next().unwrap_or_default());
         let is_shown_by_tag = !self.runs_other_version && asked.numbers <= numbers_in_tag;
         let minimum_holds_for_image = asked.is_minimum && !self.may_run_later_version;
 
         let pass_counts = is_shown_by_tag || minimum_holds_for_image;
-        let effect = if pass_counts { Effect::Hinders } else { Effect::Decides };
+        let effect = if pass_counts { VerdictEffect::Hinders } else { VerdictEffect::Decides };
         self.assumption(effect, "reports its own version")
     }
 }
@@ -134,18 +146,19 @@ fn unknown_command_name(text: &str) -> Option<String> {
 
 /// Records the assumptions on which these answers depend. Call it for the step that gets the
 /// answers, and for each step that checks them.
-pub(super) fn record(world: &mut World, answers: &[Answer], check: Option<&Check>) {
-    let answers: Vec<&Answer> = answers.iter().filter(|answer| is_from_server(answer)).collect();
+pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: Option<&StepCheck>) {
+    let answers: Vec<&RequestAnswer> =
+        answers.iter().filter(|answer| is_from_server(answer)).collect();
     let Some(first) = answers.first() else {
         return;
     };
 
-    let question = Question::of(&first.origin.kind, check);
+    let question = ServerQuestion::new(&first.origin.kind, check);
     if question.is_about_kernel() {
-        world.stage.assumed.touch(Topic::Kernel);
+        world.stage.assumed.touch(VerdictTopic::Kernel);
     }
     if answers.iter().any(|answer| is_failed_script(answer)) {
-        world.stage.assumed.touch(Topic::MissingFile);
+        world.stage.assumed.touch(VerdictTopic::MissingFile);
     }
 
     let Some(image) = ReplacedImage::find(&world.stage) else {
@@ -157,13 +170,13 @@ pub(super) fn record(world: &mut World, answers: &[Answer], check: Option<&Check
         assumptions.push(image.assumption_for_version(asked));
     }
     if !assumptions.is_empty() {
-        world.stage.assumed.touch(Topic::Version);
+        world.stage.assumed.touch(VerdictTopic::Version);
     }
     world.stage.assumed.extend(assumptions);
 }
 
 /// Whether the answer may come from Redis or its container, and not from a file or an application.
-fn is_from_server(answer: &Answer) -> bool {
+fn is_from_server(answer: &RequestAnswer) -> bool {
     matches!(
         answer.origin.kind,
         RequestKind::Command(_)
@@ -173,6 +186,6 @@ fn is_from_server(answer: &Answer) -> bool {
     )
 }
 
-fn is_failed_script(answer: &Answer) -> bool {
+fn is_failed_script(answer: &RequestAnswer) -> bool {
     matches!(answer.origin.kind, RequestKind::Script(_)) && answer.status.is_error()
 }

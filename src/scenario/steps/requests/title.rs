@@ -4,8 +4,8 @@
 //! long. So the functions here offer several titles, the most exact one last.
 
 use super::{
-    answer::{Answer, Kind, Status, shown},
-    part::Seen,
+    answer::{AnswerKind, AnswerStatus, RequestAnswer, excerpt_for_message},
+    part::SelectedValue,
 };
 use crate::{
     base::redact::{
@@ -14,7 +14,7 @@ use crate::{
     },
     scenario::steps::{
         Failure,
-        words::{Check, Comparison, Part, Subject, Value},
+        words::{AnswerPart, CheckComparison, CheckSubject, ExpectedValue, StepCheck},
     },
 };
 
@@ -26,20 +26,20 @@ pub(super) const WITHOUT_SECRETS: [&str; 4] =
     ["NetworkPolicy", "PersistentVolumeClaim", "PodDisruptionBudget", "Service"];
 
 /// Gives the failure of a check the most exact title that fits.
-pub(super) fn of_check(
+pub(super) fn add_for_check(
     mut failure: Failure,
-    check: &Check,
-    answer: &Answer,
-    seen: Option<&Seen>,
+    check: &StepCheck,
+    answer: &RequestAnswer,
+    seen: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> Failure {
-    if let Kind::Missing(_) = answer.origin.kind {
+    if let AnswerKind::Missing(_) = answer.origin.kind {
         return failure
             .titled(&format!("the {} is missing", short_name(answer)))
             .titled(&format!("there is no {}", answer.origin.title));
     }
     if check.comparison.is_about_status() {
-        return of_status(failure, answer, &wanted(check));
+        return add_for_status(failure, answer, &describe_expectation(check));
     }
 
     let actual_value = seen.and_then(|seen| quotable_value(answer, seen, redactor));
@@ -47,7 +47,7 @@ pub(super) fn of_check(
     for value in [None, actual_value.as_deref()] {
         let difference = describe_difference(check, seen.is_some(), value);
         for name in [format!("the {}", short_name(answer)), full_name(answer)] {
-            let subject = describe_part(&check.looks_at(), &answer.origin.kind, &name);
+            let subject = describe_part(&check.compared_part(), &answer.origin.kind, &name);
             failure = failure.titled(&format!("{subject} {difference}"));
         }
     }
@@ -55,17 +55,17 @@ pub(super) fn of_check(
 }
 
 /// Gives a title to the failure of a request that ended in another way than `expected`.
-pub(super) fn of_status(failure: Failure, answer: &Answer, expected: &str) -> Failure {
+pub(super) fn add_for_status(failure: Failure, answer: &RequestAnswer, expected: &str) -> Failure {
     let ending = match answer.status {
-        Status::Http(status) => format!("returns status {status}"),
-        Status::Exit(code) => format!("exits with {code}"),
-        Status::Result if expected == "a success" => "is declined".to_owned(),
-        Status::Result => "succeeds".to_owned(),
-        Status::Error(_) | Status::PrintedError(_) => match error_code(answer) {
+        AnswerStatus::Http(status) => format!("returns status {status}"),
+        AnswerStatus::Exit(code) => format!("exits with {code}"),
+        AnswerStatus::Result if expected == "a success" => "is declined".to_owned(),
+        AnswerStatus::Result => "succeeds".to_owned(),
+        AnswerStatus::Error(_) | AnswerStatus::PrintedError(_) => match error_code(answer) {
             Some(code) => format!("fails with {code}"),
             None => "fails".to_owned(),
         },
-        Status::NoAnswer | Status::NotSent => "gets no answer".to_owned(),
+        AnswerStatus::NoAnswer | AnswerStatus::NotSent => "gets no answer".to_owned(),
     };
 
     let name = full_name(answer);
@@ -76,42 +76,43 @@ pub(super) fn of_status(failure: Failure, answer: &Answer, expected: &str) -> Fa
 }
 
 /// Returns the code with which an error of Redis begins, such as `NOAUTH`.
-fn error_code(answer: &Answer) -> Option<&str> {
+fn error_code(answer: &RequestAnswer) -> Option<&str> {
     let word = answer.text.split_whitespace().next()?;
     word.chars().all(|letter| letter.is_ascii_uppercase()).then_some(word)
 }
 
-fn full_name(answer: &Answer) -> String {
+fn full_name(answer: &RequestAnswer) -> String {
     match &answer.origin.kind {
-        Kind::Command(command) => format!("`{command}`"),
+        AnswerKind::Command(command) => format!("`{command}`"),
         _ => answer.origin.title.clone(),
     }
 }
 
 /// Returns a name for the request, for when its full name is too long or has a path.
-fn short_name(answer: &Answer) -> String {
+fn short_name(answer: &RequestAnswer) -> String {
     match &answer.origin.kind {
-        Kind::Command(command) => format!("command {}", command.name()),
-        Kind::Object(object) => object.kind().to_owned(),
-        Kind::Script(_) => "command".to_owned(),
-        Kind::Setting(name) => format!("setting {name}"),
-        Kind::Log => "log".to_owned(),
-        Kind::File(_) | Kind::Missing(_) => "file".to_owned(),
-        Kind::Other | Kind::Number => "request".to_owned(),
+        AnswerKind::Command(command) => format!("command {}", command.name()),
+        AnswerKind::Object(object) => object.kind().to_owned(),
+        AnswerKind::Script(_) => "command".to_owned(),
+        AnswerKind::Setting(name) => format!("setting {name}"),
+        AnswerKind::Log => "log".to_owned(),
+        AnswerKind::File(_) | AnswerKind::Missing(_) => "file".to_owned(),
+        AnswerKind::Other | AnswerKind::Number => "request".to_owned(),
     }
 }
 
 /// Names the part that the check compares, such as `the length of the answer to NAME`.
-fn describe_part(part: &Part, kind: &Kind, name: &str) -> String {
-    let is_request = matches!(kind, Kind::Command(_) | Kind::Script(_) | Kind::Other);
+fn describe_part(part: &AnswerPart, kind: &AnswerKind, name: &str) -> String {
+    let is_request =
+        matches!(kind, AnswerKind::Command(_) | AnswerKind::Script(_) | AnswerKind::Other);
     let whole = if is_request { format!("the answer to {name}") } else { name.to_owned() };
     match part {
-        Part::Whole => whole,
-        Part::Field(field) if is_request => format!("{} in {whole}", field_name(field)),
-        Part::Field(field) => format!("{} of {whole}", field_name(field)),
-        Part::Header(header) => format!("the header {header} of {name}"),
-        Part::Duration => format!("the duration of {name}"),
-        Part::Length => format!("the length of {whole}"),
+        AnswerPart::Whole => whole,
+        AnswerPart::Field(field) if is_request => format!("{} in {whole}", field_name(field)),
+        AnswerPart::Field(field) => format!("{} of {whole}", field_name(field)),
+        AnswerPart::Header(header) => format!("the header {header} of {name}"),
+        AnswerPart::Duration => format!("the duration of {name}"),
+        AnswerPart::Length => format!("the length of {whole}"),
     }
 }
 
@@ -129,22 +130,26 @@ fn field_name(field: &str) -> String {
 }
 
 /// Returns the value as a title may quote it, or `None` if it is long or may be a secret.
-fn quotable_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<String> {
+fn quotable_value(
+    answer: &RequestAnswer,
+    seen: &SelectedValue,
+    redactor: &Redactor,
+) -> Option<String> {
     let kind = &answer.origin.kind;
     let is_secret = kind.document().is_some_and(|object| object.kind() == "Secret")
         || mentions(&seen.name, ANY);
     let is_harmless_object =
         kind.document().is_some_and(|object| WITHOUT_SECRETS.contains(&object.kind()));
     let may_contain_secret = seen.value.has_parts() && !is_harmless_object;
-    if is_secret || may_contain_secret || matches!(kind, Kind::File(_) | Kind::Log) {
+    if is_secret || may_contain_secret || matches!(kind, AnswerKind::File(_) | AnswerKind::Log) {
         return None;
     }
 
-    let text = shown(&seen.value.text, redactor);
+    let text = excerpt_for_message(&seen.value.text, redactor);
     if text.chars().count() > LONGEST_VALUE {
         return None;
     }
-    if matches!(kind, Kind::Setting(_)) {
+    if matches!(kind, AnswerKind::Setting(_)) {
         return Some(format!("{:?}", redactor.text(&answer.text)));
     }
     Some(text)
@@ -152,46 +157,48 @@ fn quotable_value(answer: &Answer, seen: &Seen, redactor: &Redactor) -> Option<S
 
 /// Returns the second half of a title, such as `is 3, expected at most 2`. `value` is the actual
 /// value, if the title may quote it.
-fn describe_difference(check: &Check, is_present: bool, value: Option<&str>) -> String {
+fn describe_difference(check: &StepCheck, is_present: bool, value: Option<&str>) -> String {
     match (&check.comparison, value) {
-        (Comparison::Absent, None) => "exists, expected none".to_owned(),
-        (Comparison::Absent, Some(value)) => format!("is {value}, expected none"),
-        (Comparison::Present, _) => "is missing".to_owned(),
-        _ if !is_present => format!("is missing, expected {}", wanted(check)),
-        (Comparison::Contains(text), _) => format!("lacks \"{text}\""),
-        (Comparison::Lacks(text), _) => format!("contains \"{text}\""),
-        (Comparison::Matches(pattern), _) => format!("does not match \"{pattern}\""),
-        (Comparison::IsNot(unwanted), _) => format!("is {unwanted}, expected anything else"),
-        (Comparison::HasAt(wanted, _), None) => format!("is not {wanted}"),
-        (Comparison::HasAt(wanted, _), Some(value)) => format!("is {value}, expected {wanted}"),
-        (_, None) => format!("is not {}", wanted(check)),
-        (_, Some(value)) => format!("is {value}, expected {}", wanted(check)),
+        (CheckComparison::Absent, None) => "exists, expected none".to_owned(),
+        (CheckComparison::Absent, Some(value)) => format!("is {value}, expected none"),
+        (CheckComparison::Present, _) => "is missing".to_owned(),
+        _ if !is_present => format!("is missing, expected {}", describe_expectation(check)),
+        (CheckComparison::Contains(text), _) => format!("lacks \"{text}\""),
+        (CheckComparison::Lacks(text), _) => format!("contains \"{text}\""),
+        (CheckComparison::Matches(pattern), _) => format!("does not match \"{pattern}\""),
+        (CheckComparison::IsNot(unwanted), _) => format!("is {unwanted}, expected anything else"),
+        (CheckComparison::HasAt(wanted, _), None) => format!("is not {wanted}"),
+        (CheckComparison::HasAt(wanted, _), Some(value)) => {
+            format!("is {value}, expected {wanted}")
+        }
+        (_, None) => format!("is not {}", describe_expectation(check)),
+        (_, Some(value)) => format!("is {value}, expected {}", describe_expectation(check)),
     }
 }
 
 /// Describes the expectation of a check without its field, such as `at most 2`.
-pub(super) fn wanted(check: &Check) -> String {
-    let is_reading = matches!(check.subject, Subject::Reading(_));
-    let noun = if is_reading || check.part != Part::Whole { "a text" } else { "an answer" };
+pub(super) fn describe_expectation(check: &StepCheck) -> String {
+    let is_reading = matches!(check.subject, CheckSubject::Reading(_));
+    let noun = if is_reading || check.part != AnswerPart::Whole { "a text" } else { "an answer" };
     match &check.comparison {
-        Comparison::Is(value) => value.to_string(),
-        Comparison::IsNot(value) => format!("anything but {value}"),
-        Comparison::Contains(text) => format!("{noun} with \"{text}\""),
-        Comparison::Lacks(text) => format!("{noun} without \"{text}\""),
-        Comparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
-        Comparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
-        Comparison::Range(Some(low), None) => format!("at least {low}"),
-        Comparison::Range(None, high) => {
-            format!("at most {}", high.as_ref().map(Value::to_string).unwrap_or_default())
+        CheckComparison::Is(value) => value.to_string(),
+        CheckComparison::IsNot(value) => format!("anything but {value}"),
+        CheckComparison::Contains(text) => format!("{noun} with \"{text}\""),
+        CheckComparison::Lacks(text) => format!("{noun} without \"{text}\""),
+        CheckComparison::Matches(pattern) => format!("{noun} that matches \"{pattern}\""),
+        CheckComparison::Range(Some(low), Some(high)) => format!("{low} to {high}"),
+        CheckComparison::Range(Some(low), None) => format!("at least {low}"),
+        CheckComparison::Range(None, high) => {
+            format!("at most {}", high.as_ref().map(ExpectedValue::to_string).unwrap_or_default())
         }
-        Comparison::Present => "it to be present".into(),
-        Comparison::Absent => "it to be absent".into(),
-        Comparison::HasAt(value, _) if is_reading => value.to_string(),
-        Comparison::HasAt(value, pointer) => format!("JSON with {} at {pointer}", value.text),
-        Comparison::Success => "a success".into(),
-        Comparison::Error(text) if text.is_empty() => "an error".into(),
-        Comparison::Error(text) => format!("the error \"{text}\""),
-        Comparison::Status(code) => format!("status {code}"),
-        Comparison::NoAnswer => "no answer".into(),
+        CheckComparison::Present => "it to be present".into(),
+        CheckComparison::Absent => "it to be absent".into(),
+        CheckComparison::HasAt(value, _) if is_reading => value.to_string(),
+        CheckComparison::HasAt(value, pointer) => format!("JSON with {} at {pointer}", value.text),
+        CheckComparison::Success => "a success".into(),
+        CheckComparison::Error(text) if text.is_empty() => "an error".into(),
+        CheckComparison::Error(text) => format!("the error \"{text}\""),
+        CheckComparison::Status(code) => format!("status {code}"),
+        CheckComparison::NoAnswer => "no answer".into(),
     }
 }

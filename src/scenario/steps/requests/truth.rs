@@ -44,7 +44,7 @@ impl Truth {
 
     /// Combines the results for several values, each of which must fit the comparison, or its
     /// denial. Without any value the result is `No`.
-    pub(super) fn of_each(results: impl IntoIterator<Item = Self>) -> Self {
+    pub(super) fn combine_all(results: impl IntoIterator<Item = Self>) -> Self {
         results.into_iter().reduce(Self::combine).unwrap_or(Self::No)
     }
 

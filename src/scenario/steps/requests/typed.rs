@@ -2,8 +2,8 @@
 //! to this one form, so that a check can compare them in the same way.
 
 use crate::{
-    scenario::steps::words::Layout,
-    survival::traffic::{Tree, Value},
+    scenario::steps::words::ReplyLayout,
+    survival::traffic::{ReplyTree, Value},
 };
 use serde_json::{Map, Value as Json};
 
@@ -12,7 +12,7 @@ pub(super) const NIL: &str = "(nil)";
 
 /// A value with its type and its text.
 #[derive(Clone, Debug)]
-pub(super) struct Typed {
+pub(super) struct TypedValue {
     pub(super) shape: Shape,
     /// The value as messages show it. The items of a Redis list are separated by spaces.
     pub(super) text: String,
@@ -29,13 +29,13 @@ pub(super) enum Shape {
     Flag,
     Number,
     Text,
-    List(Vec<Typed>),
+    List(Vec<TypedValue>),
     /// An unordered list.
-    Set(Vec<Typed>),
-    Map(Vec<(String, Typed)>),
+    Set(Vec<TypedValue>),
+    Map(Vec<(String, TypedValue)>),
 }
 
-impl Typed {
+impl TypedValue {
     pub(super) fn new(shape: Shape, text: impl Into<String>) -> Self {
         Self { shape, text: text.into(), alias: None }
     }
@@ -45,71 +45,73 @@ impl Typed {
     }
 
     /// Converts a value that Redis reports as text although it may be a number.
-    pub(super) fn reported(text: &str) -> Self {
+    pub(super) fn from_reported(text: &str) -> Self {
         let is_number = text.parse::<f64>().is_ok_and(f64::is_finite);
         Self::new(if is_number { Shape::Number } else { Shape::Text }, text)
     }
 
     /// Converts an HTTP body or the output of a command. A JSON array, object or null gets that
     /// type; anything else is a text.
-    pub(super) fn of_text(text: &str) -> Self {
+    pub(super) fn from_text(text: &str) -> Self {
         match serde_json::from_str(text) {
             Ok(json @ (Json::Array(_) | Json::Object(_) | Json::Null)) => {
-                Self::new(Self::of_json(&json).shape, text)
+                Self::new(Self::from_json(&json).shape, text)
             }
             Ok(Json::String(inner)) => Self { alias: Some(inner), ..Self::text(text) },
             _ => Self::text(text),
         }
     }
 
-    pub(super) fn of_json(json: &Json) -> Self {
+    pub(super) fn from_json(json: &Json) -> Self {
         let shape = match json {
             Json::String(text) => return Self::text(text),
             Json::Null => Shape::Nothing,
             Json::Bool(_) => Shape::Flag,
             Json::Number(_) => Shape::Number,
-            Json::Array(items) => Shape::List(items.iter().map(Self::of_json).collect()),
+            Json::Array(items) => Shape::List(items.iter().map(Self::from_json).collect()),
             Json::Object(fields) => Shape::Map(
-                fields.iter().map(|(name, value)| (name.clone(), Self::of_json(value))).collect(),
+                fields.iter().map(|(name, value)| (name.clone(), Self::from_json(value))).collect(),
             ),
         };
         Self::new(shape, json.to_string())
     }
 
     /// Converts a reply of Redis. `layout` says how the command arranges the items of its reply.
-    pub(super) fn of_reply(tree: &Tree, layout: Option<Layout>) -> Self {
+    pub(super) fn from_reply(tree: &ReplyTree, layout: Option<ReplyLayout>) -> Self {
         let children = match tree {
-            Tree::Leaf(Value::Nil) => return Self::new(Shape::Nothing, NIL),
-            Tree::Leaf(value) => return Self::of_json(&value.to_json()),
-            Tree::List(children) | Tree::Set(children) | Tree::Map(children) => children,
+            ReplyTree::Leaf(Value::Nil) => return Self::new(Shape::Nothing, NIL),
+            ReplyTree::Leaf(value) => return Self::from_json(&value.to_json()),
+            ReplyTree::List(children) | ReplyTree::Set(children) | ReplyTree::Map(children) => {
+                children
+            }
         };
 
         let child_layout = match layout {
-            Some(Layout::Entries) if is_stream_entry(children) => Some(Layout::Pairs),
-            Some(Layout::Entries) => layout,
+            Some(ReplyLayout::Entries) if is_stream_entry(children) => Some(ReplyLayout::Pairs),
+            Some(ReplyLayout::Entries) => layout,
             _ => None,
         };
         let items: Vec<Self> =
-            children.iter().map(|child| Self::of_reply(child, child_layout)).collect();
+            children.iter().map(|child| Self::from_reply(child, child_layout)).collect();
         let text = items.iter().map(|item| item.text.as_str()).collect::<Vec<_>>().join(" ");
 
         let shape = match (tree, layout) {
-            (Tree::Map(_), _) | (_, Some(Layout::Pairs)) => {
+            (ReplyTree::Map(_), _) | (_, Some(ReplyLayout::Pairs)) => {
                 let pairs = items.chunks_exact(2);
                 Shape::Map(pairs.map(|pair| (pair[0].text.clone(), pair[1].clone())).collect())
             }
-            (Tree::Set(_), _) | (_, Some(Layout::Unordered)) => Shape::Set(items),
+            (ReplyTree::Set(_), _) | (_, Some(ReplyLayout::Unordered)) => Shape::Set(items),
             _ => Shape::List(items),
         };
         Self::new(shape, text)
     }
 
     /// Returns the JSON array or object that a text holds, such as a string in Redis.
-    pub(super) fn opened(&self) -> Option<Self> {
+    pub(super) fn embedded_json(&self) -> Option<Self> {
         if !matches!(self.shape, Shape::Text) {
             return None;
         }
-        let parsed = Self::of_text(&self.text);
+        let parsed = Self::from_text(&self.text);
         parsed.has_parts().then_some(parsed)
     }
 
@@ -170,33 +172,37 @@ impl Typed {
                 .map(|(name, value)| format!("{name}: {}", value.outline()))
                 .collect::<Vec<_>>()
                 .join("\n"),
-            Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => match self.opened() {
-                Some(embedded_json) => embedded_json.outline(),
-                None => self.text.clone(),
-            },
+            Shape::Nothing | Shape::Flag | Shape::Number | Shape::Text => {
+                match self.embedded_json() {
+                    Some(embedded_json) => embedded_json.outline(),
+                    None => self.text.clone(),
+                }
+            }
         }
     }
 }
 
 /// Whether the items are one entry of a stream: an id, and a list of names and values.
-fn is_stream_entry(items: &[Tree]) -> bool {
+fn is_stream_entry(items: &[ReplyTree]) -> bool {
     match items {
-        [Tree::Leaf(_), Tree::List(fields)] => matches!(fields.first(), Some(Tree::Leaf(_))),
+        [ReplyTree::Leaf(_), ReplyTree::List(fields)] => {
+            matches!(fields.first(), Some(ReplyTree::Leaf(_)))
+        }
         _ => false,
     }
 }
 
-fn list_equals(items: &[Typed], expected: &[Json]) -> bool {
+fn list_equals(items: &[TypedValue], expected: &[Json]) -> bool {
     items.len() == expected.len()
         && items.iter().zip(expected).all(|(item, json)| item.equals(json))
 }
 
-fn set_equals(items: &[Typed], expected: &[Json]) -> bool {
-    let is_expected = |item: &Typed| expected.iter().any(|json| item.equals(json));
+fn set_equals(items: &[TypedValue], expected: &[Json]) -> bool {
+    let is_expected = |item: &TypedValue| expected.iter().any(|json| item.equals(json));
     items.len() == expected.len() && items.iter().all(is_expected)
 }
 
-fn map_equals(fields: &[(String, Typed)], expected: &Map<String, Json>) -> bool {
+fn map_equals(fields: &[(String, TypedValue)], expected: &Map<String, Json>) -> bool {
     if fields.len() != expected.len() {
         return false;
     }
@@ -204,7 +210,7 @@ fn map_equals(fields: &[(String, Typed)], expected: &Map<String, Json>) -> bool 
 }
 
 /// RESP 2 writes a map as a list of names and values in turn.
-fn map_equals_flat_list(fields: &[(String, Typed)], expected: &[Json]) -> bool {
+fn map_equals_flat_list(fields: &[(String, TypedValue)], expected: &[Json]) -> bool {
     if expected.is_empty() || fields.len() * 2 != expected.len() {
         return false;
     }

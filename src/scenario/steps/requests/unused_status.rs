@@ -1,9 +1,9 @@
 //! Adds a caveat to a check of a status in `INFO` that is `ok` only because Redis has never done
 //! the work, such as `rdb_last_bgsave_status` before the first snapshot.
 
-use super::{answer::Answer, question::Question};
+use super::{answer::RequestAnswer, question::ServerQuestion};
 use crate::{
-    scenario::steps::{World, caveat, words::Check},
+    scenario::steps::{World, caveat, words::StepCheck},
     survival::replies,
 };
 
@@ -34,9 +34,9 @@ const STATUS_FIELDS: [StatusField; 3] = [
 ];
 
 /// Adds a caveat for each status that the check selects although its counter is 0.
-pub(super) fn record(world: &mut World, answers: &[Answer], check: &Check) {
-    for answer in answers.iter().filter(|answer| answer.origin.kind.is("INFO")) {
-        let question = Question::of(&answer.origin.kind, Some(check));
+pub(super) fn record(world: &mut World, answers: &[RequestAnswer], check: &StepCheck) {
+    for answer in answers.iter().filter(|answer| answer.origin.kind.is_command("INFO")) {
+        let question = ServerQuestion::new(&answer.origin.kind, Some(check));
         for StatusField { name, counter, meaning_of_zero } in STATUS_FIELDS {
             if question.selects(&[name]) && replies::field(&answer.text, counter) == Some("0") {
                 caveat::add(

@@ -2,7 +2,9 @@
 //!
 //! `counterexample.rs` runs the check on these candidates to find one that it does refuse.
 
-use crate::scenario::steps::words::{Comparison, Meaning, Nothing, Unit, Units, Value};
+use crate::scenario::steps::words::{
+    AbsenceMarker, CheckComparison, ExpectedValue, ImplicitUnit, SuffixConvention, ValueMeaning,
+};
 use serde_json::{Value as Json, json};
 use std::{cmp::Ordering, mem::discriminant};
 
@@ -14,8 +16,8 @@ const TURNED_ON: [(&str, &str); 2] = [("save", "3600 1"), ("notify-keyspace-even
 const MAX_DIGITS: u32 = 15;
 
 /// Returns the candidates for a setting of Redis. Redis should start with each of them.
-pub(super) fn of_setting(name: &str, comparison: &Comparison) -> Vec<String> {
-    let meaning = Meaning::of_setting(name);
+pub(super) fn for_setting(name: &str, comparison: &CheckComparison) -> Vec<String> {
+    let meaning = ValueMeaning::for_setting(name);
     let compared = compared_values(comparison);
     let names_a_choice = compared.iter().any(|value| {
         !value.text.is_empty() && meaning.choices.contains(&value.text.to_lowercase())
@@ -24,42 +26,46 @@ pub(super) fn of_setting(name: &str, comparison: &Comparison) -> Vec<String> {
         return meaning.choices.split(' ').map(str::to_owned).collect();
     }
 
-    let numbers = numbers_around(&compared, meaning.unit, Units::Redis);
+    let numbers = numbers_around(&compared, meaning.unit, SuffixConvention::Redis);
     let mut candidates: Vec<String> = numbers.iter().map(u64::to_string).collect();
     for value in compared {
         candidates.push(if value.is_number { value.text.replace(' ', "") } else { value.text });
     }
-    if let Nothing::Unset(turned_off) = meaning.nothing {
+    if let AbsenceMarker::Unset(turned_off) = meaning.nothing {
         candidates.push(turned_off.to_owned());
         candidates.push(value_that_turns_on(name, meaning).to_owned());
     }
     candidates.push(OTHER.to_owned());
 
     // Any other text breaks a range, but Redis refuses it.
-    if matches!(comparison, Comparison::Range(..)) {
+    if matches!(comparison, CheckComparison::Range(..)) {
         candidates.retain(|candidate| candidate.parse::<i64>().is_ok());
     }
     candidates
 }
 
-fn value_that_turns_on(name: &str, meaning: Meaning) -> &'static str {
+fn value_that_turns_on(name: &str, meaning: ValueMeaning) -> &'static str {
     match TURNED_ON.iter().find(|(setting, _)| *setting == name) {
         Some((_, value)) => value,
-        None if matches!(meaning.unit, Unit::Size(_)) => "100000000",
+        None if matches!(meaning.unit, ImplicitUnit::Size(_)) => "100000000",
         None => "60",
     }
 }
 
 /// Returns the candidates for a field of an object. They have the JSON type of the current value,
 /// if there is one. The last candidate is `None`, which removes the field.
-pub(super) fn of_field(
+pub(super) fn for_field(
     name: &str,
     current: Option<&Json>,
-    comparison: &Comparison,
+    comparison: &CheckComparison,
 ) -> Vec<Option<Json>> {
     let compared = compared_values(comparison);
     let mut candidates = Vec::new();
-    for number in numbers_around(&compared, Meaning::of_resource(name).unit, Units::Kubernetes) {
+    for number in numbers_around(
+        &compared,
+        ValueMeaning::for_resource(name).unit,
+        SuffixConvention::Kubernetes,
+    ) {
         candidates.extend([json!(number), json!(number.to_string())]);
     }
     for value in &compared {
@@ -88,19 +94,23 @@ pub(super) fn of_field(
 }
 
 /// Returns the candidates for a field that follow from one text of the comparison.
-fn candidates_from_text(text: &str, current: Option<&Json>, comparison: &Comparison) -> Vec<Json> {
+fn candidates_from_text(
+    text: &str,
+    current: Option<&Json>,
+    comparison: &CheckComparison,
+) -> Vec<Json> {
     let mut candidates = Vec::new();
     candidates.extend(serde_json::from_str::<Json>(text).ok());
     if let Some(current) = current
-        && matches!(comparison, Comparison::Lacks(_))
+        && matches!(comparison, CheckComparison::Lacks(_))
     {
         candidates.extend(with_appended(current, text));
     }
-    if comparison.denied().is_some() {
+    if comparison.positive_form().is_some() {
         candidates.push(json!(text));
     }
     if let Some(current) = current
-        && matches!(comparison, Comparison::Contains(_))
+        && matches!(comparison, CheckComparison::Contains(_))
     {
         let without_text = current.to_string().replace(text, OTHER);
         candidates.extend(serde_json::from_str::<Json>(&without_text).ok());
@@ -119,25 +129,31 @@ fn with_appended(current: &Json, text: &str) -> Option<Json> {
 }
 
 /// Returns the values that the step writes in its comparison.
-fn compared_values(comparison: &Comparison) -> Vec<Value> {
+fn compared_values(comparison: &CheckComparison) -> Vec<ExpectedValue> {
     match comparison {
-        Comparison::Is(value) | Comparison::IsNot(value) | Comparison::HasAt(value, _) => {
+        CheckComparison::Is(value)
+        | CheckComparison::IsNot(value)
+        | CheckComparison::HasAt(value, _) => {
             vec![value.clone()]
         }
-        Comparison::Contains(text) | Comparison::Lacks(text) => {
-            vec![Value { text: text.clone(), is_number: false }]
+        CheckComparison::Contains(text) | CheckComparison::Lacks(text) => {
+            vec![ExpectedValue { text: text.clone(), is_number: false }]
         }
-        Comparison::Matches(pattern) => vec![Value {
+        CheckComparison::Matches(pattern) => vec![ExpectedValue {
             text: pattern.trim_matches(['*', '.', '^', '$']).to_owned(),
             is_number: false,
         }],
-        Comparison::Range(low, high) => low.iter().chain(high).cloned().collect(),
+        CheckComparison::Range(low, high) => low.iter().chain(high).cloned().collect(),
         _ => Vec::new(),
     }
 }
 
 /// Returns the nearest round number below and above each amount, without a unit.
-fn numbers_around(amounts: &[Value], unit: Unit, units: Units) -> Vec<u64> {
+fn numbers_around(
+    amounts: &[ExpectedValue],
+    unit: ImplicitUnit,
+    units: SuffixConvention,
+) -> Vec<u64> {
     let round_numbers = round_numbers();
     let mut nearest = Vec::new();
     for amount in amounts {

@@ -7,7 +7,7 @@
 use super::restore;
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind, Topic},
+        assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
         redact::Redactor,
         root::Under as _,
     },
@@ -15,16 +15,16 @@ use crate::{
     scenario::{
         runbook::{Block, KubectlCall, Runbook, RunbookOutput},
         steps::{
-            Failure, Step, World,
+            Failure, StepResult, World,
             backup::SlowSnapshots,
             blame,
             faults::{self, watch},
             redis::await_info,
-            stage::{Stage, obstacles::missing_image},
+            stage::{ScenarioStage, obstacles::missing_image},
             survival::unless_stalled,
         },
     },
-    survival::run::{Run, tracker},
+    survival::run::{SurvivalRun, tracker},
     targets::{Applied, Target, WithoutProgram},
 };
 use std::{
@@ -47,7 +47,7 @@ pub(in crate::scenario::steps) async fn run_block(
     block: &Block,
     directory: &Path,
     variables: &[(&str, &str)],
-) -> Step {
+) -> StepResult {
     let user_data = world.stage.scope_of_runbooks().set.bound_data_folders();
     if let Some(folder) = user_data.iter().find(|folder| names_folder(&block.text, folder)) {
         return Err(refuse_user_data(name, folder));
@@ -57,7 +57,7 @@ pub(in crate::scenario::steps) async fn run_block(
 
     let target = world.stage.target_of_runbooks().await?;
     let block = &with_target_hosts(block, target.as_ref());
-    let runbook = Runbook::within(std::env::temp_dir(), world.stage.scope_of_runbooks())
+    let runbook = Runbook::with_scope(std::env::temp_dir(), world.stage.scope_of_runbooks())
         .map_err(|error| Failure::broken(error.to_string()))?;
     let environment = block_environment(world, variables);
     let running = async {
@@ -68,7 +68,7 @@ pub(in crate::scenario::steps) async fn run_block(
     let was_redis_stopped = is_redis_stopped(world).await?;
     let files_before = project_files(world);
     let began = Instant::now();
-    let running = watch::RedisPoller::of(world).during(Box::pin(running));
+    let running = watch::RedisPoller::new(world).during(Box::pin(running));
     let output = unless_known_fault_returns(world, block, Box::pin(running)).await?;
     slow_snapshots.end(world).await?;
 
@@ -113,10 +113,10 @@ fn refuse_user_data(name: &str, folder: &Path) -> Failure {
 }
 
 /// Records that a fault begins with this script, and starts to watch Redis if it is running.
-async fn begin_fault(world: &mut World, name: &str, script: &str) -> Step<SlowSnapshots> {
+async fn begin_fault(world: &mut World, name: &str, script: &str) -> StepResult<SlowSnapshots> {
     if world.engine.run.is_none() {
         if world.stage.applied().is_ok() {
-            faults::a_fault_begins(world, name);
+            faults::record_fault_start(world, name);
         }
         return Ok(SlowSnapshots::default());
     }
@@ -125,7 +125,7 @@ async fn begin_fault(world: &mut World, name: &str, script: &str) -> Step<SlowSn
     world.grounds.allows_loss |= may_delete_data(script);
     await_first_sync(world).await?;
     world.inject_with(None, async |_| Ok(())).await?;
-    let slow_snapshots = SlowSnapshots::before(world, script).await?;
+    let slow_snapshots = SlowSnapshots::start_if_backup(world, script).await?;
     watch::mark_operation(world);
     watch::watch_redis(world, name);
 
@@ -157,7 +157,7 @@ fn has_word(script: &str, candidates: &[&str]) -> bool {
 
 /// Waits, before the first fault, until the master is done with the snapshot for its replicas. It
 /// notices the end of that later than they do, and refuses `BGSAVE` meanwhile.
-async fn await_first_sync(world: &mut World) -> Step {
+async fn await_first_sync(world: &mut World) -> StepResult {
     let run = world.steady_run().await?;
     if run.has_faults() || run.view().replicas().next().is_none() {
         return Ok(());
@@ -217,7 +217,7 @@ fn block_environment(world: &World, variables: &[(&str, &str)]) -> BTreeMap<Stri
 }
 
 /// Whether Redis is stopped, deleted or scaled to zero. A procedure that ends this heals a fault.
-async fn is_redis_stopped(world: &mut World) -> Step<bool> {
+async fn is_redis_stopped(world: &mut World) -> StepResult<bool> {
     if world.engine.run.is_none() {
         return Ok(false);
     }
@@ -231,7 +231,7 @@ struct ProjectFile {
     path: PathBuf,
     content: Option<Vec<u8>>,
     /// The verdicts that depend on the file.
-    topic: Topic,
+    topic: VerdictTopic,
 }
 
 /// Reads the Compose files, their env files, and the files that a service mounts.
@@ -259,7 +259,11 @@ fn project_files(world: &World) -> Vec<ProjectFile> {
     let mut files = Vec::new();
     for file in all_files.union(&files_for_redis).filter(|file| trust.admits_path(file)) {
         let path = file.under(trust.root());
-        let topic = if files_for_redis.contains(file) { Topic::Any } else { Topic::Applications };
+        let topic = if files_for_redis.contains(file) {
+            VerdictTopic::Any
+        } else {
+            VerdictTopic::Applications
+        };
         files.push(ProjectFile { content: read_regular_file(&path), path, topic });
     }
     files
@@ -275,8 +279,8 @@ fn read_regular_file(path: &Path) -> Option<Vec<u8>> {
 async fn unless_known_fault_returns<T>(
     world: &mut World,
     block: &Block,
-    running: impl Future<Output = Step<T>>,
-) -> Step<T> {
+    running: impl Future<Output = StepResult<T>>,
+) -> StepResult<T> {
     let stage = &mut world.stage;
     let has_known_fault = !stage.case.subject.starts.repaired_faults().is_empty()
         || !stage.left_out_exporters().is_empty();
@@ -289,10 +293,10 @@ async fn unless_known_fault_returns<T>(
     if let Ok(redis) = stage.redis()
         && has_known_fault
     {
-        let result = stage.while_these_start(&[redis.workload], running).await;
+        let result = stage.await_unless_start_fails(&[redis.workload], running).await;
         return result.map_err(|failure| {
             let starts = &stage.case.subject.starts;
-            let faults = failure.cause().map(|crash| starts.repaired_faults_behind(crash));
+            let faults = failure.cause().map(|crash| starts.repaired_faults_causing(crash));
             failure.with_findings(faults.unwrap_or_default())
         });
     }
@@ -301,7 +305,7 @@ async fn unless_known_fault_returns<T>(
     let subject = Arc::clone(&stage.case.subject);
     tokio::select! {
         result = running => result,
-        () = subject.starts.new_repair() => Err(stage.leave_to_repaired_copy()),
+        () = subject.starts.wait_for_new_repair() => Err(stage.leave_to_repaired_copy()),
     }
 }
 
@@ -312,8 +316,12 @@ fn record_changed_files(world: &mut World, name: &str, files_before: &[ProjectFi
             "{name} changed the files of the Compose project, which the run does not read again; \
              apply a variant instead"
         );
-        let assumption =
-            Assumption::new(Kind::Ignored, Effect::Decides, "a change of the Compose file", text);
+        let assumption = Assumption::new(
+            AssumptionKind::Ignored,
+            VerdictEffect::Decides,
+            "a change of the Compose file",
+            text,
+        );
         world.stage.assumed.add(assumption.about(file.topic));
     }
 }
@@ -341,7 +349,7 @@ fn require_fair_run(
     output: &RunbookOutput,
     location: &Place,
     user_data: &[PathBuf],
-) -> Step {
+) -> StepResult {
     if let Some(folder) = user_data.first()
         && output.stderr.contains("Read-only file system")
     {
@@ -359,7 +367,7 @@ fn require_fair_run(
 
 /// Fails if a command names a workload that the config file does not let start. The failure of that
 /// command then says nothing about the runbook.
-fn require_named_workloads_may_start(stage: &Stage, command: &[String]) -> Step {
+fn require_named_workloads_may_start(stage: &ScenarioStage, command: &[String]) -> StepResult {
     let not_started = stage.not_started_by_config();
     for (previous, word) in command.iter().zip(command.iter().skip(1)) {
         if word == "--" {
@@ -372,7 +380,7 @@ fn require_named_workloads_may_start(stage: &Stage, command: &[String]) -> Step 
 
         let name = word.rsplit(['/', '=']).next().unwrap_or_default();
         for workload in not_started.iter().filter(|workload| workload.name == name) {
-            stage.may_start(workload)?;
+            stage.require_may_start(workload)?;
         }
     }
     Ok(())
@@ -384,10 +392,10 @@ async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
         world.stage.also_applied(&call.applied);
     }
     if calls.iter().any(|call| !call.lifecycle.stopped.is_empty()) {
-        world.stage.assumed.touch(Topic::Stop);
+        world.stage.assumed.touch(VerdictTopic::Stop);
     }
     if calls.iter().any(|call| enters_application(&world.stage, call)) {
-        world.stage.assumed.touch(Topic::Applications);
+        world.stage.assumed.touch(VerdictTopic::Applications);
     }
 
     watch::poll_redis(world).await;
@@ -395,20 +403,20 @@ async fn record_effects(world: &mut World, calls: &[KubectlCall]) {
         for call in calls {
             record_stops(run, call);
         }
-        world.stage.assumed.extend(run.lookup_of_stopped_name());
+        world.stage.assumed.extend(run.dns_lookup_assumption());
     }
 }
 
 /// Whether the call has run a command in a Compose service that is no Redis or Sentinel.
-fn enters_application(stage: &Stage, call: &KubectlCall) -> bool {
+fn enters_application(stage: &ScenarioStage, call: &KubectlCall) -> bool {
     call.lifecycle.entered.iter().any(|workload| !runs_server(stage, workload))
 }
 
-fn runs_server(stage: &Stage, workload: &ObjectKey) -> bool {
+fn runs_server(stage: &ScenarioStage, workload: &ObjectKey) -> bool {
     stage.roles().is_ok_and(|roles| roles.servers().any(|server| server.id.workload == *workload))
 }
 
-fn record_stops(run: &Run, call: &KubectlCall) {
+fn record_stops(run: &SurvivalRun, call: &KubectlCall) {
     for container in &call.lifecycle.stopped {
         run.record_stop(container, true);
     }
@@ -419,13 +427,17 @@ fn record_stops(run: &Run, call: &KubectlCall) {
 
 /// Makes a folder that the block has applied the scenario's manifests, if Redis is in it. A runbook
 /// may also apply a pod of its own, which does not count.
-async fn adopt_applied_folders(stage: &mut Stage, calls: &[KubectlCall], directory: &Path) -> Step {
+async fn adopt_applied_folders(
+    stage: &mut ScenarioStage,
+    calls: &[KubectlCall],
+    directory: &Path,
+) -> StepResult {
     for path in calls.iter().filter_map(|call| applied_path(&call.argv)) {
         let folder = directory.join(path);
         if folder.is_dir()
             && let Ok(redis) = stage.redis()
         {
-            let set = stage.set_of(&folder).await?;
+            let set = stage.render_folder(&folder).await?;
             if set.get(&redis.workload).is_some() {
                 stage.adopt_set(set).await?;
             }
@@ -453,7 +465,7 @@ async fn explain_failure(
     name: &str,
     output: &RunbookOutput,
     location: Place,
-) -> Step<Failure> {
+) -> StepResult<Failure> {
     let last_call = output.calls.last();
     if let Ok(redis) = world.stage.redis()
         && let Ok(applied) = world.stage.applied()
@@ -477,7 +489,7 @@ async fn explain_failure(
     };
     let data_directory = run.plan.redis.data.dir.as_str();
     if last_call.is_some_and(|call| !call.stderr.contains(data_directory)) {
-        world.stage.assumed.touch(Topic::MissingFile);
+        world.stage.assumed.touch(VerdictTopic::MissingFile);
     }
     run.poll().await?;
     Ok(if run.saw_tilt() { unless_stalled(&run, failure) } else { failure })

@@ -13,7 +13,7 @@ use crate::{
     plan::{mutants::Change, spec::declare},
     scenario::{
         runbook::{Block, Document, MarkdownError},
-        steps::{Failure, Step, World, backup, blame, data},
+        steps::{Failure, StepResult, World, backup, blame, data},
     },
     targets::ContainerRef,
 };
@@ -29,9 +29,9 @@ declare!(the_runbook_is_carried_out: MayAddPods, MayAddObjects, RunsRunbook);
 /// this name.
 #[given(expr = "the runbook's {string} procedure has been run")]
 #[when(expr = "the runbook's {string} procedure is run")]
-pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> Step {
+pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) -> StepResult {
     if !world.stands() {
-        world.stage.only_namespaces_are_there().await?;
+        world.stage.apply_only_namespaces().await?;
     }
 
     let (path, text) = world.stage.tree_file("README.md").await?;
@@ -56,7 +56,7 @@ pub(super) async fn the_runbook_is_carried_out(world: &mut World, id: String) ->
 }
 
 /// Returns the block with this name. A missing block is not a violation, but a malformed one is.
-fn find_block(document: &Document, id: &str) -> Step<Block> {
+fn find_block(document: &Document, id: &str) -> StepResult<Block> {
     match document.block(id) {
         Ok(block) => Ok(block.clone()),
         Err(error @ MarkdownError::NoBlock { .. }) => Err(Failure::absent(error.to_string())),
@@ -66,7 +66,7 @@ fn find_block(document: &Document, id: &str) -> Step<Block> {
 }
 
 /// If the scenario's mutant removes a line from this block, returns the block without that line.
-fn apply_mutant(world: &mut World, id: &str, block: Block) -> Step<Block> {
+fn apply_mutant(world: &mut World, id: &str, block: Block) -> StepResult<Block> {
     if let Some(mutant) = world.stage.case.mutant
         && let Change::Runbook { block: mutated_id, without } = mutant.change
         && mutated_id == id
@@ -83,7 +83,7 @@ fn apply_mutant(world: &mut World, id: &str, block: Block) -> Step<Block> {
 declare!(the_runbook_is_carried_out_in_a_copy: MayAddPods, MayAddObjects, RunsRunbook);
 /// Runs these commands of the `README.md` in a copy of the manifests, because they change files.
 #[when(expr = "the runbook's {string} procedure is run in a copy of the manifests")]
-async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> Step {
+async fn the_runbook_is_carried_out_in_a_copy(world: &mut World, id: String) -> StepResult {
     world.stage.copy_the_tree()?;
     the_runbook_is_carried_out(world, id).await
 }
@@ -92,7 +92,10 @@ declare!(the_document_s_commands_are_carried_out: MayAddPods, MayAddObjects, Run
 /// Runs the shell commands below the step. In them, `kubectl` and `docker` act on this scenario,
 /// and `$REPOSITORY_ROOT` is set.
 #[when("the document's commands are run")]
-async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
+async fn the_document_s_commands_are_carried_out(
+    world: &mut World,
+    step: &gherkin::Step,
+) -> StepResult {
     let block = quoted_block(world, step)?;
     let password = master_password(world)?.unwrap_or_default();
     world.stage.evidence().secret(&password);
@@ -103,7 +106,7 @@ async fn the_document_s_commands_are_carried_out(world: &mut World, step: &gherk
 }
 
 /// Returns the password of the running master, or else the one in the manifests.
-fn master_password(world: &World) -> Step<Option<String>> {
+fn master_password(world: &World) -> StepResult<Option<String>> {
     if let Some(run) = &world.engine.run {
         let endpoint = run.deployment.endpoint(&run.master())?;
         return Ok(endpoint.password.map(|password| password.expose().to_owned()));
@@ -113,7 +116,7 @@ fn master_password(world: &World) -> Step<Option<String>> {
 }
 
 /// Returns the commands in the doc string below a step.
-fn quoted_block(world: &World, step: &gherkin::Step) -> Step<Block> {
+fn quoted_block(world: &World, step: &gherkin::Step) -> StepResult<Block> {
     let text =
         step.docstring.clone().ok_or_else(|| Failure::broken("the feature quotes no commands"))?;
     world.stage.trust().admit_script(&text).map_err(Failure::skipped)?;
@@ -134,14 +137,14 @@ pub(crate) fn runbook_root(runbook: &Path) -> PathBuf {
 declare!(everything_is_deleted: InjectsFault);
 /// Deletes all keys in all databases, so that a later step can restore them.
 #[when("everything is deleted by FLUSHALL")]
-async fn everything_is_deleted(world: &mut World) -> Step {
+async fn everything_is_deleted(world: &mut World) -> StepResult {
     for master in world.every_master().await? {
         let deleted = world.command(&master.endpoint, &["FLUSHALL"]).await;
         deleted.map_err(|failure| {
             failure.unless(Some("the data cannot be deleted to test a restore".into()))
         })?;
     }
-    data::flushed(world, None);
+    data::record_flush(world, None);
     backup::save_deletion(world).await
 }
 
@@ -149,7 +152,7 @@ declare!(the_dump_is_laid_into_the_data_directory: InjectsFault);
 /// Saves the data with `redis-cli --rdb`, deletes all keys and puts the saved file where Redis
 /// loads it at its next start.
 #[when("the data is backed up and deleted, and the dump is copied into the data directory")]
-async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
+async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> StepResult {
     let container: ContainerRef = world.stage.redis_container().await?;
     let directory = world.setting("dir").await?;
     let file = world.setting("dbfilename").await?;
@@ -158,14 +161,17 @@ async fn the_dump_is_laid_into_the_data_directory(world: &mut World) -> Step {
     require_complete_dump(world, &container).await?;
 
     everything_is_deleted(world).await?;
-    world.stage.ask(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")]).await?;
+    world
+        .stage
+        .exec_stdout(&container, &["cp", "/tmp/dump.rdb", &format!("{directory}/{file}")])
+        .await?;
     world.grounds.files_were_deleted = true;
     Ok(())
 }
 
 /// Runs `redis-cli --rdb` in the container. This is the document's own command, so if it fails, for
 /// example on a read-only folder, then the document's backup fails too.
-async fn save_dump(world: &mut World, container: &ContainerRef) -> Step {
+async fn save_dump(world: &mut World, container: &ContainerRef) -> StepResult {
     let login = world.endpoint(0).await?;
     let flags = procedure::cli_flags(&world.stage.redis()?.role.server, login.port);
     let script = format!("exec redis-cli {flags} \"$@\" --rdb /tmp/dump.rdb");
@@ -195,9 +201,9 @@ async fn save_dump(world: &mut World, container: &ContainerRef) -> Step {
 
 /// Fails unless the dump has a key for each acknowledged write. With an empty dump, every Redis
 /// would seem to ignore the file.
-async fn require_complete_dump(world: &mut World, container: &ContainerRef) -> Step {
+async fn require_complete_dump(world: &mut World, container: &ContainerRef) -> StepResult {
     let written = world.ledger().await?.acknowledged();
-    let report = world.stage.ask(container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
+    let report = world.stage.exec_stdout(container, &["redis-check-rdb", "/tmp/dump.rdb"]).await?;
 
     let saved = match report.lines().find_map(parse_key_count) {
         Some(count) if count >= written => return Ok(()),

@@ -11,16 +11,16 @@ use crate::{
     scenario::{
         runbook::Block,
         steps::{
-            Failure, Premise, Step, World, backup, blame, later_loss,
-            manifests::pods::lone_pod,
+            Failure, Premise, StepResult, World, backup, blame, later_loss,
+            manifests::pods::standalone_pod,
             redis::sentinels,
             runbook::{quoted_block, restore, run_block},
-            world::runtime::Instance,
+            world::runtime::ServerInstance,
         },
     },
     survival::{
-        observation::{WriteOutcome, Writes},
-        run::Run,
+        observation::{WriteOutcome, WriteStreak},
+        run::SurvivalRun,
         traffic::Endpoint,
     },
     targets::{Capability, ContainerRef},
@@ -54,12 +54,12 @@ declare!(the_procedure_is_carried_out: MayAddPods, MayAddObjects, RunsDocString)
 /// Runs the commands below with variables for the names in these manifests, such as `$NAMESPACE`
 /// and `$REDIS_POD`.
 #[when("the document's procedure is run")]
-async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> Step {
+async fn the_procedure_is_carried_out(world: &mut World, step: &gherkin::Step) -> StepResult {
     let mut block = quoted_block(world, step)?;
     let redis = world.stage.redis()?;
     let run = world.steady_run().await?;
     run.poll().await?;
-    let master = Instance::of(&run, &run.master())?;
+    let master = ServerInstance::from_member(&run, &run.master())?;
     drop(run);
 
     let dump_file = redis.role.server.config.value("dbfilename").unwrap_or("dump.rdb");
@@ -92,8 +92,8 @@ async fn add_sentinel_variables(
     world: &mut World,
     block: &mut Block,
     variables: &mut Vec<(&'static str, String)>,
-) -> Step {
-    variables.push(("SENTINEL_MASTER", sentinels::monitor(world).await?.name));
+) -> StepResult {
+    variables.push(("SENTINEL_MASTER", sentinels::first_monitor(world).await?.name));
 
     let roles = world.stage.roles()?;
     let instances = world.every_sentinel().await?;
@@ -124,7 +124,7 @@ declare!(a_new_redis_has_every_write: ChecksBackup);
 /// Starts a separate Redis of the same image from this backup file, and reads back all acknowledged
 /// writes there.
 #[then(expr = "a new Redis that loads {string} has every acknowledged write")]
-async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
+async fn a_new_redis_has_every_write(world: &mut World, file: String) -> StepResult {
     if world.stage.trust().is_confined() && file.contains('/') {
         return Err(Failure::skipped(world.stage.trust().refuse_path(file.as_ref())));
     }
@@ -161,7 +161,11 @@ async fn a_new_redis_has_every_write(world: &mut World, file: String) -> Step {
 
 /// Starts a pod with the image of Redis and copies the backup into it. Returns the address at which
 /// that Redis will answer once it has loaded the backup.
-async fn start_redis_from_backup(world: &mut World, file: &str, backup: &[u8]) -> Step<Endpoint> {
+async fn start_redis_from_backup(
+    world: &mut World,
+    file: &str,
+    backup: &[u8],
+) -> StepResult<Endpoint> {
     let redis = world.stage.redis()?;
     let redis_object = world.stage.redis_object()?;
     let target = world.stage.target().await?;
@@ -175,8 +179,13 @@ async fn start_redis_from_backup(world: &mut World, file: &str, backup: &[u8]) -
         "volumeMounts": [{ "name": "backup", "mountPath": "/backup" }],
     });
     let namespace = redis.workload.namespace;
-    let mut pod =
-        lone_pod(&namespace, "restored-backup", &json!({}), UNPRIVILEGED_USER, container_spec);
+    let mut pod = standalone_pod(
+        &namespace,
+        "restored-backup",
+        &json!({}),
+        UNPRIVILEGED_USER,
+        container_spec,
+    );
     pod.json["spec"]["volumes"] = json!([{ "name": "backup", "emptyDir": {} }]);
     target.apply(std::slice::from_ref(&pod)).await?;
     let address = world.stage.address_of(&pod.key()).await.map_err(backup_not_tested)?;
@@ -204,7 +213,7 @@ declare!(the_restore_works: ChecksRestore);
 /// Reads back all acknowledged writes after a restore. If the data was neither deleted nor
 /// replaced, the scenario is not tested.
 #[then("the restore brings back every acknowledged write")]
-async fn the_restore_works(world: &mut World) -> Step {
+async fn the_restore_works(world: &mut World) -> StepResult {
     check_restore(world, None).await
 }
 
@@ -212,7 +221,7 @@ declare!(the_restore_works_or_is_ignored: ChecksRestore);
 /// For a document that gives no restore. If no write is back, the scenario is not tested; if only
 /// some are, it fails.
 #[then("the restore brings back every acknowledged write, or Redis ignores the file")]
-async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
+async fn the_restore_works_or_is_ignored(world: &mut World) -> StepResult {
     let reason = format!(
         "{WHY_DUMP_IS_IGNORED}; add your own procedures to README.md as the blocks `# runbook: \
          backup` and `# runbook: restore`"
@@ -224,10 +233,13 @@ async fn the_restore_works_or_is_ignored(world: &mut World) -> Step {
 impl World {
     /// Starts clients if the next check is that of a restore, and no step has deleted the data.
     /// Their writes are newer than the backup, so a restore that replaces the data loses them.
-    pub(in crate::scenario::steps) async fn write_past_the_backup(&self, run: &Run) -> Step {
+    pub(in crate::scenario::steps) async fn write_past_the_backup(
+        &self,
+        run: &SurvivalRun,
+    ) -> StepResult {
         let later_steps = self.stage.case.scenario.steps.with_roles().skip(self.step + 1);
         let mut next_checks = later_steps.take_while(|(_, role)| *role != gherkin::StepType::When);
-        let checks_restore = next_checks.any(|(step, _)| Property::ChecksRestore.is_of(step));
+        let checks_restore = next_checks.any(|(step, _)| Property::ChecksRestore.applies_to(step));
         if checks_restore && !self.grounds.data_was_deleted {
             run.start_clients().await?;
         }
@@ -237,7 +249,7 @@ impl World {
 
 /// Fails unless all acknowledged writes are back. `if_ignored` replaces the violation if no write
 /// is back.
-async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
+async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> StepResult {
     let (_, comparison) = world.comparison().await?;
     if comparison.is_whole() {
         return qualify_complete_restore(world).await;
@@ -259,7 +271,7 @@ async fn check_restore(world: &mut World, if_ignored: Option<Failure>) -> Step {
 }
 
 /// All writes are there. That proves a restore only if the data was deleted or replaced before.
-async fn qualify_complete_restore(world: &mut World) -> Step {
+async fn qualify_complete_restore(world: &mut World) -> StepResult {
     let run = world.run().await?;
     let has_flushed = world.grounds.block_flushes;
     let lost_later_writes = run
@@ -268,7 +280,7 @@ async fn qualify_complete_restore(world: &mut World) -> Step {
         .shards
         .iter()
         .all(|shard| shows_replaced_data(&shard.writes, has_flushed));
-    world.premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
+    world.require_premise(Premise::DataGone, world.grounds.data_was_deleted || lost_later_writes);
     backup::qualify_restore(world);
     world.grounds.allows_loss = true;
     drop(run);
@@ -278,8 +290,8 @@ async fn qualify_complete_restore(world: &mut World) -> Step {
 
 /// Whether the fate of the writes after the backup shows that the data of a shard was replaced.
 /// `has_flushed` says that a block of commands has `FLUSHALL` or `FLUSHDB`.
-fn shows_replaced_data(writes: &[Writes], has_flushed: bool) -> bool {
-    let is_lost = |batch: &Writes| batch.outcome == WriteOutcome::Lost;
+fn shows_replaced_data(writes: &[WriteStreak], has_flushed: bool) -> bool {
+    let is_lost = |batch: &WriteStreak| batch.outcome == WriteOutcome::Lost;
     // A failover alone loses the last writes. Only a restore loses the first.
     let first = writes.iter().find(|batch| !matches!(batch.outcome, WriteOutcome::Failed(_)));
     first.is_some_and(is_lost) || (has_flushed && writes.iter().any(is_lost))

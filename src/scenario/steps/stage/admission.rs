@@ -5,7 +5,7 @@
 
 use crate::{
     manifest::{Object, Place, json, network_policy::Direction},
-    scenario::steps::Step,
+    scenario::steps::StepResult,
     targets::{CLIENT_LABEL, Target},
 };
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ const NAME_SUFFIX: &str = "redis-conformance-client";
 pub(in crate::scenario::steps) async fn admit_clients(
     target: &dyn Target,
     namespace: &str,
-) -> Step<bool> {
+) -> StepResult<bool> {
     let policies = target.list("NetworkPolicy", Some(namespace)).await?;
     let (added, originals): (Vec<&Value>, Vec<&Value>) =
         policies.iter().partition(|policy| name(policy).ends_with(NAME_SUFFIX));
@@ -47,7 +47,7 @@ pub(crate) async fn admit_to(
     namespace: &str,
     pod: &str,
     labels: &Value,
-) -> Step {
+) -> StepResult {
     let mut originals = target.list("NetworkPolicy", Some(namespace)).await?;
     originals.retain(|policy| !name(policy).ends_with(NAME_SUFFIX));
     if originals.is_empty() {

@@ -4,22 +4,22 @@
 //! created first. Objects and containers that the target does not run become remarks in the report.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{Object, ObjectKey, Place},
     report::NOT_STARTED,
     scenario::steps::{
-        Failure, Step, needs_applications,
-        stage::{Stage, assumed, changes, exporters, obstacles::needed},
+        Failure, StepResult, needs_applications,
+        stage::{ScenarioStage, assumed, changes, exporters, obstacles::containers_redis_needs},
     },
-    targets::{Applied, Capability, Refusal, TargetError, WithoutProgram, apply_accepted},
+    targets::{Applied, Capability, RefusedObject, TargetError, WithoutProgram, apply_accepted},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-impl Stage {
+impl ScenarioStage {
     /// Applies objects, and before them the namespaces and storage classes that they use and that
     /// do not exist. Scenarios that share an environment apply them only once.
-    pub(crate) async fn apply(&mut self, objects: &[Object]) -> Step {
+    pub(crate) async fn apply(&mut self, objects: &[Object]) -> StepResult {
         if self.set.is_some() {
             self.needs_real_configuration()?;
         }
@@ -30,14 +30,14 @@ impl Stage {
         }
 
         let applied = self.apply_once(&objects).await?;
-        self.assumed.extend(assumed::of_applied(self, &applied, &objects));
+        self.assumed.extend(assumed::records_for_applied(self, &applied, &objects));
         self.applied = Some(applied);
         Ok(())
     }
 
     /// Applies the objects, unless another scenario has already applied them to the environment
     /// that both share.
-    async fn apply_once(&mut self, objects: &[Object]) -> Step<Applied> {
+    async fn apply_once(&mut self, objects: &[Object]) -> StepResult<Applied> {
         let Some(shared) = self.places.applied(&self.case) else {
             return self.apply_with_prerequisites(objects).await;
         };
@@ -59,9 +59,9 @@ impl Stage {
 
     /// Applies the missing namespaces and storage classes together with the objects. Exporters that
     /// are known to crash are left out.
-    async fn apply_with_prerequisites(&mut self, objects: &[Object]) -> Step<Applied> {
+    async fn apply_with_prerequisites(&mut self, objects: &[Object]) -> StepResult<Applied> {
         let target = self.target().await?;
-        let mut to_apply = self.namespaces_in_no_file(objects).await?;
+        let mut to_apply = self.missing_namespaces(objects).await?;
         to_apply.extend(self.missing_storage_classes(objects).await?);
         to_apply.extend(self.with_later_workloads_stopped(objects)?);
         let crashing = self.exporters_to_leave_out();
@@ -85,14 +85,14 @@ impl Stage {
         &mut self,
         objects: &[Object],
         required: &ObjectKey,
-    ) -> Step {
+    ) -> StepResult {
         self.needs_real_configuration()?;
         let target = self.target().await?;
-        let mut to_apply = self.namespaces_in_no_file(objects).await?;
+        let mut to_apply = self.missing_namespaces(objects).await?;
         to_apply.extend_from_slice(objects);
         let (applied, refusals) = apply_accepted(target.as_ref(), to_apply.clone()).await?;
 
-        for Refusal { key, place, reason } in refusals {
+        for RefusedObject { key, place, reason } in refusals {
             if key == *required {
                 let error = TargetError::Refused { key, place: place.clone(), reason };
                 return Err(Failure::from(error).standing_at([place]));
@@ -100,28 +100,31 @@ impl Stage {
             let text = format!(
                 "{key} ({place}) was left out, because the API server refuses it: {reason}"
             );
-            assumed::announce(self, Assumption::harmless(Kind::Removed, key.to_string(), text));
-            self.refused.push(Refusal { key, place, reason });
+            assumed::announce(
+                self,
+                Assumption::harmless(AssumptionKind::Removed, key.to_string(), text),
+            );
+            self.refused.push(RefusedObject { key, place, reason });
         }
 
-        self.was_applied(&applied, &to_apply);
+        self.record_applied(&applied, &to_apply);
         Ok(())
     }
 
     /// Records the result of objects that have been applied already, for example by the engine.
-    pub(in crate::scenario::steps) fn was_applied(
+    pub(in crate::scenario::steps) fn record_applied(
         &mut self,
         applied: &Applied,
         objects: &[Object],
     ) {
         self.remark_on(applied, objects);
-        self.assumed.extend(assumed::of_applied(self, applied, objects));
+        self.assumed.extend(assumed::records_for_applied(self, applied, objects));
         self.applied = Some(applied.clone());
     }
 
     /// Adds remarks to the report about everything that the target has accepted but does not run.
     pub(in crate::scenario::steps) fn remark_on(&self, applied: &Applied, objects: &[Object]) {
-        for remark in self.condensed(&applied.remarks) {
+        for remark in self.condense_remarks(&applied.remarks) {
             self.case.subject.remark(remark);
         }
 
@@ -148,7 +151,7 @@ impl Stage {
     /// Returns the workload and the name of each container without which Redis cannot run.
     fn containers_that_redis_needs(&self) -> Vec<(ObjectKey, String)> {
         match (self.set(), self.roles(), self.redis()) {
-            (Ok(set), Ok(roles), Ok(redis)) => needed(&set, &roles, &redis)
+            (Ok(set), Ok(roles), Ok(redis)) => containers_redis_needs(&set, &roles, &redis)
                 .iter()
                 .map(|container| (redis.workload.clone(), container.name().to_owned()))
                 .collect(),
@@ -157,7 +160,7 @@ impl Stage {
     }
 
     /// Returns the objects, with zero replicas for the workloads that a later step starts.
-    fn with_later_workloads_stopped(&self, objects: &[Object]) -> Step<Vec<Object>> {
+    fn with_later_workloads_stopped(&self, objects: &[Object]) -> StepResult<Vec<Object>> {
         let mut objects = objects.to_vec();
         let Some(set) = &self.set else {
             return Ok(objects);
@@ -192,17 +195,17 @@ impl Stage {
         objects: &[Object],
         kind: &str,
         name: &str,
-    ) -> Step<bool> {
+    ) -> StepResult<bool> {
         let in_a_file = objects.iter().any(|object| object.kind() == kind && object.name() == name);
-        Ok(in_a_file || self.live(kind, "", name).await?.is_some())
+        Ok(in_a_file || self.live_object(kind, "", name).await?.is_some())
     }
 
     /// Returns a Namespace object for each namespace that the objects use and that neither they nor
     /// the cluster have.
-    pub(in crate::scenario::steps) async fn namespaces_in_no_file(
+    pub(in crate::scenario::steps) async fn missing_namespaces(
         &mut self,
         objects: &[Object],
-    ) -> Step<Vec<Object>> {
+    ) -> StepResult<Vec<Object>> {
         let used: BTreeSet<&str> =
             objects.iter().map(Object::namespace).filter(|name| !name.is_empty()).collect();
 
@@ -221,8 +224,8 @@ impl Stage {
 
     /// Returns a StorageClass object for each class that a claim needs and that neither the objects
     /// nor the cluster have.
-    async fn missing_storage_classes(&mut self, objects: &[Object]) -> Step<Vec<Object>> {
-        let used: BTreeSet<&str> = classes(objects).collect();
+    async fn missing_storage_classes(&mut self, objects: &[Object]) -> StepResult<Vec<Object>> {
+        let used: BTreeSet<&str> = claimed_storage_classes(objects).collect();
 
         let mut storage_classes = Vec::new();
         for name in used {
@@ -235,13 +238,16 @@ impl Stage {
             }
             self.target().await?.capability(Capability::StorageClasses).await?;
             assumed::announce(self, made_for_run(format!("storage class {name}")));
-            storage_classes.push(self.class(name).await?);
+            storage_classes.push(self.new_storage_class(name).await?);
         }
         Ok(storage_classes)
     }
 
     /// Returns a StorageClass with this name, and with the provisioner of the cluster's first one.
-    pub(in crate::scenario::steps) async fn class(&mut self, name: &str) -> Step<Object> {
+    pub(in crate::scenario::steps) async fn new_storage_class(
+        &mut self,
+        name: &str,
+    ) -> StepResult<Object> {
         let existing = self.target().await?.list("StorageClass", None).await?;
         let model = existing
             .first()
@@ -273,12 +279,12 @@ fn no_program_reason(image: &str) -> String {
 /// Returns the assumption for an object that the run has created because no file defines it.
 fn made_for_run(subject: String) -> Assumption {
     let text = format!("{subject} is in no file; it was made for this run");
-    Assumption::harmless(Kind::Invented, subject, text)
+    Assumption::harmless(AssumptionKind::Invented, subject, text)
 }
 
 /// Returns the storage classes that claims and claim templates name. A claim that names its volume
 /// does not count.
-pub(super) fn classes(objects: &[Object]) -> impl Iterator<Item = &str> {
+pub(super) fn claimed_storage_classes(objects: &[Object]) -> impl Iterator<Item = &str> {
     let claims = objects
         .iter()
         .filter(|object| object.kind() == "PersistentVolumeClaim")
@@ -313,8 +319,8 @@ mod tests {
     use crate::{
         manifest::ManifestSet,
         report::evidence::{Clock, Store},
-        scenario::case::{Case, Places, Provider},
-        targets::{Target, fake::Fake},
+        scenario::case::{Case, Environments, Provider},
+        targets::{Target, fake::FakeTarget},
     };
     use async_trait::async_trait;
     use std::sync::Arc;
@@ -324,7 +330,7 @@ mod tests {
     #[async_trait]
     impl Provider for Fakes {
         async fn start(&self, _name: &str, _alone: bool) -> Result<Arc<dyn Target>, TargetError> {
-            Ok(Arc::new(Fake::default()))
+            Ok(Arc::new(FakeTarget::default()))
         }
     }
 
@@ -333,12 +339,12 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let store = Store::open(folder.path(), "r", Clock::start()).expect("opens");
         let cases = ["a", "b", "c"].map(|scenario| Case::sample(scenario, &["shared"]));
-        let places = Arc::new(Places::of(Arc::new(Fakes), &cases));
+        let places = Arc::new(Environments::of(Arc::new(Fakes), &cases));
         let mut applied = Vec::new();
         for (case, policy) in cases.into_iter().zip(["noeviction", "noeviction", "allkeys-lru"]) {
             let evidence = store.scenario(&case.guarantee, &case.slug(), 1).expect("a folder");
             let map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "redis" }, "data": { "policy": policy } });
-            let mut stage = Stage::new(case, Arc::clone(&places), evidence);
+            let mut stage = ScenarioStage::new(case, Arc::clone(&places), evidence);
             applied.push(stage.apply(&[Object::made(map, Place::default())]).await);
         }
         let [Ok(()), Ok(()), Err(refused)] = &applied[..] else { panic!("{applied:?}") };
@@ -373,7 +379,7 @@ metadata: { name: f }
 spec: { storageClassName: fast }
 ";
         let set = ManifestSet::parse(text, "a.yaml").expect("manifests");
-        assert_eq!(classes(&set.objects).collect::<Vec<_>>(), ["gp2", "fast"]);
+        assert_eq!(claimed_storage_classes(&set.objects).collect::<Vec<_>>(), ["gp2", "fast"]);
         assert!(has_volume_of(&set.objects, "fast") && !has_volume_of(&set.objects, "gp2"));
     }
 }

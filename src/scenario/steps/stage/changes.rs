@@ -2,9 +2,10 @@
 //! it applies.
 
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
-        Difference, Index, ManifestSet, Object, Roles, Workload, mentions_redis, roles::Server,
+        Difference, ManifestSet, Object, ObjectIndex, Roles, Workload, mentions_redis,
+        roles::Server,
     },
 };
 use serde_json::Value;
@@ -30,7 +31,7 @@ const FIELDS: [(&str, &str); 10] = [
 /// Returns an assumption for each Redis setting and each field that differs. A step may apply only
 /// some of the objects.
 pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption> {
-    let index = Index::of(read);
+    let index = ObjectIndex::new(read);
     let is_unchanged =
         |object: &Object| index.get(&object.key()).is_some_and(|known| known.json == object.json);
     if applied.iter().all(is_unchanged) {
@@ -48,12 +49,13 @@ pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption>
         if !settings.is_empty() && holds_settings(difference) {
             continue;
         }
-        let kind = if is_removal(difference) { Kind::Removed } else { Kind::Added };
+        let kind =
+            if is_removal(difference) { AssumptionKind::Removed } else { AssumptionKind::Added };
         let text = match difference.pointer.as_str() {
             "" => format!("the run added {}", difference.key),
             field => format!("the run changed {field} of {}", difference.key),
         };
-        records.push(Assumption::new(kind, Effect::Helps, name_in_report(difference), text));
+        records.push(Assumption::new(kind, VerdictEffect::Helps, name_in_report(difference), text));
     }
     records.extend(settings);
     records
@@ -62,7 +64,7 @@ pub(super) fn between(read: &ManifestSet, applied: &[Object]) -> Vec<Assumption>
 /// Returns an assumption for each object that was created or changed to fit the cluster. The module
 /// `invented` handles the cases in which that can decide a verdict.
 pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<Assumption> {
-    let written = Index::of(written);
+    let written = ObjectIndex::new(written);
     let mut records = Vec::new();
     for object in &completed.objects {
         let original = written.get(&object.key());
@@ -73,7 +75,7 @@ pub(super) fn stand_ins(written: &ManifestSet, completed: &ManifestSet) -> Vec<A
             }
             Some(_) => continue,
         };
-        records.push(Assumption::harmless(Kind::Invented, object.subject(), text));
+        records.push(Assumption::harmless(AssumptionKind::Invented, object.subject(), text));
         records.extend(original.and_then(ignored_runtime_class));
     }
     records
@@ -88,7 +90,8 @@ fn ignored_runtime_class(written: &Object) -> Option<Assumption> {
         "{} asks for the RuntimeClass {name}, and the usual runtime ran in its place",
         written.subject()
     );
-    let record = Assumption::new(Kind::Ignored, Effect::Helps, "`runtimeClassName`", text);
+    let record =
+        Assumption::new(AssumptionKind::Ignored, VerdictEffect::Helps, "`runtimeClassName`", text);
 
     let has_redis =
         workload.containers().any(|container| mentions_redis(&container.image().repository));
@@ -125,7 +128,7 @@ fn changed_setting(server: &Server, setting: &str) -> Assumption {
         _ => format!("`{setting}`"),
     };
     let text = format!("the run set `{setting}` of {}", server.id.workload);
-    Assumption::new(Kind::Added, Effect::Helps, subject, text)
+    Assumption::new(AssumptionKind::Added, VerdictEffect::Helps, subject, text)
 }
 
 fn min_replicas_turned_off(written: &str) -> Assumption {
@@ -133,7 +136,12 @@ fn min_replicas_turned_off(written: &str) -> Assumption {
         "the run turned `{MIN_REPLICAS} {written}` off: with it, a Redis without replicas refuses \
          every write"
     );
-    Assumption::new(Kind::Caveat, Effect::Helps, format!("with `{MIN_REPLICAS}` turned off"), text)
+    Assumption::new(
+        AssumptionKind::Caveat,
+        VerdictEffect::Helps,
+        format!("with `{MIN_REPLICAS}` turned off"),
+        text,
+    )
 }
 
 /// Whether the changed field can hold Redis settings: a container's command line, or a part of a

@@ -3,18 +3,18 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::{Look, Until, watched},
     },
     manifest::{ManifestSet, Object, ObjectKey, Place, Roles, Workload},
     rules::{
-        Lack, StandIn,
-        crash::{Diagnosis, FailedPod, end_of, image_of, key_of_an_operator},
+        ImageStandIn, StandInGap,
+        crash::{CrashDiagnosis, FailedPod, image_of, log_excerpt, operator_key_assumption},
     },
     scenario::steps::{
-        Failure, Step,
+        Failure, StepResult,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{container_in, is_terminating, pods_of},
         },
     },
@@ -32,18 +32,18 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// An init container that misses the same tool this often is taken to wait for it in a loop.
 const REPEATS: usize = 5;
 
-impl Stage {
+impl ScenarioStage {
     /// Awaits `wait`, but fails as soon as a container of these workloads cannot start.
-    pub(crate) async fn while_these_start<T>(
+    pub(crate) async fn await_unless_start_fails<T>(
         &mut self,
         workloads: &[ObjectKey],
-        wait: impl Future<Output = Step<T>>,
-    ) -> Step<T> {
+        wait: impl Future<Output = StepResult<T>>,
+    ) -> StepResult<T> {
         let target = self.target().await?;
         let set = self.set()?;
         let roles = self.roles()?;
 
-        let missing_tool = self.missing_tool(workloads.iter().cloned().collect()).await?;
+        let missing_tool = self.watch_for_missing_tool(workloads.iter().cloned().collect()).await?;
         let poll = || find_blocked_pod(target.as_ref(), &set, &roles, workloads);
         let blocked_pod = Until::within(WATCH_TIMEOUT)
             .on(target.changes())
@@ -56,15 +56,15 @@ impl Stage {
             failure = missing_tool => return Err(failure?),
             blocked = watched(drop, blocked_pod) => blocked?,
         };
-        Err(self.not_started(blocked.workload, &blocked.name, &blocked.obstacle).await)
+        Err(self.diagnose_failed_start(blocked.workload, &blocked.name, &blocked.obstacle).await)
     }
 
     /// Returns a future that ends when a start script of these workloads keeps calling a tool that
     /// the stand-in for its image lacks.
-    pub(in crate::scenario::steps) async fn missing_tool(
+    pub(in crate::scenario::steps) async fn watch_for_missing_tool(
         &mut self,
         workloads: BTreeSet<ObjectKey>,
-    ) -> Step<impl Future<Output = Step<Failure>> + use<>> {
+    ) -> StepResult<impl Future<Output = StepResult<Failure>> + use<>> {
         let watch = MissingToolWatch {
             target: self.target().await?,
             set: self.set()?,
@@ -86,15 +86,19 @@ impl Stage {
         container: &str,
     ) -> Option<Failure> {
         for pod in pods {
-            if let Some(obstacle) = ContainerStatus::of(pod, container).obstacle(false, RESTARTS) {
-                return Some(self.not_started(workload, &key_of(pod).name, &obstacle).await);
+            if let Some(obstacle) =
+                ContainerStatus::for_container(pod, container).obstacle(false, RESTARTS)
+            {
+                return Some(
+                    self.diagnose_failed_start(workload, &key_of(pod).name, &obstacle).await,
+                );
             }
         }
         None
     }
 
     /// Diagnoses why a container of the workload `object` does not start, and returns the failure.
-    pub(in crate::scenario::steps) async fn not_started(
+    pub(in crate::scenario::steps) async fn diagnose_failed_start(
         &mut self,
         object: &Object,
         pod: &str,
@@ -127,38 +131,40 @@ impl Stage {
         };
 
         match failed.diagnose() {
-            Diagnosis::Runtime(text) => Failure::broken(text),
-            Diagnosis::StandIn { lack, place } => needs_image(lack, &place),
-            Diagnosis::NoTools { image, place } => needs_tools(&image, &place),
+            CrashDiagnosis::Runtime(text) => Failure::broken(text),
+            CrashDiagnosis::StandIn { lack, place } => needs_image(lack, &place),
+            CrashDiagnosis::NoTools { image, place } => needs_tools(&image, &place),
             // A complete set has stand-ins for all that it needs from outside, so only there is a
             // missing object a mistake.
-            Diagnosis::NotCreated { cause, place } if obstacle.missing && !self.is_complete => {
+            CrashDiagnosis::NotCreated { cause, place }
+                if obstacle.missing && !self.is_complete =>
+            {
                 let text =
                     format!("{}, at {place}; add what is missing to the manifests", cause.text);
                 Failure::skipped(text).standing_at([place]).caused_by(cause)
             }
-            Diagnosis::NotCreated { cause, place } => {
+            CrashDiagnosis::NotCreated { cause, place } => {
                 let written = self.case.subject.manifests().await.ok();
                 let record = written
-                    .and_then(|written| key_of_an_operator(&written, object, &obstacle.words));
+                    .and_then(|written| operator_key_assumption(&written, object, &obstacle.words));
                 Failure::violated(format!("{}, at {place}", cause.text))
                     .titled(&title)
                     .standing_at([place])
                     .caused_by(cause)
                     .held_against(record)
             }
-            Diagnosis::Exits { cause, place } => {
+            CrashDiagnosis::Exits { cause, place } => {
                 // The kubelet's error names a program that is missing.
                 let mut output = failed.log.clone();
                 output.push(obstacle.words.clone());
-                let file_record = self.record_of_file(object, container, &output).await;
+                let file_record = self.assumption_for_logged_file(object, container, &output).await;
 
                 let log = quote_log(&failed.log);
                 let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text))
                     .titled(&title)
                     .standing_at([place])
                     .caused_by(cause);
-                match self.record_of_crash(&object.key()) {
+                match self.assumption_for_crash(&object.key()) {
                     Ok(crash_record) => failure.held_against(crash_record.or(file_record)),
                     Err(broken) => broken,
                 }
@@ -172,7 +178,7 @@ impl Stage {
         let Ok(target) = self.target().await else { return Vec::new() };
         for previous in [false, true] {
             let Ok(log) = target.logs(container, previous).await else { continue };
-            let lines = end_of(&String::from_utf8_lossy(&log));
+            let lines = log_excerpt(&String::from_utf8_lossy(&log));
             if !lines.is_empty() {
                 return lines;
             }
@@ -194,7 +200,7 @@ async fn find_blocked_pod<'s>(
     set: &'s ManifestSet,
     roles: &Roles,
     workloads: &[ObjectKey],
-) -> Step<Look<BlockedPod<'s>>> {
+) -> StepResult<Look<BlockedPod<'s>>> {
     for key in workloads {
         let Some(workload) = set.get(key).and_then(Workload::of) else { continue };
         let pods = pods_of(target, &workload.object.key()).await?;
@@ -219,7 +225,7 @@ fn start_obstacle(pod: &Value, workload: &Workload<'_>, roles: &Roles) -> Option
 
     // A procedure may shut a server down and start it again.
     let is_server = roles.servers().any(|server| server.id.workload == workload.object.key());
-    if is_server { None } else { ContainerStatus::only(pod).stays_stopped() }
+    if is_server { None } else { ContainerStatus::first_main(pod).stopped_obstacle() }
 }
 
 /// Watches the logs of starting containers for a tool that the stand-in for their image lacks.
@@ -234,14 +240,14 @@ struct MissingToolWatch {
 }
 
 impl MissingToolWatch {
-    async fn run(self) -> Step<Failure> {
+    async fn run(self) -> StepResult<Failure> {
         Until::within(WATCH_TIMEOUT)
             .every(Duration::from_secs(2))
             .met("an init container that lacks a tool", || self.poll())
             .await
     }
 
-    async fn poll(&self) -> Step<Look<Failure>> {
+    async fn poll(&self) -> StepResult<Look<Failure>> {
         for key in &self.workloads {
             let Some(object) = self.set.get(key) else { continue };
             let containers =
@@ -258,7 +264,7 @@ impl MissingToolWatch {
     /// Returns a failure if the container runs on a stand-in and keeps missing a tool.
     async fn check_log(&self, workload: &Object, container: ContainerRef) -> Option<Failure> {
         let (image, place) = image_of(workload, &container.container)?;
-        let stand_in = StandIn::applied(&self.applied, &image)?;
+        let stand_in = ImageStandIn::applied(&self.applied, &image)?;
         if self.started.borrow().contains(&container) {
             return None;
         }
@@ -286,8 +292,8 @@ fn quote_log(lines: &[String]) -> String {
 
 /// Returns the failure for a container that needs its real image, because the stand-in lacks
 /// something.
-fn needs_image(lack: Lack, place: &Place) -> Failure {
-    Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.at(place))
+fn needs_image(lack: StandInGap, place: &Place) -> Failure {
+    Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.message_at(place))
         .held_against(Some(lack.record))
 }
 
@@ -297,7 +303,7 @@ fn needs_tools(image: &str, place: &Place) -> Failure {
         "{image} lacks the shell or the tools with which a cluster prepares the volume at {place}"
     );
     let reason = format!("{text}; use the target local or docker");
-    let record = Assumption::hindering(Kind::StandIn, image, text);
+    let record = Assumption::hindering(AssumptionKind::StandIn, image, text);
     Failure::unsupported(Capability::Program(image.to_owned()), reason).held_against(Some(record))
 }
 
@@ -307,7 +313,7 @@ async fn starting_containers(
     target: &dyn Target,
     workload: &ObjectKey,
     roles: &Roles,
-) -> Step<Vec<ContainerRef>> {
+) -> StepResult<Vec<ContainerRef>> {
     let is_server = |name: &str| {
         roles.servers().any(|server| server.id.workload == *workload && server.id.name == name)
     };
@@ -327,7 +333,7 @@ async fn starting_containers(
 
 /// Returns the last tool that the log reports as missing, if that line occurs at least [`REPEATS`]
 /// times.
-fn repeatedly_missing_tool(stand_in: StandIn<'_>, log: &str) -> Option<Lack> {
+fn repeatedly_missing_tool(stand_in: ImageStandIn<'_>, log: &str) -> Option<StandInGap> {
     for line in log.lines().rev() {
         if let Some(lack) = stand_in.lacks_program([line]) {
             let count = log.lines().filter(|other| *other == line).count();

@@ -4,13 +4,13 @@
 //! example nor a program with the same API can run, the failure tells the team what to supply.
 
 use super::{
-    Stage,
-    services::{ports_of, services, targets},
+    ScenarioStage,
+    services::{container_ports_behind, first_service_port, services},
 };
 use crate::{
     config_file::FILE,
     manifest::{Container, ManifestSet, Workload, roles::ContainerId},
-    scenario::steps::{Failure, Step},
+    scenario::steps::{Failure, StepResult},
     targets::{Capability, WithoutProgram},
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct ExampleApi {
 impl ExampleApi {
     /// Fails at once if no program runs in the container, or if the example runs there and does not
     /// fit the manifests.
-    pub(crate) fn require(&self, stage: &mut Stage, id: &ContainerId) -> Step {
+    pub(crate) fn require(&self, stage: &mut ScenarioStage, id: &ContainerId) -> StepResult {
         let applied = stage.applied()?;
         let is_example = applied.fixtures.iter().any(|fixture| fixture.owner == id.workload);
         let left_out = applied
@@ -43,7 +43,7 @@ impl ExampleApi {
         if let Some(left_out) = left_out {
             return Err(self.no_program(left_out));
         }
-        stage.has_a_program(&id.workload, self.program)?;
+        stage.require_program(&id.workload, self.program)?;
 
         let set = stage.set()?;
         if is_example
@@ -145,8 +145,10 @@ fn configured_port(set: &ManifestSet, container: &Container<'_>) -> Option<u64> 
 /// Returns the target ports of the workload's Service, or else the ports of the container.
 fn expected_ports(set: &ManifestSet, container: &Container<'_>) -> Vec<u64> {
     let workload = &container.workload;
-    match ports_of(set, &workload.object.key()) {
-        Some((_, port)) => targets(&Vec::from_iter(services(set, workload)), workload, port),
+    match first_service_port(set, &workload.object.key()) {
+        Some((_, port)) => {
+            container_ports_behind(&Vec::from_iter(services(set, workload)), workload, port)
+        }
         None => container.ports().into_iter().map(u64::from).collect(),
     }
 }

@@ -4,24 +4,24 @@
 use crate::{
     manifest::{ManifestSet, Object, Workload, roles::ContainerId},
     scenario::{
-        case::{Crash, DEPLOYS},
+        case::{DEPLOYS, ExporterCrash},
         steps::{
-            Failure, Step,
-            stage::{Stage, live::pods_of},
+            Failure, StepResult,
+            stage::{ScenarioStage, live::pods_of},
         },
     },
     targets::{Manner, WithoutProgram},
 };
 use serde_json::Value;
 
-impl From<Crash> for Failure {
-    fn from(Crash { exporter, cause, places, .. }: Crash) -> Self {
+impl From<ExporterCrash> for Failure {
+    fn from(ExporterCrash { exporter, cause, places, .. }: ExporterCrash) -> Self {
         let title = format!("container {} of {} crash-loops", exporter.container, exporter.owner);
         Self::violated(&cause.text).titled(&title).standing_at(places).caused_by(cause)
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the exporters that crashed in another scenario with the same manifests. A scenario
     /// about deploying the manifests keeps its exporters, unless it shares its deployment.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
@@ -37,7 +37,7 @@ impl Stage {
     }
 
     /// Returns the crashes of the exporters that this scenario runs without.
-    pub(crate) fn left_out_exporters(&self) -> Vec<Crash> {
+    pub(crate) fn left_out_exporters(&self) -> Vec<ExporterCrash> {
         let Some(applied) = &self.applied else { return Vec::new() };
         let mut crashes = self.case.subject.crashes();
         crashes.retain(|crash| applied.without_program.contains(&crash.exporter));
@@ -46,7 +46,7 @@ impl Stage {
 
     /// Records the exporters that crash beside a Redis or a Sentinel. Returns whether another
     /// attempt would leave out an exporter that ran in this one.
-    pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> Step<bool> {
+    pub(in crate::scenario::steps) async fn find_crashing_exporters(&mut self) -> StepResult<bool> {
         if self.is_complete || self.case.mutant.is_some() || self.applied.is_none() {
             return Ok(false);
         }
@@ -92,7 +92,7 @@ fn exporter_crash(
     workload: &Object,
     id: &ContainerId,
     failure: &Failure,
-) -> Option<Crash> {
+) -> Option<ExporterCrash> {
     if !failure.is_violation() {
         return None;
     }
@@ -105,7 +105,12 @@ fn exporter_crash(
         image,
         reason: Some(cause.text.clone()),
     };
-    Some(Crash { manifests: set.hashes(), exporter, cause, places: failure.places().to_vec() })
+    Some(ExporterCrash {
+        manifests: set.hashes(),
+        exporter,
+        cause,
+        places: failure.places().to_vec(),
+    })
 }
 
 /// Returns the objects without the containers of these exporters.

@@ -5,14 +5,16 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Claim, Kind, Topic, hold},
+        assumption::{
+            Assumption, AssumptionKind, ProposedVerdict, VerdictTopic, check_against_assumptions,
+        },
         redact::names::{CREDENTIALS, mentions},
     },
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+        ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         roles::{Server, Variable},
     },
-    scenario::steps::{Failure, Step, stage::Stage},
+    scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::wordings::Logged,
 };
 
@@ -43,7 +45,7 @@ fn holds_only_credentials(object: &Object) -> bool {
 }
 
 /// Returns the advice for an object that no file holds.
-pub(crate) fn supply(key: &ObjectKey) -> String {
+pub(crate) fn supply_advice(key: &ObjectKey) -> String {
     format!("{key} is in no file: supply it by --with FILE")
 }
 
@@ -67,7 +69,7 @@ pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String
 
 /// Returns the assumption that the stand-in for this object may explain a failure.
 fn stand_in_record(key: &ObjectKey) -> Assumption {
-    Assumption::hindering(Kind::Invented, key.to_string(), supply(key))
+    Assumption::hindering(AssumptionKind::Invented, key.to_string(), supply_advice(key))
 }
 
 /// Splits a log line at spaces and at the punctuation that can surround a path.
@@ -85,7 +87,7 @@ fn missing_on_volume(
 ) -> Option<Assumption> {
     let object = written.get(workload)?;
     let container = Workload::of(object)?.containers().find(|other| other.name() == container)?;
-    let index = Index::of(written);
+    let index = ObjectIndex::new(written);
 
     for line in log {
         if !Logged::MissingFile.is_in(line) || Logged::NotPermitted.is_in(line) {
@@ -93,7 +95,7 @@ fn missing_on_volume(
         }
         for path in words(line).filter(|word| word.starts_with('/')) {
             if let Some(text) = container.outside_file(&index, path) {
-                return Some(Assumption::hindering(Kind::Invented, path, text));
+                return Some(Assumption::hindering(AssumptionKind::Invented, path, text));
             }
         }
     }
@@ -105,7 +107,7 @@ fn missing_on_volume(
 fn missing_for_service(service: &Object) -> Option<Assumption> {
     if let Some(names) = service.unset_variables() {
         return Some(Assumption::hindering(
-            Kind::Invented,
+            AssumptionKind::Invented,
             service.subject(),
             format!("it may need the unset variables {names}"),
         ));
@@ -116,16 +118,18 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
             "it got only the top-level files of the folder that is bound at {folder}; put the \
              others into its image"
         );
-        return Some(Assumption::hindering(Kind::Ignored, service.subject(), text));
+        return Some(Assumption::hindering(AssumptionKind::Ignored, service.subject(), text));
     }
 
     let ignored_fields = service.ignored_fields_of_application();
-    hold(Claim::Failure, &[Topic::Start], &ignored_fields).err().cloned()
+    check_against_assumptions(ProposedVerdict::Failure, &[VerdictTopic::Start], &ignored_fields)
+        .err()
+        .cloned()
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the stand-ins for the Secrets and ConfigMaps that a workload reads.
-    pub(crate) fn stand_ins_of(&self, workload: &ObjectKey) -> Step<Vec<ObjectKey>> {
+    pub(crate) fn stand_ins_of(&self, workload: &ObjectKey) -> StepResult<Vec<ObjectKey>> {
         let missing = self.written()?.missing_for([workload.clone()]).into_iter();
         Ok(missing
             .filter(|key| self.is_stand_in(key) && key.kind != "PersistentVolumeClaim")
@@ -138,7 +142,7 @@ impl Stage {
         &self,
         workload: &ObjectKey,
         matters: impl Fn(&str, &str) -> bool,
-    ) -> Step {
+    ) -> StepResult {
         let set = self.set()?;
         let Some(owner) = set.get(workload).and_then(Workload::of) else { return Ok(()) };
 
@@ -146,7 +150,7 @@ impl Stage {
             for Variable { name, source, .. } in set.environment(&container) {
                 let Some((source, _)) = source else { continue };
                 if self.is_stand_in(&source) && matters(container.name(), &name) {
-                    let reason = format!("{workload} reads {name}, and {}", supply(&source));
+                    let reason = format!("{workload} reads {name}, and {}", supply_advice(&source));
                     return Err(Failure::absent(reason));
                 }
             }
@@ -155,7 +159,7 @@ impl Stage {
     }
 
     /// Skips the scenario if the configuration of a Redis or a Sentinel is invented.
-    pub(super) fn needs_real_configuration(&mut self) -> Step {
+    pub(super) fn needs_real_configuration(&mut self) -> StepResult {
         let written = Roles::of(self.written()?.as_ref());
         for server in self.roles()?.servers() {
             if let Some(reason) = invented_config(&written, server) {
@@ -176,7 +180,7 @@ impl Stage {
 
     /// Skips the scenario if an application's settings for Redis are invented, other than its
     /// address and its credentials.
-    pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> Step {
+    pub(super) fn needs_real_settings(&mut self, application: &ObjectKey) -> StepResult {
         self.needs_real_variables(application, |_, name| is_redis_setting(name))?;
         self.record_certificate(self.set()?.as_ref());
         self.record_settings_of(application)
@@ -192,7 +196,7 @@ impl Stage {
 
     /// Records an assumption if a workload runs without its real ConfigMap, because it may fail for
     /// that reason.
-    fn record_settings_of(&mut self, workload: &ObjectKey) -> Step {
+    fn record_settings_of(&mut self, workload: &ObjectKey) -> StepResult {
         let stand_ins = self.stand_ins_of(workload)?;
         if let Some(config_map) = stand_ins.iter().find(|key| key.kind == "ConfigMap") {
             self.assumed.add(stand_in_record(config_map));
@@ -202,7 +206,7 @@ impl Stage {
 
     /// Returns an assumption if a container's log names a file on an empty volume or from a
     /// stand-in. The program may need the real content.
-    pub(super) async fn record_of_file(
+    pub(super) async fn assumption_for_logged_file(
         &self,
         workload: &Object,
         container: &str,
@@ -231,7 +235,10 @@ impl Stage {
 
     /// Returns an assumption that may explain why a workload crashes, such as a stand-in that it
     /// reads.
-    pub(super) fn record_of_crash(&self, workload: &ObjectKey) -> Step<Option<Assumption>> {
+    pub(super) fn assumption_for_crash(
+        &self,
+        workload: &ObjectKey,
+    ) -> StepResult<Option<Assumption>> {
         let set = self.set()?;
         let is_redis = self.roles()?.servers().any(|server| server.id.workload == *workload);
 

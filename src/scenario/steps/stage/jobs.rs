@@ -3,7 +3,7 @@
 use super::late_policies;
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::{Look, Until},
     },
     manifest::{
@@ -11,9 +11,9 @@ use crate::{
     },
     plan::spec::Property,
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{container_in, describe, pods_of},
             names,
         },
@@ -39,7 +39,7 @@ const NAME_PREFIX_LENGTH: usize = 40;
 
 /// A job of the manifests that is ready to be run.
 #[derive(Clone, Debug)]
-pub(in crate::scenario::steps) struct Job {
+pub(in crate::scenario::steps) struct RunnableJob {
     /// The Job, the CronJob or the Compose service.
     pub(in crate::scenario::steps) key: ObjectKey,
     pub(in crate::scenario::steps) place: Place,
@@ -59,7 +59,10 @@ enum JobRunEnd {
 }
 
 /// Returns the Job, CronJob or Compose service of this name.
-pub(in crate::scenario::steps) fn find<'s>(set: &'s ManifestSet, name: &str) -> Step<&'s Object> {
+pub(in crate::scenario::steps) fn find<'s>(
+    set: &'s ManifestSet,
+    name: &str,
+) -> StepResult<&'s Object> {
     let jobs: Vec<&Object> =
         set.workloads().filter(can_run_as_job).map(|workload| workload.object).collect();
     names::only("Job or CronJob", name, &jobs)
@@ -73,7 +76,10 @@ fn can_run_as_job(workload: &Workload<'_>) -> bool {
 
 /// Finds the job, and checks that the target can run it. The objects that the job refers to were
 /// applied with the manifests.
-pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -> Step<Job> {
+pub(in crate::scenario::steps) async fn prepare(
+    world: &mut World,
+    name: &str,
+) -> StepResult<RunnableJob> {
     let stage = &mut world.stage;
     let set = stage.set()?;
     let key = find(stage.written()?.as_ref(), name)?.key();
@@ -81,10 +87,10 @@ pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
     }
     stage.applied()?;
-    stage.may_start(&key)?;
+    stage.require_may_start(&key)?;
 
     let mut job = match set.get(&key).and_then(Workload::of) {
-        Some(workload) if stage.is_applied(&key) => Job::new(&workload),
+        Some(workload) if stage.is_applied(&key) => RunnableJob::new(&workload),
         _ => {
             let reason = format!("{key} is not among the objects that were applied");
             return Err(Failure::skipped(reason));
@@ -94,21 +100,22 @@ pub(in crate::scenario::steps) async fn prepare(world: &mut World, name: &str) -
     let target = stage.target().await?;
     let applied = job.apply_suspended(target.as_ref()).await?;
     stage.also_applied(&applied);
-    stage.has_a_program(&key, &key.name)?;
+    stage.require_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
 
     let has_late_policies =
         target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
     if has_late_policies
         && let Some(run) = &world.engine.run
-        && let Some((master, _)) = run.view().masters().find(|(master, _)| !run.is_held(master))
+        && let Some((master, _)) =
+            run.view().masters().find(|(master, _)| !run.is_under_lasting_fault(master))
     {
         late_policies::add(&mut job.template, &run.deployment.endpoint(master)?);
     }
     Ok(job)
 }
 
-impl Job {
+impl RunnableJob {
     fn new(workload: &Workload<'_>) -> Self {
         let mut template = workload.as_job(workload.object.name());
         let spec = &mut template.json["spec"];
@@ -148,7 +155,7 @@ impl Job {
 
     /// Applies and deletes a suspended copy of the job. It starts no pod, but the target's report
     /// shows which programs are missing for it.
-    async fn apply_suspended(&self, target: &dyn Target) -> Step<Applied> {
+    async fn apply_suspended(&self, target: &dyn Target) -> StepResult<Applied> {
         let mut trial = self.instance();
         trial.json["spec"]["suspend"] = json!(true);
         let mut applied = target.apply(std::slice::from_ref(&trial)).await?;
@@ -166,7 +173,10 @@ impl Job {
 
     /// Runs the job once, without retries. Returns the exit code and the log of the container that
     /// failed, or else 0 and the logs of all main containers.
-    pub(in crate::scenario::steps) async fn run(&self, target: &dyn Target) -> Step<(i32, String)> {
+    pub(in crate::scenario::steps) async fn run(
+        &self,
+        target: &dyn Target,
+    ) -> StepResult<(i32, String)> {
         let job = self.instance();
         target.apply(std::slice::from_ref(&job)).await?;
         late_policies::wait(target, &job).await?;
@@ -195,7 +205,7 @@ impl Job {
     }
 
     /// Returns the pods of a run, once all have succeeded or one container has failed.
-    async fn await_end(&self, target: &dyn Target, run: &ObjectKey) -> Step<Vec<Value>> {
+    async fn await_end(&self, target: &dyn Target, run: &ObjectKey) -> StepResult<Vec<Value>> {
         let end = Until::within(self.deadline.unwrap_or(TIME_LIMIT))
             .on(target.changes())
             .met(format!("{} to end", self.key), || poll_run(target, run))
@@ -221,7 +231,7 @@ impl Job {
     fn start_failure(&self, obstacle: &Obstacle) -> Failure {
         let message = format!("{} does not start: {}", self.key, obstacle.words);
         let missing_object = Assumption::hindering(
-            Kind::Invented,
+            AssumptionKind::Invented,
             self.key.to_string(),
             "it needs something that the manifests do not have",
         );
@@ -231,7 +241,7 @@ impl Job {
     }
 }
 
-async fn poll_run(target: &dyn Target, run: &ObjectKey) -> Step<Look<JobRunEnd>> {
+async fn poll_run(target: &dyn Target, run: &ObjectKey) -> StepResult<Look<JobRunEnd>> {
     let is_complete = target.get(run).await?.is_some_and(|job| holds(&job, "Complete"));
     let pods = pods_of(target, run).await?;
 
@@ -261,7 +271,7 @@ fn failed_container(pod: &Value) -> Option<ContainerStatus<'_>> {
 }
 
 /// Returns the logs of the main containers of these pods, one after another.
-async fn main_container_logs(target: &dyn Target, pods: &[Value]) -> Step<String> {
+async fn main_container_logs(target: &dyn Target, pods: &[Value]) -> StepResult<String> {
     let mut logs = String::new();
     for pod in pods {
         for status in ContainerStatus::all(pod) {
@@ -278,7 +288,7 @@ async fn container_log(
     target: &dyn Target,
     pod: &Value,
     status: ContainerStatus<'_>,
-) -> Step<String> {
+) -> StepResult<String> {
     if let Some(exit) = status.exit()
         && exit.reason == "StartError"
     {
@@ -288,10 +298,10 @@ async fn container_log(
     Ok(String::from_utf8_lossy(&log).into_owned())
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the Compose services that a step of the scenario runs as a job. If they were started
     /// with the other services, they would run before their step.
-    pub(super) fn services_run_as_jobs(&self) -> Step<Vec<ObjectKey>> {
+    pub(super) fn services_run_as_jobs(&self) -> StepResult<Vec<ObjectKey>> {
         let set = self.set()?;
         let roles = self.roles()?;
 
@@ -329,7 +339,7 @@ spec:
     #[test]
     fn each_run_is_a_valid_job_of_its_own_that_is_tried_once_and_stays() {
         let set = ManifestSet::parse(SET, "a.yaml").expect("manifests");
-        let job = Job::new(&set.workloads().next().expect("a CronJob"));
+        let job = RunnableJob::new(&set.workloads().next().expect("a CronJob"));
         let (first, second) = (job.instance(), job.instance());
         assert!(
             first.key() != second.key() && first.refusals().is_empty(),

@@ -7,7 +7,7 @@ use super::live::{describe, pods_of};
 use crate::{
     base::wait::{Look, Until},
     manifest::{Object, ObjectKey, json::list},
-    scenario::steps::{Failure, Step},
+    scenario::steps::{Failure, StepResult},
     survival::traffic::Endpoint,
     targets::{
         Target,
@@ -48,7 +48,7 @@ pub(super) fn add(job: &mut Object, redis: &Endpoint) {
 
 /// Waits until the init container from [`add`] has exited, so that its time does not count towards
 /// the job's deadline. Returns at once for a Job without that container.
-pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
+pub(super) async fn wait(target: &dyn Target, job: &Object) -> StepResult {
     if job.json["spec"]["template"]["spec"]["initContainers"][0]["name"] != CONTAINER {
         return Ok(());
     }
@@ -60,9 +60,9 @@ pub(super) async fn wait(target: &dyn Target, job: &Object) -> Step {
         .await
 }
 
-async fn poll(target: &dyn Target, job: &ObjectKey) -> Step<Look<()>> {
+async fn poll(target: &dyn Target, job: &ObjectKey) -> StepResult<Look<()>> {
     let pods = pods_of(target, job).await?;
-    match pods.iter().find_map(|pod| ContainerStatus::of(pod, CONTAINER).exit()) {
+    match pods.iter().find_map(|pod| ContainerStatus::for_container(pod, CONTAINER).exit()) {
         Some(exit) if exit.code == 0 => Ok(Look::Ready(())),
         Some(exit) => Err(Failure::broken(format!(
             "the run's init container in {job} failed: {} {}",

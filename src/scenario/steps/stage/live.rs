@@ -2,17 +2,17 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait::{Look, Until},
     },
     manifest::{
         ObjectKey, Workload,
         json::{condition, holds, list, text},
     },
-    scenario::steps::{Failure, Step, stage::Stage},
+    scenario::steps::{Failure, StepResult, stage::ScenarioStage},
     survival::fault::key_of,
     targets::{
-        ContainerRef, Target, is_of,
+        ContainerRef, Target, pod_belongs_to,
         status::{ContainerStatus, container_spec},
     },
 };
@@ -25,20 +25,20 @@ const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
 const DEFAULT_SUCCESS_THRESHOLD: u64 = 1;
 
 /// Returns the pods of a workload, terminating ones included.
-pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> Step<Vec<Value>> {
+pub(crate) async fn pods_of(target: &dyn Target, workload: &ObjectKey) -> StepResult<Vec<Value>> {
     let mut pods = target.list("Pod", Some(&workload.namespace)).await?;
-    pods.retain(|pod| is_of(pod, workload));
+    pods.retain(|pod| pod_belongs_to(pod, workload));
     Ok(pods)
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Waits until `is_done` accepts the workload's pods and its desired number of pods. Returns
     /// the pods that are not terminating. A container that cannot start ends the wait.
     pub(crate) async fn await_pods(
         &mut self,
         key: &ObjectKey,
-        is_done: impl Fn(&[Value], u64) -> Step<bool>,
-    ) -> Step<Vec<Value>> {
+        is_done: impl Fn(&[Value], u64) -> StepResult<bool>,
+    ) -> StepResult<Vec<Value>> {
         let target = self.target().await?;
         let mut timeout = self.default_timeout();
         if let Some(workload) = self.set()?.get(key).and_then(Workload::of) {
@@ -50,10 +50,14 @@ impl Stage {
         let wait = Until::within(timeout)
             .on(target.changes())
             .met(format!("the pods of {key} to be ready"), poll);
-        let pods = self.while_these_start(std::slice::from_ref(key), wait).await;
+        let pods = self.await_unless_start_fails(std::slice::from_ref(key), wait).await;
 
         let record = has_unschedulable.get().then(|| {
-            Assumption::hindering(Kind::Invented, "nodes", format!("no node here can run {key}"))
+            Assumption::hindering(
+                AssumptionKind::Invented,
+                "nodes",
+                format!("no node here can run {key}"),
+            )
         });
         pods.map_err(|failure| failure.held_against(record))
     }
@@ -62,8 +66,8 @@ impl Stage {
     pub(crate) async fn ready_pods(
         &mut self,
         key: &ObjectKey,
-        is_acceptable: impl Fn(&Value) -> Step<bool>,
-    ) -> Step<Vec<Value>> {
+        is_acceptable: impl Fn(&Value) -> StepResult<bool>,
+    ) -> StepResult<Vec<Value>> {
         self.await_pods(key, |pods, desired| are_all_ready(pods, desired, &is_acceptable)).await
     }
 }
@@ -72,9 +76,9 @@ impl Stage {
 async fn poll_pods(
     target: &dyn Target,
     key: &ObjectKey,
-    is_done: impl Fn(&[Value], u64) -> Step<bool>,
+    is_done: impl Fn(&[Value], u64) -> StepResult<bool>,
     has_unschedulable: &Cell<bool>,
-) -> Step<Look<Vec<Value>>> {
+) -> StepResult<Look<Vec<Value>>> {
     let Some(workload) = target.get(key).await? else {
         return Err(Failure::broken(format!("{key} was not applied")));
     };
@@ -104,8 +108,8 @@ fn is_unschedulable(pod: &Value) -> bool {
 fn are_all_ready(
     pods: &[Value],
     desired: u64,
-    is_acceptable: impl Fn(&Value) -> Step<bool>,
-) -> Step<bool> {
+    is_acceptable: impl Fn(&Value) -> StepResult<bool>,
+) -> StepResult<bool> {
     let mut count: u64 = 0;
     let mut all_ready = true;
     for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
@@ -160,7 +164,8 @@ fn describe_pod(pod: &Value, events: &[Value]) -> String {
     let name = key_of(pod).name;
     let phase = pod["status"]["phase"].as_str().unwrap_or("without a phase");
     let ending = if is_terminating(pod) { ", ending" } else { "" };
-    let containers: Vec<String> = ContainerStatus::lasting(pod).map(describe_container).collect();
+    let containers: Vec<String> =
+        ContainerStatus::long_running(pod).map(describe_container).collect();
     format!("{name} is {phase}{ending} [{}]; {}", containers.join(", "), last_event_of(events, pod))
 }
 
@@ -217,7 +222,7 @@ fn creates_pods_of(workload: &ObjectKey, object: &Value) -> bool {
 
 /// Returns how often the container was restarted.
 pub(in crate::scenario::steps) fn restarts(pod: &Value, container: &str) -> u64 {
-    ContainerStatus::of(pod, container).restarts
+    ContainerStatus::for_container(pod, container).restarts
 }
 
 pub(crate) fn container_in(pod: &Value, container: &str) -> ContainerRef {
@@ -283,7 +288,10 @@ mod tests {
     ) {
         let pod = json!({ "metadata": { "namespace": "n", "ownerReferences": [{ "kind": owner, "name": owner_name }] } });
         assert_eq!(
-            is_of(&pod, &ObjectKey { kind: kind.into(), namespace: "n".into(), name: name.into() }),
+            pod_belongs_to(
+                &pod,
+                &ObjectKey { kind: kind.into(), namespace: "n".into(), name: name.into() }
+            ),
             belongs
         );
     }

@@ -1,7 +1,7 @@
 //! The stage of a scenario: its manifests, the target that runs them, and the result of applying
 //! them.
 //!
-//! Each scenario's `World` has one [`Stage`]. The first steps load a set of manifests and apply it,
+//! Each scenario's `World` has one [`ScenarioStage`]. The first steps load a set of manifests and apply it,
 //! and later steps reach both through the stage. The child modules add methods for one topic each.
 
 pub(crate) mod admission;
@@ -32,18 +32,18 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{
         ManifestSet, ObjectKey, Roles,
-        applications::{Applications, Usage, Use},
+        applications::{ApplicationAnalysis, RedisUsage, Use},
         roles::Redis,
     },
     plan::built_in::BuiltIns,
     report::evidence::{Evidence, Recorded, diagnose},
     scenario::{
-        case::{Case, Places},
-        runbook::Scope,
-        steps::{Failure, Step},
+        case::{Case, Environments},
+        runbook::ToolScope,
+        steps::{Failure, StepResult},
     },
     survival::events::Fills,
-    targets::{Applied, ContainerRef, Refusal, Target, TargetError},
+    targets::{Applied, ContainerRef, RefusedObject, Target, TargetError},
 };
 use serde_json::Value;
 pub(crate) use sets::file_near;
@@ -51,16 +51,16 @@ use std::{cell::OnceCell, collections::BTreeMap, path::PathBuf, sync::Arc, time:
 use tempfile::TempDir;
 
 /// The manifests and the target of one scenario, with the notes and assumptions for its report.
-pub(crate) struct Stage {
+pub(crate) struct ScenarioStage {
     pub(crate) case: Case,
     evidence: Evidence,
     /// Sentences that the report shows beside the outcome.
     pub(in crate::scenario::steps) notes: Vec<String>,
     /// The example programs that ran in place of images.
     pub(crate) fixtures: Vec<String>,
-    pub(crate) assumed: assumed::Assumed,
+    pub(crate) assumed: assumed::ScenarioAssumptions,
     /// The pool of environments from which the scenario takes its target.
-    pub(in crate::scenario::steps) places: Arc<Places>,
+    pub(in crate::scenario::steps) places: Arc<Environments>,
 
     /// The target, wrapped so that its calls are recorded as evidence. `None` until its first use.
     target: Option<Arc<dyn Target>>,
@@ -69,7 +69,7 @@ pub(crate) struct Stage {
 
     /// The current manifests. `None` until a step loads them.
     set: Option<Arc<ManifestSet>>,
-    stand_ins: stand_ins::StandIns,
+    stand_ins: stand_ins::SetStandIns,
     /// The set with its stand-ins, before any step changed it.
     as_read: Option<Arc<ManifestSet>>,
     /// The name of the user's variant that the set is from.
@@ -77,7 +77,7 @@ pub(crate) struct Stage {
     /// The roles of the set's containers, computed at the first use.
     roles: OnceCell<Arc<Roles>>,
     /// The applications of the whole manifests, if the set holds only the objects that Redis needs.
-    pub(in crate::scenario::steps) applications: Option<Arc<Applications>>,
+    pub(in crate::scenario::steps) applications: Option<Arc<ApplicationAnalysis>>,
     /// The use of Redis, such as a cache, if a step has stated one.
     pub(in crate::scenario::steps) stated_use: Option<Use>,
 
@@ -92,10 +92,10 @@ pub(crate) struct Stage {
     /// Whether the remaining checks have only the manifests, because Redis did not start.
     pub(in crate::scenario::steps) reads_only_files: bool,
     /// The objects that were left out because the API server refuses them.
-    pub(super) refused: Vec<Refusal>,
+    pub(super) refused: Vec<RefusedObject>,
     /// A storage class that this scenario must not have.
     pub(in crate::scenario::steps) absent_class: Option<String>,
-    copy: Option<TreeCopy>,
+    tree_copy: Option<TreeCopy>,
 }
 
 /// A temporary copy of the user's manifest tree, which the scenario may change.
@@ -105,10 +105,10 @@ struct TreeCopy {
     _folder: TempDir,
 }
 
-impl Stage {
+impl ScenarioStage {
     pub(in crate::scenario::steps) fn new(
         case: Case,
-        places: Arc<Places>,
+        places: Arc<Environments>,
         evidence: Evidence,
     ) -> Self {
         Self {
@@ -116,12 +116,12 @@ impl Stage {
             evidence,
             notes: Vec::new(),
             fixtures: Vec::new(),
-            assumed: assumed::Assumed::default(),
+            assumed: assumed::ScenarioAssumptions::default(),
             places,
             target: None,
             unrecorded: None,
             set: None,
-            stand_ins: stand_ins::StandIns::default(),
+            stand_ins: stand_ins::SetStandIns::default(),
             as_read: None,
             overlay: None,
             roles: OnceCell::new(),
@@ -134,7 +134,7 @@ impl Stage {
             reads_only_files: false,
             refused: Vec::new(),
             absent_class: None,
-            copy: None,
+            tree_copy: None,
         }
     }
 
@@ -158,21 +158,21 @@ impl Stage {
     }
 
     /// Saves the target's diagnostics as evidence.
-    pub(in crate::scenario::steps) async fn gather(&self) {
+    pub(in crate::scenario::steps) async fn gather_diagnostics(&self) {
         if let Some(target) = &self.target {
             diagnose(target.as_ref(), &self.evidence).await;
         }
     }
 
     /// Releases the environment. That shuts the target down unless other scenarios still share it.
-    pub(in crate::scenario::steps) async fn down(&mut self) -> Step {
+    pub(in crate::scenario::steps) async fn release_target(&mut self) -> StepResult {
         self.unrecorded = None;
         Ok(self.places.give_back(&self.case, self.target.take()).await?)
     }
 
     /// Returns the target without creating one. `None` if there is none yet, or if only the
     /// manifests are being checked.
-    pub(in crate::scenario::steps) fn standing(&self) -> Option<&Arc<dyn Target>> {
+    pub(in crate::scenario::steps) fn existing_target(&self) -> Option<&Arc<dyn Target>> {
         if self.reads_only_files { None } else { self.target.as_ref() }
     }
 
@@ -182,24 +182,24 @@ impl Stage {
     }
 
     /// Returns the current manifests. Fails if no step has loaded any.
-    pub(crate) fn set(&self) -> Step<Arc<ManifestSet>> {
+    pub(crate) fn set(&self) -> StepResult<Arc<ManifestSet>> {
         self.set.clone().ok_or_else(|| {
             Failure::broken("no manifests were named by a Given; begin with: Given Redis runs")
         })
     }
 
     /// Returns the role of each container in the manifests: Redis, Sentinel, exporter or client.
-    pub(crate) fn roles(&self) -> Step<Arc<Roles>> {
+    pub(crate) fn roles(&self) -> StepResult<Arc<Roles>> {
         let set = self.set()?;
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
     }
 
-    pub(in crate::scenario::steps) fn applications(&self) -> Step<Arc<Applications>> {
+    pub(in crate::scenario::steps) fn applications(&self) -> StepResult<Arc<ApplicationAnalysis>> {
         let applications = match &self.applications {
             Some(applications) => Arc::clone(applications),
-            None => Arc::new(Applications::of_set(self.written()?.as_ref())),
+            None => Arc::new(ApplicationAnalysis::from_set(self.written()?.as_ref())),
         };
-        applications.teach_secrets(self.evidence.redactor());
+        applications.register_secrets(self.evidence.redactor());
         Ok(applications)
     }
 
@@ -207,9 +207,9 @@ impl Stage {
     /// stated use comes from a step and not from the config file.
     pub(in crate::scenario::steps) fn usage(
         &self,
-        applications: &Applications,
+        applications: &ApplicationAnalysis,
         redis: &Redis,
-    ) -> Usage {
+    ) -> RedisUsage {
         if self.case.tagged_event().is_some() {
             return self.case.subject.config.usage(applications, redis);
         }
@@ -220,7 +220,7 @@ impl Stage {
     }
 
     /// Returns the target. The first call takes an environment from the pool.
-    pub(crate) async fn target(&mut self) -> Step<Arc<dyn Target>> {
+    pub(crate) async fn target(&mut self) -> StepResult<Arc<dyn Target>> {
         if self.reads_only_files {
             return Err(Failure::broken("Redis did not start"));
         }
@@ -235,7 +235,7 @@ impl Stage {
         self.target = Some(Arc::clone(&target));
 
         let fills_volume =
-            self.case.injected().any(|event| event.traits().fills == Some(Fills::Volume));
+            self.case.injected_events().any(|event| event.traits().fills == Some(Fills::Volume));
         if fills_volume {
             match target.make_volumes_resizable().await {
                 // The event itself reports missing support, once it knows its Redis.
@@ -248,7 +248,9 @@ impl Stage {
 
     /// Returns the target for the `kubectl` of a runbook. The objects that it applies are changed
     /// to fit the cluster, as the manifests were.
-    pub(in crate::scenario::steps) async fn target_of_runbooks(&mut self) -> Step<Arc<dyn Target>> {
+    pub(in crate::scenario::steps) async fn target_of_runbooks(
+        &mut self,
+    ) -> StepResult<Arc<dyn Target>> {
         let target = self.target().await?;
         if self.applied.is_none() {
             return Ok(target);
@@ -267,8 +269,8 @@ impl Stage {
     }
 
     /// Returns the context in which the tools of a runbook run.
-    pub(in crate::scenario::steps) fn scope_of_runbooks(&self) -> Scope {
-        Scope {
+    pub(in crate::scenario::steps) fn scope_of_runbooks(&self) -> ToolScope {
+        ToolScope {
             options: self.case.subject.options.clone(),
             set: self.set.clone().unwrap_or_default(),
             not_started: self.not_started_by_config(),
@@ -290,25 +292,25 @@ impl Stage {
     }
 
     /// Makes `set` the current manifests.
-    pub(crate) fn keep_set(&mut self, set: Arc<ManifestSet>) {
+    pub(crate) fn replace_set(&mut self, set: Arc<ManifestSet>) {
         self.set = Some(set);
         self.roles = OnceCell::new();
     }
 
     /// Returns the target's report on the applied objects. Fails if no step has applied any.
-    pub(crate) fn applied(&self) -> Step<&Applied> {
+    pub(crate) fn applied(&self) -> StepResult<&Applied> {
         self.applied.as_ref().ok_or_else(|| {
             Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
         })
     }
 
     /// Fetches an object from the cluster. `None` if it does not exist.
-    pub(in crate::scenario::steps) async fn live(
+    pub(in crate::scenario::steps) async fn live_object(
         &mut self,
         kind: &str,
         namespace: &str,
         name: &str,
-    ) -> Step<Option<Value>> {
+    ) -> StepResult<Option<Value>> {
         let key = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
         Ok(self.target().await?.get(&key).await?)
     }
@@ -318,16 +320,20 @@ impl Stage {
         &self,
         limit: Duration,
         goal: String,
-        poll: impl AsyncFn(&dyn Target) -> Step<Look<T>>,
-    ) -> Step<T> {
-        let target = self.standing().ok_or_else(|| {
+        poll: impl AsyncFn(&dyn Target) -> StepResult<Look<T>>,
+    ) -> StepResult<T> {
+        let target = self.existing_target().ok_or_else(|| {
             Failure::broken("nothing was applied by an earlier step; begin with: Given Redis runs")
         })?;
         Until::within(limit).on(target.changes()).met(goal, || poll(target.as_ref())).await
     }
 
     /// Runs a command in a container and returns its stdout. Fails unless it exits with 0.
-    pub(crate) async fn ask(&mut self, container: &ContainerRef, command: &[&str]) -> Step<String> {
+    pub(crate) async fn exec_stdout(
+        &mut self,
+        container: &ContainerRef,
+        command: &[&str],
+    ) -> StepResult<String> {
         let output = self.target().await?.exec(container, command, b"").await?;
         let stdout = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();
         if output.code != 0 {

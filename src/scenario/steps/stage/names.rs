@@ -6,7 +6,7 @@ use crate::{
         ManifestSet, Object, Roles, Workload,
         json::{list, text},
     },
-    scenario::steps::{Failure, Step},
+    scenario::steps::{Failure, StepResult},
 };
 
 const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
@@ -18,7 +18,7 @@ const MAX_LISTED: usize = 10;
 pub(in crate::scenario::steps) fn workload<'s>(
     set: &'s ManifestSet,
     name: &str,
-) -> Step<(Workload<'s>, &'s str)> {
+) -> StepResult<(Workload<'s>, &'s str)> {
     let (name, container) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.workloads().map(|workload| workload.object).collect();
     let object = only("workload", name, &candidates)?;
@@ -50,7 +50,7 @@ pub(in crate::scenario::steps) fn workload<'s>(
 pub(in crate::scenario::steps) fn service<'s>(
     set: &'s ManifestSet,
     name: &str,
-) -> Step<(&'s Object, u64)> {
+) -> StepResult<(&'s Object, u64)> {
     let (name, wanted) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.of_kind("Service").collect();
     let service = only("Service", name, &candidates)?;
@@ -87,7 +87,7 @@ pub(in crate::scenario::steps) fn redis<'s>(
     set: &'s ManifestSet,
     roles: &Roles,
     name: &str,
-) -> Step<&'s Object> {
+) -> StepResult<&'s Object> {
     let mut workloads: Vec<_> =
         roles.redis.iter().filter_map(|redis| set.get(&redis.server.id.workload)).collect();
     workloads.dedup_by_key(|workload| workload.key());
@@ -121,7 +121,7 @@ pub(in crate::scenario::steps) fn only<'s>(
     what: &str,
     name: &str,
     candidates: &[&'s Object],
-) -> Step<&'s Object> {
+) -> StepResult<&'s Object> {
     let matching: Vec<&Object> =
         candidates.iter().copied().filter(|object| object.is_called(name)).collect();
     let message = match matching[..] {

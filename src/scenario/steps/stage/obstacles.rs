@@ -4,13 +4,13 @@
 //! this machine stands in for its image. The failures name the line in the manifests if they can.
 
 use crate::{
-    base::assumption::{Assumption, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictTopic},
     manifest::{
         Container, ManifestSet, ObjectKey, Roles, Workload, compose::BuiltImage, roles::ContainerId,
     },
     scenario::steps::{
-        Failure, Step,
-        stage::{Stage, workload::Redis},
+        Failure, StepResult,
+        stage::{ScenarioStage, workload::RedisUnderTest},
     },
     survival::run::peers,
     targets::{Capability, WithoutProgram},
@@ -22,7 +22,7 @@ const MAX_LISTED: usize = 6;
 
 /// Returns the message for a set in which no container runs Redis. It says what the set holds
 /// instead.
-pub(in crate::scenario::steps) fn without_redis(set: &ManifestSet) -> String {
+pub(in crate::scenario::steps) fn no_redis_message(set: &ManifestSet) -> String {
     let roles = Roles::of(set);
     for redis in &roles.redis {
         if let Some(reason) = missing_start_file(set, &redis.server.id) {
@@ -70,16 +70,16 @@ fn missing_start_file(set: &ManifestSet, id: &ContainerId) -> Option<String> {
     None
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Fails if a container that Redis needs, or one of its replicas or Sentinels, has no program
     /// for its image.
-    pub(in crate::scenario::steps) fn has_images_for_redis(&self) -> Step {
+    pub(in crate::scenario::steps) fn require_redis_images(&self) -> StepResult {
         let set = self.set()?;
         let redis = self.redis()?;
         let applied = self.applied()?;
         let roles = self.roles()?;
 
-        for container in needed(&set, &roles, &redis) {
+        for container in containers_redis_needs(&set, &roles, &redis) {
             if let Some(left_out) = applied.left_out(&redis.workload, container.name()) {
                 return Err(needed_container_failure(&container, left_out));
             }
@@ -99,7 +99,7 @@ impl Stage {
         &self,
         workload: &ObjectKey,
         port: u16,
-    ) -> Step<Option<WithoutProgram>> {
+    ) -> StepResult<Option<WithoutProgram>> {
         let set = self.set()?;
         let roles = self.roles()?;
         let applied = self.applied()?;
@@ -120,8 +120,8 @@ impl Stage {
     /// Fails unless a program runs for each image of an application. Records the example programs
     /// among them, so that the verdict can name them. `program` is the name that the error message
     /// suggests for the user's own program.
-    pub(crate) fn has_a_program(&mut self, workload: &ObjectKey, program: &str) -> Step {
-        self.may_start(workload)?;
+    pub(crate) fn require_program(&mut self, workload: &ObjectKey, program: &str) -> StepResult {
+        self.require_may_start(workload)?;
         let applied = self.applied()?;
 
         let left_out = applied.without_program.iter().find(|left_out| left_out.owner == *workload);
@@ -131,7 +131,7 @@ impl Stage {
             // The message about an image without a name of its own has this command already.
             if let Some(service) = set.get(workload)
                 && service.is_built()
-                && BuiltImage::of(&left_out.image).is_none()
+                && BuiltImage::from_reference(&left_out.image).is_none()
             {
                 let advice = format!("run `docker compose build {}`", service.written_name());
                 failure = failure.within(&advice);
@@ -144,13 +144,17 @@ impl Stage {
             fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
         self.fixtures = programs.into_iter().collect();
 
-        self.assumed.touch(Topic::Applications);
+        self.assumed.touch(VerdictTopic::Applications);
         self.needs_real_settings(workload)
     }
 }
 
 /// Returns the containers without which the pod of Redis cannot serve.
-pub(super) fn needed<'s>(set: &'s ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Container<'s>> {
+pub(super) fn containers_redis_needs<'s>(
+    set: &'s ManifestSet,
+    roles: &Roles,
+    redis: &RedisUnderTest,
+) -> Vec<Container<'s>> {
     let Some(workload) = set.get(&redis.workload).and_then(Workload::of) else { return Vec::new() };
     workload
         .containers()
@@ -171,8 +175,11 @@ fn needed_container_failure(needed: &Container<'_>, left_out: &WithoutProgram) -
         reason.as_ref().unwrap_or(&advice)
     );
 
-    let record =
-        Assumption::hindering(Kind::StandIn, image, format!("no program stands in for {image}"));
+    let record = Assumption::hindering(
+        AssumptionKind::StandIn,
+        image,
+        format!("no program stands in for {image}"),
+    );
     Failure::unsupported(Capability::Program(image.clone()), text)
         .standing_at([place])
         .held_against(Some(record))
@@ -204,13 +211,15 @@ mod tests {
 
     #[test]
     fn a_set_without_redis_says_what_it_holds() {
-        let text = without_redis(&set("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: c\n"));
+        let text =
+            no_redis_message(&set("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: c\n"));
         assert!(text.contains("ConfigMap default/c (redis.yaml:1:1)"), "{text}");
     }
 
     #[test]
     fn a_start_script_in_no_file_is_named() {
-        let text = without_redis(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: \
+        let text =
+            no_redis_message(&set("{apiVersion: v1, kind: Pod, metadata: {name: r}, spec: \
                                        {volumes: [{name: c, configMap: {name: c}}],
   containers: [{name: r, image: 'redis:7', command: [/c/start.sh, redis-server], volumeMounts: \
                                        [{name: c, mountPath: /c}]}]}}"));

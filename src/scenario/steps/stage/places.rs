@@ -4,15 +4,15 @@
 //! not loaded or hold nothing to point to.
 
 use crate::{
-    manifest::{Index, Object, ObjectKey, Place},
+    manifest::{Object, ObjectIndex, ObjectKey, Place},
     rules,
     scenario::steps::{
-        Failure, Step,
-        stage::{Stage, workload::Redis},
+        Failure, StepResult,
+        stage::{ScenarioStage, workload::RedisUnderTest},
     },
 };
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the line that sets the first of these settings that Redis has, or else its config
     /// file or its container.
     pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
@@ -29,12 +29,12 @@ impl Stage {
 
     /// Completes a failure about data that is gone after a restart. It gets the line and the fix of
     /// the rule that predicts such a loss, or else the line of the data volume.
-    pub(crate) fn blame_persistence(&self, failure: Failure) -> Step<Failure> {
+    pub(crate) fn blame_persistence(&self, failure: Failure) -> StepResult<Failure> {
         let set = self.set()?;
         let applications = self.applications()?;
         let subject = self.redis()?.workload.to_string();
 
-        let predictions = rules::check(&Index::of(&set), self.roles()?.as_ref(), |redis| {
+        let predictions = rules::check(&ObjectIndex::new(&set), self.roles()?.as_ref(), |redis| {
             self.usage(&applications, redis)
         });
         let predicted_loss = predictions
@@ -83,9 +83,9 @@ impl Stage {
 
     /// Returns the line of a field in the first object that `related_objects` lists and the set
     /// holds, such as a NetworkPolicy of Redis. Falls back to the container of Redis.
-    pub(in crate::scenario::steps) fn place_around(
+    pub(in crate::scenario::steps) fn place_in_related_object(
         &self,
-        related_objects: impl Fn(&Redis) -> Vec<ObjectKey>,
+        related_objects: impl Fn(&RedisUnderTest) -> Vec<ObjectKey>,
         field: &str,
     ) -> Option<Place> {
         let set = self.set().ok()?;

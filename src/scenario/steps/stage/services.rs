@@ -4,7 +4,10 @@ use crate::manifest::{ManifestSet, Object, ObjectKey, Workload, selector};
 use serde_json::{Map, Value};
 
 /// Returns the first Service that selects the workload, and that Service's first port.
-pub(crate) fn ports_of(set: &ManifestSet, workload: &ObjectKey) -> Option<(ObjectKey, u64)> {
+pub(crate) fn first_service_port(
+    set: &ManifestSet,
+    workload: &ObjectKey,
+) -> Option<(ObjectKey, u64)> {
     let workload = set.get(workload).and_then(Workload::of)?;
     let service = services(set, &workload).next()?;
     let (_, first_port) = service.items_at("/spec/ports").next()?;
@@ -28,7 +31,11 @@ fn selects_any(service: &Object, pod_labels: &[Map<String, Value>]) -> bool {
 }
 
 /// Returns the container ports to which these Services forward `port`.
-pub(crate) fn targets(services: &[&Object], workload: &Workload<'_>, port: u64) -> Vec<u64> {
+pub(crate) fn container_ports_behind(
+    services: &[&Object],
+    workload: &Workload<'_>,
+    port: u64,
+) -> Vec<u64> {
     let mut target_ports = Vec::new();
     for service in services {
         for (_, entry) in service.items_at("/spec/ports") {

@@ -5,17 +5,17 @@
 //! stand-ins for the objects that are in no file.
 
 use crate::{
-    base::{root::Root, trust::Trust},
+    base::{root::BaseFolder, trust::Trust},
     manifest::{
-        Completed, ManifestSet, Place, Surroundings, applications::Applications, complete, compose,
-        home, neighbourhood,
+        Completed, ManifestSet, Place, Surroundings, applications::ApplicationAnalysis, complete,
+        compose, folders_near, home,
     },
     plan::mutants::Change,
     scenario::{
         case::{Rendered, Subject, Variant},
         steps::{
-            Failure, Step,
-            stage::{Stage, TreeCopy, changes, stand_ins::StandIns, variants},
+            Failure, StepResult,
+            stage::{ScenarioStage, TreeCopy, changes, stand_ins::SetStandIns, variants},
         },
     },
     targets::Capability,
@@ -33,7 +33,7 @@ use std::{
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
     // The README above the manifests is about something else.
     let folder_count = if name == "README.md" { 2 } else { 3 };
-    neighbourhood(tree, Root::CURRENT)
+    folders_near(tree, BaseFolder::CURRENT)
         .into_iter()
         .take(folder_count)
         .map(|folder| folder.join(name))
@@ -41,10 +41,10 @@ pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
         .unwrap_or_else(|| tree.join(name))
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Loads the variant of this name, or the system's own manifests for `.`. Applies the case's
     /// mutant, adds the stand-ins, and makes the result the current set.
-    pub(crate) async fn take_set(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+    pub(crate) async fn take_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let written = self.mutate(self.case.subject.starts.repaired(set))?;
         let written = self.with_image_volumes(written).await?;
@@ -61,32 +61,36 @@ impl Stage {
     pub(in crate::scenario::steps) async fn read_set(
         &mut self,
         name: &str,
-    ) -> Step<Arc<ManifestSet>> {
+    ) -> StepResult<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
         let set = self.mutate(set)?;
-        self.stand_ins = StandIns::default();
+        self.stand_ins = SetStandIns::default();
         self.record_set(set)
     }
 
     /// Makes a set that a runbook applied the current one, with the objects of `--with` and its
     /// stand-ins.
-    pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> Step {
-        let written =
-            self.case.subject.supply(set).await.map_err(|error| Failure::from(error.as_ref()))?;
+    pub(crate) async fn adopt_set(&mut self, set: Arc<ManifestSet>) -> StepResult {
+        let written = self
+            .case
+            .subject
+            .add_supplied_objects(set)
+            .await
+            .map_err(|error| Failure::from(error.as_ref()))?;
         let set = self.with_stand_ins(&written).await?;
         self.as_read = Some(Arc::clone(&set));
-        self.keep_set(set);
+        self.replace_set(set);
         Ok(())
     }
 
     /// Saves the set as evidence, reports its remarks, and makes it the current set.
-    fn record_set(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+    fn record_set(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         self.evidence().manifests(&set).map_err(|error| Failure::broken(format!("{error:#}")))?;
         for (place, remark) in &set.remarks {
             self.case.subject.remark(format!("{place}: {remark}"));
         }
         self.as_read = Some(Arc::clone(&set));
-        self.keep_set(Arc::clone(&set));
+        self.replace_set(Arc::clone(&set));
         Ok(set)
     }
 
@@ -95,7 +99,7 @@ impl Stage {
     pub(in crate::scenario::steps) async fn rendered(
         &mut self,
         mut name: &str,
-    ) -> Step<Arc<ManifestSet>> {
+    ) -> StepResult<Arc<ManifestSet>> {
         if let Some(mutant) = self.case.mutant
             && let Change::Instead(other) = mutant.change
         {
@@ -120,7 +124,7 @@ impl Stage {
         name: &str,
         path: &Path,
         rendered: Rendered,
-    ) -> Step<Arc<ManifestSet>> {
+    ) -> StepResult<Arc<ManifestSet>> {
         self.overlay = Some(name.to_owned());
         self.evidence().timeline("variant", json!({ "name": name, "overlay": path }));
 
@@ -144,7 +148,7 @@ impl Stage {
     }
 
     /// Derives a variant for which the tree has no overlay from the system's own manifests.
-    async fn derive_variant(&mut self, name: &str) -> Step<Arc<ManifestSet>> {
+    async fn derive_variant(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let subject = &self.case.subject;
         let set = own_manifests(subject).await?;
 
@@ -167,7 +171,7 @@ impl Stage {
 
     /// Loads only the objects that Redis needs, with stand-ins for those that are in no file, and
     /// makes them the current set.
-    pub(in crate::scenario::steps) async fn take_needed(&mut self) -> Step<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn take_needed(&mut self) -> StepResult<Arc<ManifestSet>> {
         let (mut set, remark_on_unrelated) =
             self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
         let whole = own_manifests(&self.case.subject).await?;
@@ -180,7 +184,7 @@ impl Stage {
 
         let set = self.mutate(self.only_started(set))?;
         let applications = if self.mutated {
-            Arc::new(Applications::of_set(self.mutate(whole)?.as_ref()))
+            Arc::new(ApplicationAnalysis::from_set(self.mutate(whole)?.as_ref()))
         } else {
             self.case.subject.applications().await
         };
@@ -207,7 +211,7 @@ impl Stage {
 
     /// Returns all objects that the user wrote, even if the scenario runs only those that Redis
     /// needs.
-    pub(in crate::scenario::steps) async fn whole_set(&mut self) -> Step<Arc<ManifestSet>> {
+    pub(in crate::scenario::steps) async fn whole_set(&mut self) -> StepResult<Arc<ManifestSet>> {
         let written = self.written()?;
         if !self.is_complete {
             return Ok(written);
@@ -225,7 +229,7 @@ impl Stage {
     pub(in crate::scenario::steps) async fn with_image_volumes(
         &mut self,
         set: Arc<ManifestSet>,
-    ) -> Step<Arc<ManifestSet>> {
+    ) -> StepResult<Arc<ManifestSet>> {
         let mut declared = BTreeMap::new();
         for service in set.workloads().filter(|workload| workload.object.is_of_compose()) {
             for container in service.containers() {
@@ -247,7 +251,7 @@ impl Stage {
     pub(in crate::scenario::steps) async fn completed(
         &mut self,
         set: &ManifestSet,
-    ) -> Step<Completed> {
+    ) -> StepResult<Completed> {
         let target = self.target().await?;
         let nodes = target.list("Node", None).await?;
         let classes = target.list("StorageClass", None).await?;
@@ -260,7 +264,7 @@ impl Stage {
     }
 
     /// Returns the set as changed by the case's mutant, if that changes objects.
-    fn mutate(&mut self, set: Arc<ManifestSet>) -> Step<Arc<ManifestSet>> {
+    fn mutate(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
         let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
             Change::Objects(change) => change,
@@ -282,8 +286,8 @@ impl Stage {
 
     /// Reads a file of the tree that the document names. Returns its path, and its text after the
     /// mutant's change.
-    pub(crate) async fn tree_file(&mut self, name: &str) -> Step<(PathBuf, String)> {
-        let tree = match &self.copy {
+    pub(crate) async fn tree_file(&mut self, name: &str) -> StepResult<(PathBuf, String)> {
+        let tree = match &self.tree_copy {
             Some(copy) => &copy.path,
             None => &self.case.subject.system.tree,
         };
@@ -299,7 +303,7 @@ impl Stage {
         self.evidence().redactor().learn_from_output(text.as_bytes());
 
         // The files of a copy have the mutant's change already.
-        let text = if self.copy.is_some() { text } else { self.mutate_file(name, text) };
+        let text = if self.tree_copy.is_some() { text } else { self.mutate_file(name, text) };
         Ok((path, text))
     }
 
@@ -318,7 +322,7 @@ impl Stage {
 
     /// Copies the tree to a temporary folder, which a runbook may change. Later steps read the
     /// files of that copy.
-    pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> Step {
+    pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> StepResult {
         let broken =
             |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
         let tree = home(&self.case.subject.system.tree).canonicalize().map_err(broken)?;
@@ -340,21 +344,24 @@ impl Stage {
             fs::write(&file, self.mutate_file(name, text)).map_err(broken)?;
         }
 
-        self.copy = Some(TreeCopy { path: copied, _folder: folder });
+        self.tree_copy = Some(TreeCopy { path: copied, _folder: folder });
         Ok(())
     }
 
     /// Maps a location in the copy back to the user's tree. Other locations are returned unchanged.
     pub(crate) fn original_place(&self, place: Place) -> Place {
-        let Some(copy) = &self.copy else { return place };
+        let Some(copy) = &self.tree_copy else { return place };
         let Ok(relative) = place.file.strip_prefix(&copy.path) else { return place };
         let file = home(&self.case.subject.system.tree).join(relative);
         Place { file: Arc::new(file), ..place }
     }
 
     /// Renders a folder of the tree, as its files are now.
-    pub(in crate::scenario::steps) async fn set_of(&self, folder: &Path) -> Step<Arc<ManifestSet>> {
-        if let Some(copy) = &self.copy {
+    pub(in crate::scenario::steps) async fn render_folder(
+        &self,
+        folder: &Path,
+    ) -> StepResult<Arc<ManifestSet>> {
+        if let Some(copy) = &self.tree_copy {
             let set = ManifestSet::load_with(folder, &self.case.subject.options)
                 .await
                 .map_err(|error| Failure::from(&error))?;
@@ -367,7 +374,7 @@ impl Stage {
 }
 
 /// Returns the system's own manifests, rendered without any variant.
-async fn own_manifests(subject: &Subject) -> Step<Arc<ManifestSet>> {
+async fn own_manifests(subject: &Subject) -> StepResult<Arc<ManifestSet>> {
     subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))
 }
 

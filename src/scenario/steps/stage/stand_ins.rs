@@ -1,7 +1,7 @@
 //! Completes the manifests of a system with stand-ins, and remembers what the files said.
 //!
 //! Manifests often rely on things outside their files, such as a Secret or a node label. The run
-//! creates the missing objects and changes others to fit the cluster. [`Stage::written`] undoes
+//! creates the missing objects and changes others to fit the cluster. [`ScenarioStage::written`] undoes
 //! both, for checks of the user's own text.
 
 use crate::{
@@ -12,8 +12,8 @@ use crate::{
     scenario::{
         case::{Case, Subject},
         steps::{
-            Step,
-            stage::{Stage, apply::classes},
+            StepResult,
+            stage::{ScenarioStage, apply::claimed_storage_classes},
         },
     },
     targets::{Capability, Manner, Target},
@@ -30,7 +30,7 @@ const MONITORING: [&str; 4] =
 
 /// How the set of a scenario differs from its files.
 #[derive(Clone, Debug, Default)]
-pub(super) struct StandIns {
+pub(super) struct SetStandIns {
     /// Objects that no file holds.
     made: BTreeSet<ObjectKey>,
     /// Objects that were changed to fit the cluster, as the files have them.
@@ -43,14 +43,15 @@ pub(super) struct StandIns {
     classes: Vec<Value>,
 }
 
-impl StandIns {
+impl SetStandIns {
     /// Adds stand-ins to the objects, and changes them to fit the cluster.
     fn complete(&self, objects: Vec<Object>) -> Completed {
         // A missing class is created only when the set is applied, because a scenario may be about
         // its absence. Here it counts as present.
         let mut storage_classes = self.classes.clone();
         if !self.classes.is_empty() {
-            let named = classes(&objects).map(|name| json!({ "metadata": { "name": name } }));
+            let named = claimed_storage_classes(&objects)
+                .map(|name| json!({ "metadata": { "name": name } }));
             storage_classes.extend(named);
         }
 
@@ -156,24 +157,24 @@ fn before_location(remark: &str) -> &str {
     remark.split_once(" (").map_or(remark, |(text, _)| text)
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the whole set with its stand-ins. Unrelated objects stay in it for checks to read,
     /// and `apply` leaves them out.
     pub(super) async fn with_stand_ins(
         &mut self,
         written: &Arc<ManifestSet>,
-    ) -> Step<Arc<ManifestSet>> {
-        self.keep_set(Arc::clone(written));
+    ) -> StepResult<Arc<ManifestSet>> {
+        self.replace_set(Arc::clone(written));
         let target = self.target().await?;
         let nodes = target.list("Node", None).await?;
         let classes = target.list("StorageClass", None).await?;
 
         let mut unapplied = self.unrelated(written)?;
-        unapplied.extend(self.case.not_started(written));
+        unapplied.extend(self.case.excluded_workloads(written));
         self.remark_on_not_started(written);
         let mut objects = written.objects.clone();
         objects.retain(|object| !unapplied.contains(&object.key()));
-        let mut stand_ins = StandIns { unapplied, nodes, classes, ..StandIns::default() };
+        let mut stand_ins = SetStandIns { unapplied, nodes, classes, ..SetStandIns::default() };
 
         // These objects are passed to `complete` only so that it creates no stand-ins for them.
         let mut existing = self.created_by_earlier_steps(written).await?;
@@ -192,7 +193,7 @@ impl Stage {
 
     /// Returns the objects that the guarantees of a built-in document do not need. For a user's own
     /// features there are none, because those may rely on any object.
-    fn unrelated(&self, written: &ManifestSet) -> Step<BTreeSet<ObjectKey>> {
+    fn unrelated(&self, written: &ManifestSet) -> StepResult<BTreeSet<ObjectKey>> {
         let Some(system) = self.case.built_in() else { return Ok(BTreeSet::new()) };
         let set = self.set()?;
         let roles = self.roles()?;
@@ -205,7 +206,7 @@ impl Stage {
     async fn created_by_earlier_steps(
         &mut self,
         written: &ManifestSet,
-    ) -> Step<BTreeMap<ObjectKey, Object>> {
+    ) -> StepResult<BTreeMap<ObjectKey, Object>> {
         let target = self.target().await?;
         let mut existing = BTreeMap::new();
         // In a shared deployment, such objects are only the stand-ins of another scenario.
@@ -232,7 +233,7 @@ impl Stage {
     }
 
     /// Names the unrelated objects in one remark.
-    pub(super) fn summarise_unrelated(&self, written: &ManifestSet) -> Step {
+    pub(super) fn summarise_unrelated(&self, written: &ManifestSet) -> StepResult {
         let unrelated = self.unrelated(written)?;
         let kinds =
             unrelated.iter().map(|key| key.kind.as_str()).filter(|kind| !MONITORING.contains(kind));
@@ -244,7 +245,7 @@ impl Stage {
 
     /// Returns the target's remarks, with one summary in place of those about unrelated objects
     /// that were applied for a user's own features.
-    pub(super) fn condensed(&self, remarks: &[String]) -> Vec<String> {
+    pub(super) fn condense_remarks(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
         // Only a team's scenario applies unrelated objects, because its steps may need any.
         if self.is_complete || self.case.is_built_in() {
@@ -283,9 +284,9 @@ impl Stage {
     }
 
     /// Returns the set without stand-ins, for checks of what the user wrote.
-    pub(crate) fn written(&self) -> Step<Arc<ManifestSet>> {
+    pub(crate) fn written(&self) -> StepResult<Arc<ManifestSet>> {
         let mut set = self.set()?;
-        let StandIns { made, originals, .. } = &self.stand_ins;
+        let SetStandIns { made, originals, .. } = &self.stand_ins;
         if made.is_empty() && originals.is_empty() {
             return Ok(set);
         }
@@ -313,7 +314,7 @@ mod tests {
         let objects = ManifestSet::parse(text, "a.yaml").expect("manifests").objects;
         let nodes = vec![json!({ "metadata": { "name": "one" } })];
         let stand_ins =
-            StandIns { nodes, unapplied: [objects[1].key()].into(), ..StandIns::default() };
+            SetStandIns { nodes, unapplied: [objects[1].key()].into(), ..SetStandIns::default() };
         let [pod] = &stand_ins.fit(&[], &objects)[..] else { panic!("only the pod is applied") };
         assert_eq!(pod.json["spec"]["nodeSelector"], json!({}));
     }

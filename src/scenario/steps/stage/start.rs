@@ -10,8 +10,8 @@ use crate::{
     scenario::{
         case::{FailedStart, StartKey},
         steps::{
-            Failure, Step, World,
-            stage::{Stage, assumed, live::pods_of},
+            Failure, StepResult, World,
+            stage::{ScenarioStage, assumed, live::pods_of},
         },
     },
     targets::{RESTARTS, status::ContainerStatus},
@@ -32,15 +32,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 impl World {
     /// Runs `start`, the scenario's first start. Ends early if another scenario shows that the same
     /// start must fail, or finds a repair for the manifests.
-    pub(in crate::scenario::steps) async fn first_start_by(
+    pub(in crate::scenario::steps) async fn run_first_start(
         &mut self,
-        start: impl AsyncFnOnce(&mut Self) -> Step,
-    ) -> Step {
+        start: impl AsyncFnOnce(&mut Self) -> StepResult,
+    ) -> StepResult {
         let subject = Arc::clone(&self.stage.case.subject);
         let key = self.stage.start_key();
         let failure_elsewhere = async {
             match &key {
-                Some(key) => subject.starts.certain_failure(key).await,
+                Some(key) => subject.starts.wait_for_certain_failure(key).await,
                 None => std::future::pending().await,
             }
         };
@@ -49,7 +49,7 @@ impl World {
         let result = tokio::select! {
             biased;
             failed = failure_elsewhere => return Err(self.stage.adopt_failed_start(failed)),
-            () = subject.starts.new_repair(), if may_be_repaired => {
+            () = subject.starts.wait_for_new_repair(), if may_be_repaired => {
                 return Err(self.stage.leave_to_repaired_copy());
             }
             result = start(self) => result,
@@ -88,7 +88,7 @@ impl World {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Ends an attempt whose manifests have a fault that another scenario has confirmed. The
     /// scenario runs again in the next round.
     pub(in crate::scenario::steps) fn leave_to_repaired_copy(&mut self) -> Failure {
@@ -128,7 +128,7 @@ impl Stage {
     }
 
     /// Publishes a failed start to the other scenarios, and proposes repairs for its findings.
-    async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> Step {
+    async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> StepResult {
         // A mutant, a stand-in or this machine may be the cause.
         if self.case.mutant.is_some()
             || assumed::can_explain_failed_start(self)
@@ -166,7 +166,7 @@ impl Stage {
             cause: failure.cause().cloned(),
             places: failure.places().to_vec(),
             findings: failure.findings().to_vec(),
-            is_written: is_fault_in_manifests(failure, predictions, &written),
+            is_visible_in_files: is_fault_in_manifests(failure, predictions, &written),
         };
         // No start has the default key. Such a record only links the crash to its findings.
         subject.starts.record_failure(key.unwrap_or_default(), failed);
@@ -175,7 +175,7 @@ impl Stage {
 
     /// Records an error for each sidecar that crash-loops beside a running Redis. If Redis does not
     /// run, the sidecar's crash may be only a consequence.
-    async fn record_crashing_sidecars(&mut self) -> Step {
+    async fn record_crashing_sidecars(&mut self) -> StepResult {
         let set = self.set()?;
         let roles = self.roles()?;
 
@@ -193,7 +193,7 @@ impl Stage {
                     && let Some(cause) = failure.cause()
                 {
                     let place = failure.places().first().cloned();
-                    let error = rules::crashed(id.workload.to_string(), cause, place);
+                    let error = rules::crash_loop_finding(id.workload.to_string(), cause, place);
                     self.case.subject.starts.record_error(error, Some(cause.clone()));
                 }
             }
@@ -207,13 +207,13 @@ impl Stage {
         &mut self,
         redis: &ContainerId,
         sidecars: &[String],
-    ) -> Step<Vec<Value>> {
+    ) -> StepResult<Vec<Value>> {
         let target = self.target().await?;
         let deadline = Instant::now() + BACK_OFFS;
 
         wait::poll(POLL_INTERVAL, async || {
             let mut pods = pods_of(target.as_ref(), &redis.workload).await?;
-            pods.retain(|pod| ContainerStatus::of(pod, &redis.name).is_running());
+            pods.retain(|pod| ContainerStatus::for_container(pod, &redis.name).is_running());
 
             let time_left = deadline.saturating_duration_since(Instant::now());
             let is_waiting = sidecars.iter().any(|name| is_undecided_in_all(&pods, name));
@@ -243,7 +243,8 @@ fn is_fault_in_manifests(
 }
 
 fn is_undecided_in_all(pods: &[Value], sidecar: &str) -> bool {
-    !pods.is_empty() && pods.iter().all(|pod| is_undecided(ContainerStatus::of(pod, sidecar)))
+    !pods.is_empty()
+        && pods.iter().all(|pod| is_undecided(ContainerStatus::for_container(pod, sidecar)))
 }
 
 /// Whether a sidecar has exited, and so far neither crash-loops nor stays up.

@@ -5,13 +5,13 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         products::mentions_redis,
     },
     manifest::{
-        Container, Index, ManifestSet,
+        Container, ManifestSet, ObjectIndex,
         json::text,
-        roles::{Command, Script},
+        roles::{Script, ScriptCommand},
     },
     rules::push_new,
     targets::image::shell::{self, is_on_machine},
@@ -55,13 +55,18 @@ pub(super) fn record(
         return None;
     }
 
-    let index = Index::of(set);
+    let index = ObjectIndex::new(set);
     if let Some(tool) = missing_at_start(&index, container, is_of_server) {
         let text = format!(
             "{image_name} has no {tool}, and its stand-in has; do without it, or run with access \
              to the registry"
         );
-        return Some(Assumption::new(Kind::StandIn, Effect::Decides, image_name, text));
+        return Some(Assumption::new(
+            AssumptionKind::StandIn,
+            VerdictEffect::Decides,
+            image_name,
+            text,
+        ));
     }
 
     let needs_busybox = is_busybox || image.is_alpine();
@@ -85,13 +90,17 @@ pub(super) fn record(
         "{image_name} may lack {tools} of this machine, or behave differently; {install}run with \
          access to the registry"
     );
-    let record =
-        Assumption::new(Kind::StandIn, Effect::Helps, format!("this machine's {tools}"), text);
+    let record = Assumption::new(
+        AssumptionKind::StandIn,
+        VerdictEffect::Helps,
+        format!("this machine's {tools}"),
+        text,
+    );
     Some(if is_of_server { record } else { record.in_application() })
 }
 
 /// Lists the programs of these commands for a message, each only once.
-fn list_programs(commands: &[Command]) -> String {
+fn list_programs(commands: &[ScriptCommand]) -> String {
     let mut programs = Vec::new();
     for command in commands {
         push_new(&mut programs, format!("`{}`", command.program()));
@@ -102,7 +111,7 @@ fn list_programs(commands: &[Command]) -> String {
 /// Returns a tool that the container's start script calls, and that this machine has but the
 /// official image lacks. In production the container may not start.
 fn missing_at_start(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     container: &Container<'_>,
     is_of_server: bool,
 ) -> Option<String> {
@@ -111,14 +120,14 @@ fn missing_at_start(
         return None;
     }
 
-    let mut commands = Script::up_to(set, container).pop()?.start;
+    let mut commands = Script::read_up_to(set, container).pop()?.start;
     // The script of an application may have nothing to do with the guarantee.
     if !is_of_server {
         commands.truncate(1);
     }
 
     let missing = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
-    for tool in commands.iter().map(Command::program) {
+    for tool in commands.iter().map(ScriptCommand::program) {
         // From here on, the script may have installed its tools or checked for them.
         if FINDS_TOOLS.contains(&tool) {
             return None;
@@ -131,13 +140,13 @@ fn missing_at_start(
     None
 }
 
-fn differs_from_debian(command: &Command) -> bool {
+fn differs_from_debian(command: &ScriptCommand) -> bool {
     !is_in_debian(command.program()) && is_on_machine(command.program())
 }
 
 /// Whether a command may behave differently on the stand-in than on Alpine. `is_applet` says
 /// whether the stand-in takes a tool from BusyBox, as Alpine does.
-fn differs_from_alpine(command: &Command, is_applet: impl Fn(&str) -> bool) -> bool {
+fn differs_from_alpine(command: &ScriptCommand, is_applet: impl Fn(&str) -> bool) -> bool {
     match command.program() {
         // The stand-in has a `grep` of its own, which calls that of this machine.
         "grep" => !is_portable(command),
@@ -165,7 +174,7 @@ fn portable_options(tool: &str) -> Option<&'static str> {
 }
 
 /// Whether a command, with its arguments, behaves the same in GNU and BusyBox.
-fn is_portable(command: &Command) -> bool {
+fn is_portable(command: &ScriptCommand) -> bool {
     let mut arguments = command.arguments().iter();
     match command.program() {
         "getent" | "kill" | "printf" | "sh" => true,

@@ -5,9 +5,9 @@ use crate::{
         ManifestSet, Object, ObjectKey, Roles, Workload, json::holds, roles, roles::Volume,
     },
     scenario::steps::{
-        Failure, Step,
+        Failure, StepResult,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{container_in, is_terminating, pods_of, start_time},
         },
     },
@@ -22,7 +22,7 @@ const DEFAULT_GRACE_SECONDS: u64 = 30;
 
 /// The Redis that a scenario tests, as the manifests define it.
 #[derive(Clone, Debug)]
-pub(crate) struct Redis {
+pub(crate) struct RedisUnderTest {
     /// Its configuration, data and Services, as read from the manifests.
     pub(crate) role: roles::Redis,
     /// The Deployment, StatefulSet or Pod.
@@ -55,7 +55,7 @@ fn is_one_deployment(roles: &Roles) -> bool {
 
 /// Returns the Redis with this index. Without an index, returns the only Redis, or the first master
 /// of the only deployment.
-fn select_role(roles: &Roles, index: Option<usize>) -> Step<&roles::Redis> {
+fn select_role(roles: &Roles, index: Option<usize>) -> StepResult<&roles::Redis> {
     if let Some(index) = index {
         return roles
             .redis
@@ -85,7 +85,7 @@ fn ambiguous_redis(candidates: &[roles::Redis]) -> Failure {
     ))
 }
 
-impl Redis {
+impl RedisUnderTest {
     /// Returns the only Redis of the set, or the one with this index.
     ///
     /// # Errors
@@ -93,12 +93,12 @@ impl Redis {
     pub(in crate::scenario::steps) fn in_set(
         set: &ManifestSet,
         index: Option<usize>,
-    ) -> Step<Self> {
+    ) -> StepResult<Self> {
         Self::from_roles(&Roles::of(set), set, index)
     }
 
     /// Like [`Self::in_set`], for a set whose roles are known already.
-    fn from_roles(roles: &Roles, set: &ManifestSet, index: Option<usize>) -> Step<Self> {
+    fn from_roles(roles: &Roles, set: &ManifestSet, index: Option<usize>) -> StepResult<Self> {
         let role = select_role(roles, index)?;
         let id = &role.server.id;
         let object = set
@@ -131,14 +131,14 @@ impl Redis {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the only Redis of the set, or the one of several that the case selects.
-    pub(crate) fn redis(&self) -> Step<Redis> {
-        Redis::from_roles(self.roles()?.as_ref(), self.set()?.as_ref(), self.case.redis)
+    pub(crate) fn redis(&self) -> StepResult<RedisUnderTest> {
+        RedisUnderTest::from_roles(self.roles()?.as_ref(), self.set()?.as_ref(), self.case.redis)
     }
 
     /// Returns the workload object of Redis.
-    pub(in crate::scenario::steps) fn redis_object(&self) -> Step<Object> {
+    pub(in crate::scenario::steps) fn redis_object(&self) -> StepResult<Object> {
         let workload = self.redis()?.workload;
         self.set()?
             .get(&workload)
@@ -151,7 +151,7 @@ impl Stage {
     pub(in crate::scenario::steps) fn passwords_in_pod(
         &self,
         id: &roles::ContainerId,
-    ) -> Step<Vec<roles::Password>> {
+    ) -> StepResult<Vec<roles::Password>> {
         let set = self.set()?;
         let Some(workload) = set.get(&id.workload).and_then(Workload::of) else {
             return Ok(Vec::new());
@@ -166,13 +166,13 @@ impl Stage {
     }
 
     /// Returns the pods of Redis that are not terminating.
-    pub(in crate::scenario::steps) async fn redis_pods(&mut self) -> Step<Vec<Value>> {
+    pub(in crate::scenario::steps) async fn redis_pods(&mut self) -> StepResult<Vec<Value>> {
         let pods = pods_of(self.target().await?.as_ref(), &self.redis()?.workload).await?;
         Ok(pods.into_iter().filter(|pod| !is_terminating(pod)).collect())
     }
 
     /// Returns a pod of Redis that is not terminating, and a ready one if there is any.
-    pub(in crate::scenario::steps) async fn redis_pod(&mut self) -> Step<Value> {
+    pub(in crate::scenario::steps) async fn redis_pod(&mut self) -> StepResult<Value> {
         self.redis_pods()
             .await?
             .into_iter()
@@ -181,20 +181,20 @@ impl Stage {
     }
 
     /// Returns the Redis container of [`Self::redis_pod`].
-    pub(in crate::scenario::steps) async fn redis_container(&mut self) -> Step<ContainerRef> {
+    pub(in crate::scenario::steps) async fn redis_container(&mut self) -> StepResult<ContainerRef> {
         Ok(container_in(&self.redis_pod().await?, &self.redis()?.container))
     }
 
     /// Returns the timeout for Redis to become ready: the time that its manifests allow, plus the
     /// default timeout.
-    pub(in crate::scenario::steps) fn start_limit(&self) -> Step<Duration> {
+    pub(in crate::scenario::steps) fn start_limit(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
         let allowed = Workload::of(&object).as_ref().map(start_time).unwrap_or_default();
         Ok(allowed + self.default_timeout())
     }
 
     /// Returns the termination grace period of Redis' pod.
-    pub(crate) fn grace(&self) -> Step<Duration> {
+    pub(crate) fn redis_grace_period(&self) -> StepResult<Duration> {
         let object = self.redis_object()?;
         let redis = self.redis()?;
         let pointer = format!("{}/spec/terminationGracePeriodSeconds", redis.template);

@@ -1,13 +1,13 @@
 //! Steps about the applications of a Redis: their connections, and what they use it for.
 
 use crate::{
-    manifest::{Index, ManifestSet, Object, json::every_text, mentions_redis, roles::Server},
+    manifest::{ManifestSet, Object, ObjectIndex, json::every_text, mentions_redis, roles::Server},
     rules,
-    rules::Facts,
-    scenario::steps::{Failure, Step, World, caveat, survival::recovered_run, words},
+    rules::ManifestFacts,
+    scenario::steps::{Failure, StepResult, World, caveat, survival::recovered_run, words},
     survival::{
         Severity,
-        observation::{Attempt, Reach},
+        observation::{ConnectionAttempt, ConnectionOutcome},
     },
     verdicts::finding::Finding,
 };
@@ -18,7 +18,7 @@ const NOT_TRIED: &str =
 
 /// States the use for this scenario. It decides what later steps find.
 #[given(expr = "Redis is used as a {use}")]
-async fn redis_is_used_as(world: &mut World, kind: words::Use) -> Step {
+async fn redis_is_used_as(world: &mut World, kind: words::Use) -> StepResult {
     world.stage.stated_use = Some(kind.0);
     Ok(())
 }
@@ -26,11 +26,11 @@ async fn redis_is_used_as(world: &mut World, kind: words::Use) -> Step {
 /// Connects as each application of the manifests is configured to: with its address, its login and
 /// its labels.
 #[then("every application reaches Redis")]
-async fn every_application_reaches_redis(world: &mut World) -> Step {
+async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     let run = recovered_run(world).await?;
     if run.has_faults() {
         let settling = run.await_masters(None).await?;
-        world.is_settled(&run, "Redis has no master", settling).await?;
+        world.ensure_settled(&run, "Redis has no master", settling).await?;
     }
 
     let earlier_attempts = run.observation.borrow().connections.len();
@@ -38,11 +38,12 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
 
     let observation = run.observation.borrow().clone();
     let plan = &run.plan;
-    let index = Index::of(&plan.set);
-    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
-    let (errors, warnings): (Vec<_>, Vec<_>) = rules::of_connections(&facts, Some(&observation))
-        .into_iter()
-        .partition(|finding| finding.severity == Severity::Error);
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let (errors, warnings): (Vec<_>, Vec<_>) =
+        rules::connection_findings(&facts, Some(&observation))
+            .into_iter()
+            .partition(|finding| finding.severity == Severity::Error);
     if let Some(first) = errors.first() {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
@@ -54,7 +55,7 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
     }
     let untried = clients_of_other_controllers(world.stage.set()?.as_ref(), &plan.redis.server);
     for client in &untried {
-        world.not_asked(client.clone(), NOT_TRIED);
+        world.record_not_checked(client.clone(), NOT_TRIED);
     }
 
     check_conclusive(&observation.connections[earlier_attempts..], &warnings, &untried)
@@ -62,7 +63,11 @@ async fn every_application_reaches_redis(world: &mut World) -> Step {
 
 /// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
 /// Redis. `untried` names the possible clients that could not run.
-fn check_conclusive(attempts: &[Attempt], warnings: &[Finding], untried: &[String]) -> Step {
+fn check_conclusive(
+    attempts: &[ConnectionAttempt],
+    warnings: &[Finding],
+    untried: &[String],
+) -> StepResult {
     if let Some(warning) = warnings.first() {
         return Err(Failure::skipped(&warning.text));
     }
@@ -72,7 +77,7 @@ fn check_conclusive(attempts: &[Attempt], warnings: &[Finding], untried: &[Strin
         return Err(Failure::skipped(format!("{} of {client}: {reason}", attempt.setting)));
     }
 
-    if attempts.iter().any(|attempt| attempt.result != Reach::External) {
+    if attempts.iter().any(|attempt| attempt.result != ConnectionOutcome::External) {
         return Ok(());
     }
     match untried.first() {
@@ -81,10 +86,10 @@ fn check_conclusive(attempts: &[Attempt], warnings: &[Finding], untried: &[Strin
     }
 }
 
-fn is_inconclusive(attempt: &Attempt) -> bool {
+fn is_inconclusive(attempt: &ConnectionAttempt) -> bool {
     match attempt.result {
-        Reach::External => false,
-        Reach::Works => attempt.reason.is_some(),
+        ConnectionOutcome::External => false,
+        ConnectionOutcome::Works => attempt.reason.is_some(),
         _ => true,
     }
 }
@@ -112,5 +117,5 @@ fn may_use(workload: &Object, redis: &Server) -> bool {
     texts
         .iter()
         .flat_map(|text| text.split(['/', ':', '@', ',', '=', ' ']))
-        .any(|host| redis.is_behind(host))
+        .any(|host| redis.is_reached_by(host))
 }

@@ -5,27 +5,28 @@
 
 use crate::{
     base::{
-        assumption::{Assumption, Kind},
+        assumption::{Assumption, AssumptionKind},
         wait,
         wait::Poll,
     },
     manifest::{
-        ManifestSet, Object, ObjectKey, Roles, Workload, applications::Applications, json::holds,
+        ManifestSet, Object, ObjectKey, Roles, Workload, applications::ApplicationAnalysis,
+        json::holds,
     },
     scenario::{
         case::{Case, FirstStart},
         steps::{
-            Failure, Step, World,
+            Failure, StepResult, World,
             stage::{
-                Stage, assumed, invented::invented_config, live::pods_of, obstacles::without_redis,
-                workload::Redis,
+                ScenarioStage, assumed, invented::invented_config, live::pods_of,
+                obstacles::no_redis_message, workload::RedisUnderTest,
             },
         },
     },
     survival::{
         Event,
-        events::Needs,
-        run::{Plan, peers, unmet_need},
+        events::EventNeeds,
+        run::{SurvivalPlan, peers, unmet_need},
     },
     targets::{Skip, Target, TargetError},
     verdicts::survival::Survival,
@@ -49,11 +50,11 @@ struct DeploymentTurn {
 
 /// Deploys the objects that the scenario's Redis needs. Fails without deploying if the same
 /// manifests did not start for an earlier event.
-pub(super) async fn deploy_needed(world: &mut World) -> Step {
+pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
     world.stage.take_needed().await?;
     let Some(objects) = objects_to_apply(world).await? else { return Ok(()) };
-    if world.stage.case.injected().any(Event::changes_manifests) {
+    if world.stage.case.injected_events().any(Event::changes_manifests) {
         return world.deploy_old().await;
     }
 
@@ -64,7 +65,7 @@ pub(super) async fn deploy_needed(world: &mut World) -> Step {
             "it did not start for the event {}, whose folder has the evidence",
             row.event
         ));
-        let compose = world.empty_result(event, row.fate).compose;
+        let compose = world.empty_event_row(event, row.fate).compose;
         world.engine.result = Some(Survival { event, compose, ..*row });
         return Err(Failure::violated(message).standing_at(places));
     }
@@ -112,7 +113,7 @@ async fn await_turn(world: &World) -> DeploymentTurn {
     };
 
     let first_start = state.clone();
-    let is_first = matches!(first_start, FirstStart::Open);
+    let is_first = matches!(first_start, FirstStart::Pending);
     DeploymentTurn { first_start, lock: is_first.then_some(state) }
 }
 
@@ -126,7 +127,7 @@ fn shares_first_start(case: &Case) -> bool {
 }
 
 /// Returns the result of the first event's deployment, for the other events to adopt.
-async fn first_start_outcome(world: &World, deployed: &Step) -> FirstStart {
+async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart {
     // An assumption, a refused object or a limit of this machine changes the result after this
     // step.
     let is_final = !assumed::can_explain_failed_start(&world.stage)
@@ -159,7 +160,7 @@ fn certain_refusal(workload: &Object) -> Option<Failure> {
 
 /// Returns the objects of the stage's set that are to be applied. `None` if the scenario's event
 /// cannot happen; the engine then has the reason.
-pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Object>>> {
+pub(super) async fn objects_to_apply(world: &mut World) -> StepResult<Option<Vec<Object>>> {
     let set = world.stage.set()?;
     let (written, _) =
         world.stage.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
@@ -179,7 +180,7 @@ pub(super) async fn objects_to_apply(world: &mut World) -> Step<Option<Vec<Objec
     let event = world.stage.case.tagged_event();
     world.engine.impossible = event.and_then(|event| unmet_need(&roles, &redis.role, event));
     let applications = world.stage.applications()?;
-    let needs_restore = event.is_some_and(|event| event.spec().needs == Needs::Restore);
+    let needs_restore = event.is_some_and(|event| event.spec().needs == EventNeeds::Restore);
     if needs_restore && !applications.restores(&redis.role) {
         world.engine.impossible = Some("no init container or Job restores a backup".into());
     }
@@ -202,11 +203,16 @@ fn no_redis_failure(set: &ManifestSet, written: &ManifestSet, written_roles: &Ro
     {
         return refusal;
     }
-    Failure::skipped(without_redis(written))
+    Failure::skipped(no_redis_message(written))
 }
 
 /// Fails if Redis or one of its peers cannot be tested as the manifests define it.
-fn check_servers(set: &ManifestSet, roles: &Roles, written_roles: &Roles, redis: &Redis) -> Step {
+fn check_servers(
+    set: &ManifestSet,
+    roles: &Roles,
+    written_roles: &Roles,
+    redis: &RedisUnderTest,
+) -> StepResult {
     let servers = peers(roles, &redis.role);
 
     // An empty stand-in for a config file would decide what Redis keeps.
@@ -228,7 +234,7 @@ fn check_servers(set: &ManifestSet, roles: &Roles, written_roles: &Roles, redis:
 
 /// Returns the objects of the set. If its servers are in several namespaces, returns only those
 /// that are relevant to the namespace of this Redis.
-fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Object> {
+fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &RedisUnderTest) -> Vec<Object> {
     let is_spread =
         roles.servers().any(|server| server.id.workload.namespace != redis.workload.namespace);
     if is_spread { set.relevant_to(&redis.workload.namespace).objects } else { set.objects.clone() }
@@ -239,11 +245,11 @@ fn relevant_objects(set: &ManifestSet, roles: &Roles, redis: &Redis) -> Vec<Obje
 fn remove_applications(
     objects: &mut Vec<Object>,
     case: &Case,
-    applications: &Applications,
+    applications: &ApplicationAnalysis,
     redis_needs: &ManifestSet,
 ) {
     if case.tagged_event().is_some() || case.runs_applications() {
-        applications.remove_from(objects);
+        applications.remove_pure_clients(objects);
     }
     if case.runs_applications() {
         // A workload that only the applications need starts with them.
@@ -255,7 +261,12 @@ fn remove_applications(
 
 /// Scales each workload with more than [`MAX_PODS`] replicas down to one. Skips the scenario if
 /// such a workload runs Redis or one of its peers.
-fn limit_replicas(objects: &mut [Object], stage: &mut Stage, roles: &Roles, redis: &Redis) -> Step {
+fn limit_replicas(
+    objects: &mut [Object],
+    stage: &mut ScenarioStage,
+    roles: &Roles,
+    redis: &RedisUnderTest,
+) -> StepResult {
     for object in objects {
         let Some(pods) = object.json["spec"]["replicas"].as_u64() else { continue };
         if pods <= MAX_PODS {
@@ -273,14 +284,17 @@ fn limit_replicas(objects: &mut [Object], stage: &mut Stage, roles: &Roles, redi
         }
 
         let text = format!("{key} ran with 1 of its {pods} pods ({place})");
-        assumed::announce(stage, Assumption::harmless(Kind::Removed, key.to_string(), text));
+        assumed::announce(
+            stage,
+            Assumption::harmless(AssumptionKind::Removed, key.to_string(), text),
+        );
         object.json["spec"]["replicas"] = 1.into();
     }
     Ok(())
 }
 
 /// Applies the objects and starts the engine, which waits for Redis.
-pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> Step {
+pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResult {
     let redis = world.stage.redis()?;
     let target = world.stage.target().await?;
     if !world.stage.case.subject.config.real_time {
@@ -299,9 +313,9 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> Step {
 }
 
 /// Collects the engine's input from the stage.
-pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
+pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan> {
     let redis = world.stage.redis()?.role;
-    Ok(Plan {
+    Ok(SurvivalPlan {
         usage: Arc::new(world.stage.usage(world.stage.applications()?.as_ref(), &redis)),
         set: world.stage.set()?,
         objects: world.engine.objects.clone(),
@@ -314,14 +328,14 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> Step<Plan> {
         path: world.stage.case.subject.system.manifests.clone(),
         start_timeout: world.stage.default_timeout(),
         is_applied_at_once: world.stage.case.subject.is_applied_at_once(),
-        represented: world.stage.case.represented(),
+        represented: world.stage.case.represented_redis(),
         interventions: world.stage.places.interventions(&world.stage.case),
     })
 }
 
 /// Returns once [`HEAD_START`] is over and the workload has `wanted` ready pods, which may be
 /// never.
-async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, wanted: u64) -> Step {
+async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, wanted: u64) -> StepResult {
     let poll = wait::poll(POLL_INTERVAL, async || {
         let pods = pods_of(target, workload).await?;
         let ready = pods.iter().filter(|pod| holds(pod, "Ready")).count();

@@ -3,31 +3,31 @@
 //! A step describes what went wrong as symptoms, such as lost writes. The rules match the symptoms
 //! against the manifests and the engine's observation, and name a cause with its line and its fix.
 
-use super::{judge::needs_all_tools, values};
+use super::{judge::skip_if_tool_is_missing, values};
 use crate::{
-    manifest::Index,
+    manifest::ObjectIndex,
     rules,
-    rules::{Diagnosis, Facts},
-    scenario::steps::{Circumstance, Failure, Step, World, blame, survival::judge},
+    rules::{ManifestFacts, ObservationDiagnosis},
+    scenario::steps::{Circumstance, Failure, StepResult, World, blame, survival::judge},
     survival::{
         Severity,
         check::{STALLED, check},
-        observation::{Fault, Observation, ReadBack, Settling, WriteOutcome},
+        observation::{EventObservation, InjectedFault, ReadBack, SettledState, WriteOutcome},
         result::{Symptom, SymptomKind},
-        run::{Plan, Run},
-        view::View,
+        run::{SurvivalPlan, SurvivalRun},
+        view::HealthView,
     },
     verdicts::finding::Finding,
 };
 
 /// Makes the failure of a wait inconclusive if this machine stalled during the run.
-pub(in crate::scenario::steps) fn unless_stalled(run: &Run, failure: Failure) -> Failure {
+pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Failure) -> Failure {
     failure.stalled_if(run.stall().map(|stall| format!("{STALLED} ({stall})")))
 }
 
 /// Whether a single Redis lost writes from before the fault, in a scenario that has only clients
 /// that keep writing.
-fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
+fn lost_earlier_writes(observation: &EventObservation, shard: usize) -> bool {
     let shard = &observation.shards[shard];
     if has_replicas_at_start(observation) || shard.acknowledged != 0 {
         return false;
@@ -40,7 +40,7 @@ fn lost_earlier_writes(observation: &Observation, shard: usize) -> bool {
         .any(|writes| matches!(writes.outcome, WriteOutcome::Lost) && writes.from_ms < fault_ms)
 }
 
-fn has_replicas_at_start(observation: &Observation) -> bool {
+fn has_replicas_at_start(observation: &EventObservation) -> bool {
     observation.before.view.replicas().next().is_some()
 }
 
@@ -48,7 +48,7 @@ impl World {
     /// Adds the findings for these symptoms to a violation. Other failures are returned unchanged.
     pub(super) async fn with_findings(
         &mut self,
-        run: &Run,
+        run: &SurvivalRun,
         failure: Failure,
         symptoms: Vec<Symptom>,
     ) -> Failure {
@@ -61,16 +61,16 @@ impl World {
     /// Runs the rules on the symptoms. Findings about a chart point at its values.
     pub(super) async fn diagnose(
         &self,
-        plan: &Plan,
-        observation: &Observation,
+        plan: &SurvivalPlan,
+        observation: &EventObservation,
         symptoms: &[Symptom],
-    ) -> Diagnosis {
-        let index = Index::of(&plan.set);
-        let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    ) -> ObservationDiagnosis {
+        let index = ObjectIndex::new(&plan.set);
+        let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
         for redis in &plan.roles.redis {
             if plan.represented.contains(&redis.server.id) {
-                let facts = Facts::new(&index, &plan.roles, redis, &plan.usage);
+                let facts = ManifestFacts::new(&index, &plan.roles, redis, &plan.usage);
                 diagnosis.add_predictions(&facts, observation);
             }
         }
@@ -79,7 +79,7 @@ impl World {
             && !releases.is_empty()
             && !diagnosis.findings.is_empty()
         {
-            let addresses = values::addresses(plan, observation, symptoms);
+            let addresses = values::diagnose_by_address(plan, observation, symptoms);
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
         }
 
@@ -101,11 +101,11 @@ fn is_about_login(finding: &Finding) -> bool {
 }
 
 /// Returns the failure for a wait for a healthy Redis that ended with problems.
-pub(in crate::scenario::steps) async fn unhealthy(
+pub(in crate::scenario::steps) async fn unhealthy_failure(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     headline: &str,
-    settling: Settling,
+    settling: SettledState,
 ) -> Failure {
     let problems: Vec<&str> =
         settling.problems.iter().map(|problem| problem.text.as_str()).collect();
@@ -123,9 +123,9 @@ pub(in crate::scenario::steps) async fn unhealthy(
 }
 
 /// Returns the failure for writes that were read back and are missing.
-pub(in crate::scenario::steps) async fn lost(
+pub(in crate::scenario::steps) async fn lost_writes_failure(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     message: String,
 ) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
@@ -145,7 +145,9 @@ pub(in crate::scenario::steps) async fn lost(
 
 /// Returns the findings that explain why Redis lost keys that an application wrote. Empty unless
 /// Redis restarted with fewer keys, and its storage could not keep them.
-pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> Step<Vec<Finding>> {
+pub(in crate::scenario::steps) async fn causes_of_lost_keys(
+    world: &World,
+) -> StepResult<Vec<Finding>> {
     let allows_loss = world.grounds.allows_loss || world.grounds.data_was_deleted;
     let Some(run) = &world.engine.run else { return Ok(Vec::new()) };
     if !run.has_faults() || allows_loss {
@@ -166,7 +168,7 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> St
         text: read_back.summary.clone(),
     };
     observation.shards[0].read_back = Some(read_back);
-    observation.after = Some(Settling { view, ..Settling::default() });
+    observation.after = Some(SettledState { view, ..SettledState::default() });
 
     let mut findings = world.diagnose(&run.plan, &observation, &[symptom]).await.findings;
     findings.retain(|finding| {
@@ -177,7 +179,7 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(world: &World) -> St
 
 /// Returns how many keys a single Redis lost when a fault restarted it. `None` if it lost none, or
 /// if there are several shards or any replicas.
-fn lost_keys(observation: &Observation, now: &View) -> Option<ReadBack> {
+fn lost_keys(observation: &EventObservation, now: &HealthView) -> Option<ReadBack> {
     if observation.shards.len() != 1 || has_replicas_at_start(observation) {
         return None;
     }
@@ -202,27 +204,31 @@ struct KeyCounts {
 }
 
 /// Counts the master's keys before a fault and in its next process. `None` if no restart was seen.
-fn keys_around_restart(observation: &Observation, fault: &Fault, now: &View) -> Option<KeyCounts> {
+fn keys_around_restart(
+    observation: &EventObservation,
+    fault: &InjectedFault,
+    now: &HealthView,
+) -> Option<KeyCounts> {
     let (old_master, old_state) = observation.view_before(fault)?.masters().next()?;
 
     // The first view of the new process counts, because an application may have written since.
     let later_views = observation.views.iter().filter(|view| view.at_ms >= fault.at_ms);
     let (_, new_state) = later_views
         .chain([now])
-        .flat_map(View::masters)
+        .flat_map(HealthView::masters)
         .find(|(master, _)| master.run_id.is_some() && master.run_id != old_master.run_id)?;
     Some(KeyCounts { before: old_state.keys, after: new_state.keys })
 }
 
 /// Returns the symptoms of the deployment as the engine last saw it.
-fn current_symptoms(run: &Run) -> Vec<Symptom> {
-    run.record_problems(Settling { view: run.view(), problems: Vec::new(), waited_ms: 0 })
+fn current_symptoms(run: &SurvivalRun) -> Vec<Symptom> {
+    run.record_problems(SettledState { view: run.view(), problems: Vec::new(), waited_ms: 0 })
 }
 
 /// Adds a title and findings to the failure for replicas that do not catch up.
 pub(in crate::scenario::steps) async fn not_in_sync(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
     let symptoms = current_symptoms(run);
@@ -233,7 +239,7 @@ pub(in crate::scenario::steps) async fn not_in_sync(
 /// Adds findings to the failure for a master that no replica replaced.
 pub(in crate::scenario::steps) async fn not_promoted(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
     let had_replicas = has_replicas_at_start(&run.observation.borrow());
@@ -251,7 +257,7 @@ pub(in crate::scenario::steps) async fn not_promoted(
 /// Adds findings to the failure for Sentinels that report a wrong number of members.
 pub(in crate::scenario::steps) async fn miscounted(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     failure: Failure,
 ) -> Failure {
     let mut symptoms = current_symptoms(run);
@@ -267,10 +273,10 @@ pub(in crate::scenario::steps) async fn miscounted(
 /// run or a stand-in is at fault, and not the manifests.
 async fn try_findings(
     world: &mut World,
-    run: &Run,
+    run: &SurvivalRun,
     failure: Failure,
     mut symptoms: Vec<Symptom>,
-) -> Step<Failure> {
+) -> StepResult<Failure> {
     run.collect_evidence().await?;
     let crash = judge::explain_crashes(world, run).await?;
     let observation = run.observation.borrow().clone();
@@ -280,7 +286,7 @@ async fn try_findings(
         matches!(symptom.kind, SymptomKind::Unhealthy(_) | SymptomKind::NotRecovered(_))
     });
     if is_unhealthy {
-        needs_all_tools(&observation, &run.plan)?;
+        skip_if_tool_is_missing(&observation, &run.plan)?;
     }
     let failure = match crash {
         Some(crash) if is_unhealthy => crash,
@@ -310,13 +316,13 @@ async fn try_findings(
 mod tests {
     use super::*;
     use crate::survival::{
-        observation::{Fault, Shard},
-        view::{Member, Redis, State},
+        observation::{InjectedFault, ShardRecord},
+        view::{Member, MemberState, RedisStatus},
     };
 
-    fn view(at_ms: u64, (run_id, keys): (&str, u64)) -> View {
-        let state = State::Redis(Redis { keys, ..Redis::default() });
-        View {
+    fn view(at_ms: u64, (run_id, keys): (&str, u64)) -> HealthView {
+        let state = MemberState::Redis(RedisStatus { keys, ..RedisStatus::default() });
+        HealthView {
             at_ms,
             members: vec![Member { run_id: Some(run_id.into()), state, ..Member::default() }],
         }
@@ -333,11 +339,11 @@ mod tests {
         #[case] now: (&str, u64),
         #[case] lost: Option<usize>,
     ) {
-        let observation = Observation {
+        let observation = EventObservation {
             views: vec![view(1, ("old", 2)), view(3, first)],
-            faults: vec![Fault { at_ms: 2, ..Fault::default() }],
-            shards: vec![Shard::default()],
-            ..Observation::default()
+            faults: vec![InjectedFault { at_ms: 2, ..InjectedFault::default() }],
+            shards: vec![ShardRecord::default()],
+            ..EventObservation::default()
         };
         assert_eq!(lost_keys(&observation, &view(4, now)).map(|read| read.lost), lost);
     }

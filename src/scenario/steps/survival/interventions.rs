@@ -5,7 +5,7 @@
 //! manifests did not do.
 
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::roles::has_words,
     plan::spec::Property,
     rules,
@@ -16,9 +16,9 @@ use crate::{
     survival::{
         Severity,
         check::check,
-        observation::Observation,
+        observation::EventObservation,
         result::{Symptom, SymptomKind},
-        run::Run,
+        run::SurvivalRun,
     },
     verdicts::finding::Finding,
 };
@@ -39,7 +39,7 @@ const LAYOUT_REQUESTS: [&str; 10] = [
 
 /// Records the interventions of the run's start as assumptions, and reports the errors that made
 /// them necessary.
-pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
+pub(in crate::scenario::steps) async fn record(world: &mut World, run: &SurvivalRun) {
     let observation = run.observation.borrow().clone();
     let case = &world.stage.case;
 
@@ -58,12 +58,12 @@ pub(in crate::scenario::steps) async fn record(world: &mut World, run: &Run) {
 
 /// Diagnoses a failed set-up job or a workload that started too early, and reports the findings for
 /// the whole system.
-async fn record_start_errors(world: &World, run: &Run, observation: &Observation) {
+async fn record_start_errors(world: &World, run: &SurvivalRun, observation: &EventObservation) {
     let mut symptoms = check(observation).symptoms;
     symptoms.retain(|symptom| {
         let is_failed_setup =
             symptom.kind == SymptomKind::ClusterNotFormed && observation.failed_job.is_some();
-        is_error_of_system(symptom) || is_failed_setup
+        is_system_wide_error(symptom) || is_failed_setup
     });
 
     let starts = &world.stage.case.subject.starts;
@@ -79,14 +79,14 @@ async fn record_start_errors(world: &World, run: &Run, observation: &Observation
 }
 
 /// Whether [`record`] reports the symptom for the whole system, so that no scenario warns of it.
-pub(super) fn is_error_of_system(symptom: &Symptom) -> bool {
+pub(super) fn is_system_wide_error(symptom: &Symptom) -> bool {
     symptom.severity == Severity::Error
         && matches!(symptom.kind, SymptomKind::ClusterNotFormed | SymptomKind::StartedEarly { .. })
 }
 
 /// Returns an assumption for each setting that a running stand-in accepts, but on which the real
 /// image would exit.
-fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
+fn settings_of_later_versions(world: &World, run: &SurvivalRun) -> Vec<Assumption> {
     let view = run.view();
     let mut assumptions = Vec::new();
 
@@ -101,7 +101,7 @@ fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
         let image_pointer = format!("{}/image", id.pointer);
         let image = workload.and_then(|object| object.str_at(&image_pointer)).unwrap_or_default();
         if assumed::is_stand_in(&world.stage, &run.plan.applied, image) {
-            assumptions.extend(assumed::of_later_settings(image, &server.role));
+            assumptions.extend(assumed::too_new_setting_records(image, &server.role));
         }
     }
     assumptions
@@ -112,7 +112,11 @@ fn settings_of_later_versions(world: &World, run: &Run) -> Vec<Assumption> {
 ///
 /// `has_acted` says that a `When` step came before this start. The scenario then tests its own way
 /// to deploy.
-fn start_assumptions(case: &Case, observation: &Observation, has_acted: bool) -> Vec<Assumption> {
+fn start_assumptions(
+    case: &Case,
+    observation: &EventObservation,
+    has_acted: bool,
+) -> Vec<Assumption> {
     let tests_deploying = case.is_tagged(DEPLOYS);
     let mut assumptions = Vec::new();
 
@@ -122,8 +126,13 @@ fn start_assumptions(case: &Case, observation: &Observation, has_acted: bool) ->
              for Redis",
             start.workload
         );
-        let effect = if tests_deploying { Effect::Decides } else { Effect::Helps };
-        assumptions.push(Assumption::new(Kind::Invented, effect, "that Redis starts first", text));
+        let effect = if tests_deploying { VerdictEffect::Decides } else { VerdictEffect::Helps };
+        assumptions.push(Assumption::new(
+            AssumptionKind::Invented,
+            effect,
+            "that Redis starts first",
+            text,
+        ));
     }
 
     if observation.formed_cluster {
@@ -137,9 +146,13 @@ fn start_assumptions(case: &Case, observation: &Observation, has_acted: bool) ->
         };
         let tests_forming =
             !case.is_generic() && (has_acted || may_be_about_forming(case, observation));
-        let effect = if tests_forming || tests_deploying { Effect::Decides } else { Effect::Helps };
+        let effect = if tests_forming || tests_deploying {
+            VerdictEffect::Decides
+        } else {
+            VerdictEffect::Helps
+        };
         assumptions.push(Assumption::new(
-            Kind::Invented,
+            AssumptionKind::Invented,
             effect,
             "that the Cluster is formed",
             text,
@@ -152,9 +165,9 @@ fn start_assumptions(case: &Case, observation: &Observation, has_acted: bool) ->
 ///
 /// A scenario without a fault checks the state after the start. If the set-up job failed, that
 /// state is the work of the run.
-fn may_be_about_forming(case: &Case, observation: &Observation) -> bool {
+fn may_be_about_forming(case: &Case, observation: &EventObservation) -> bool {
     let steps = &case.scenario.steps;
-    if steps.have(Property::InjectsFault) {
+    if steps.any_has(Property::InjectsFault) {
         return false;
     }
     if observation.failed_job.is_some() {

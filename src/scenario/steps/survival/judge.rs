@@ -6,23 +6,23 @@
 
 use crate::{
     base::open_files,
-    manifest::{Index, Workload, compose::scaled_services},
+    manifest::{ObjectIndex, Workload, compose::scaled_services},
     rules,
-    rules::{Diagnosis, Facts, StandIn},
+    rules::{ImageStandIn, ManifestFacts, ObservationDiagnosis},
     scenario::steps::{
-        Circumstance, Failure, Step, World,
-        stage::workload::Redis,
+        Circumstance, Failure, StepResult, World,
+        stage::workload::RedisUnderTest,
         survival::{deploy, workers},
     },
     survival::{
         Event, Fate, Severity,
         check::check,
         deployment::obstacle,
-        observation::{Crash, Observation},
-        result::Checked,
-        run::{Plan, Run, unmet_need},
+        observation::{CrashRecord, EventObservation},
+        result::EventVerdict,
+        run::{SurvivalPlan, SurvivalRun, unmet_need},
     },
-    targets::Refusal,
+    targets::RefusedObject,
     verdicts::{
         Outcome, ScenarioResult,
         doubt::Doubt,
@@ -41,7 +41,7 @@ impl World {
             add_findings_of_tags(self, &mut row.details.findings);
         }
         if self.stage.case.runs_applications() {
-            workers::mark_as_of_workers(self, &mut row, &result.outcome);
+            workers::mark_as_workers_only(self, &mut row, &result.outcome);
         }
 
         for finding in &mut row.details.findings {
@@ -56,7 +56,7 @@ impl World {
     }
 
     /// Returns a row for the table of events that names the Redis, but has no measurements yet.
-    pub(super) fn empty_result(&self, event: Event, fate: Fate) -> Survival {
+    pub(super) fn empty_event_row(&self, event: Event, fate: Fate) -> Survival {
         let scaled_services = self.stage.set().map(|set| scaled_services(&set)).unwrap_or_default();
         let compose_names = self
             .stage
@@ -102,7 +102,7 @@ impl World {
 
     /// Returns the Docker Compose commands that have the same effect as the event, if there are
     /// any. In a set of several servers they name the service, or they would hit all servers.
-    fn compose_commands(&self, event: Event, redis: &Redis) -> Option<String> {
+    fn compose_commands(&self, event: Event, redis: &RedisUnderTest) -> Option<String> {
         let commands = match event.traits().compose_without_volume {
             Some(commands) if redis.data_in_container => commands,
             _ => event.in_compose()?,
@@ -125,14 +125,14 @@ impl World {
     }
 
     /// Whether this Redis belongs to a set of servers, so that all their pods can be deleted.
-    fn is_in_server_set(&self, redis: &Redis) -> bool {
+    fn is_in_server_set(&self, redis: &RedisUnderTest) -> bool {
         let Ok(roles) = self.stage.roles() else { return false };
         unmet_need(&roles, &redis.role, Event::AllPodsDeleted).is_none()
     }
 
     /// Returns the file of this Redis, if its deployment joins several paths and is named after
     /// another one.
-    fn other_file_of(&self, redis: &Redis) -> Option<String> {
+    fn other_file_of(&self, redis: &RedisUnderTest) -> Option<String> {
         let subject = &self.stage.case.subject;
         let file = &redis.role.server.id.place.file;
         let is_in_other_path = subject.parts.is_joined
@@ -147,8 +147,8 @@ impl World {
 /// Returns an error if a server is down because of a stand-in, and not because of the manifests.
 pub(in crate::scenario::steps) async fn explain_crashes(
     world: &mut World,
-    run: &Run,
-) -> Step<Option<Failure>> {
+    run: &SurvivalRun,
+) -> StepResult<Option<Failure>> {
     let mut first_failure = None;
 
     for member in run.view().members {
@@ -161,7 +161,7 @@ pub(in crate::scenario::steps) async fn explain_crashes(
         };
         let Some(workload) = run.plan.set.get(&server.role.id.workload) else { continue };
 
-        let failure = world.stage.not_started(workload, &member.pod, &obstacle).await;
+        let failure = world.stage.diagnose_failed_start(workload, &member.pod, &obstacle).await;
         let cause = match failure.cause() {
             Some(cause) if failure.is_violation() => cause,
             _ if member.answers() => continue,
@@ -173,7 +173,7 @@ pub(in crate::scenario::steps) async fn explain_crashes(
         } else {
             format!("; its log: {}", cause.last_words.join(" / "))
         };
-        run.observation.borrow_mut().crashes.push(Crash {
+        run.observation.borrow_mut().crashes.push(CrashRecord {
             pod: member.pod,
             container: member.container,
             text: format!("{}{log}", cause.text),
@@ -186,7 +186,10 @@ pub(in crate::scenario::steps) async fn explain_crashes(
 
 /// Ends the faults that still last, waits for recovery, reads the writes back, and checks the
 /// observation.
-async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
+async fn finish(
+    world: &mut World,
+    run: &SurvivalRun,
+) -> StepResult<(EventObservation, EventVerdict)> {
     if run.has_lasting_fault() {
         world.heal().await?;
     }
@@ -214,35 +217,37 @@ async fn finish(world: &mut World, run: &Run) -> Step<(Observation, Checked)> {
         return Err(Failure::broken(reason).due_to(checked.stalled.then_some(Circumstance::Stall)));
     }
     if checked.recovered == Some(false) || !observation.before.problems.is_empty() {
-        needs_all_tools(&observation, &run.plan)?;
+        skip_if_tool_is_missing(&observation, &run.plan)?;
     }
     if checked.recovered == Some(true) {
-        world.redis_is_back();
+        world.record_redis_recovery();
     }
     Ok((observation, checked))
 }
 
 /// Whether the wait for recovery has ended without problems.
-fn ended_healthy(run: &Run) -> bool {
+fn ended_healthy(run: &SurvivalRun) -> bool {
     run.observation.borrow().after.as_ref().is_some_and(|after| after.problems.is_empty())
 }
 
 /// Returns all findings for the faults so far, warnings included.
-pub(in crate::scenario::steps) async fn observed_findings(world: &mut World) -> Step<Vec<Finding>> {
+pub(in crate::scenario::steps) async fn observed_findings(
+    world: &mut World,
+) -> StepResult<Vec<Finding>> {
     let run = world.run().await?;
     let (observation, checked) = finish(world, &run).await?;
     Ok(world.diagnose(&run.plan, &observation, &checked.symptoms).await.findings)
 }
 
 /// Completes the observation and judges it. Fails with the worst findings.
-pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &Run) -> Step {
+pub(in crate::scenario::steps) async fn judge(world: &mut World, run: &SurvivalRun) -> StepResult {
     let (observation, checked) = finish(world, run).await?;
     let mut diagnosis = world.diagnose(&run.plan, &observation, &checked.symptoms).await;
 
     // The test client can do without a Service, and an application cannot.
     for refusal in &world.stage.refused {
         diagnosis.findings.extend(rules::refused_service(
-            &Index::of(&run.plan.set),
+            &ObjectIndex::new(&run.plan.set),
             &run.plan.redis.server.id.workload,
             &refusal.key,
         ));
@@ -273,7 +278,7 @@ fn worst_severity(findings: &[Finding]) -> Severity {
 }
 
 /// Returns the result of the step: errors fail it, untested findings skip it, and warnings pass.
-fn verdict_for(findings: &[Finding], checked: &Checked) -> Step {
+fn verdict_for(findings: &[Finding], checked: &EventVerdict) -> StepResult {
     let worst = worst_severity(findings);
     let decisive: Vec<&Finding> =
         findings.iter().filter(|finding| finding.severity == worst).collect();
@@ -297,13 +302,13 @@ fn verdict_for(findings: &[Finding], checked: &Checked) -> Step {
     }
 }
 
-fn has_only_timeouts(checked: &Checked) -> bool {
+fn has_only_timeouts(checked: &EventVerdict) -> bool {
     let mut errors = checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
     errors.all(|symptom| symptom.kind.depends_on_time() && !symptom.kind.is_loss())
 }
 
 /// Adds the warnings to the scenario's notes, except those about an event that did not happen here.
-fn note_warnings(world: &mut World, findings: &[Finding], observation: &Observation) {
+fn note_warnings(world: &mut World, findings: &[Finding], observation: &EventObservation) {
     for finding in findings {
         let is_about_other_event =
             finding.events.iter().any(|event| Some(*event) != observation.event);
@@ -316,20 +321,20 @@ fn note_warnings(world: &mut World, findings: &[Finding], observation: &Observat
 /// Builds the row in the table of events from the measurements of the run.
 fn measured_row(
     world: &World,
-    plan: &Plan,
+    plan: &SurvivalPlan,
     event: Event,
-    observation: &Observation,
-    checked: Checked,
-    diagnosis: Diagnosis,
+    observation: &EventObservation,
+    checked: EventVerdict,
+    diagnosis: ObservationDiagnosis,
 ) -> Survival {
-    let Diagnosis { findings, causes, race } = diagnosis;
+    let ObservationDiagnosis { findings, causes, race } = diagnosis;
 
     // A stand-in may be why Redis does not start.
     let may_be_due_to_stand_in =
         checked.fate == Fate::NeverStarts && worst_severity(&findings) == Severity::Untested;
     let fate = if may_be_due_to_stand_in { Fate::NotTried } else { checked.fate };
 
-    let mut row = world.empty_result(event, fate);
+    let mut row = world.empty_event_row(event, fate);
     if fate == Fate::NotTried {
         let skipped = observation.skipped.clone();
         row.reason = Some(skipped.unwrap_or_else(|| "no master accepts writes".into()));
@@ -392,10 +397,10 @@ fn open_files_failure(outcome: &Outcome) -> Option<Failure> {
 fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
     // Manifests without a Redis have no plan.
     let Ok(plan) = deploy::plan(world) else { return };
-    let index = Index::of(&plan.set);
-    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
 
-    let mut from_tags = rules::of_tags(&facts, world.engine.upgraded.as_ref());
+    let mut from_tags = rules::findings_from_image_tags(&facts, world.engine.upgraded.as_ref());
     from_tags.retain(|new| findings.iter().all(|known| known.id != new.id));
     findings.extend(from_tags);
 }
@@ -403,7 +408,7 @@ fn add_findings_of_tags(world: &World, findings: &mut Vec<Finding>) {
 /// Takes the row of a judged event. If the scenario ended earlier, builds a row from its outcome.
 fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survival> {
     let event = world.stage.case.tagged_event()?;
-    let mut row = world.empty_result(event, Fate::NotTried);
+    let mut row = world.empty_event_row(event, Fate::NotTried);
     if let Some(judged) = world.engine.result.take() {
         return Some(judged);
     }
@@ -432,9 +437,9 @@ fn take_or_build_row(world: &mut World, result: &ScenarioResult) -> Option<Survi
 
 /// Moves an error to an object that the API server refused, if the error names that object or has
 /// no known cause. The old text becomes evidence.
-fn blame_refused_object(error: &mut Finding, refused: &[Refusal], is_unexplained: bool) {
+fn blame_refused_object(error: &mut Finding, refused: &[RefusedObject], is_unexplained: bool) {
     let culprit = refused.iter().find(|refusal| is_unexplained || misses_object(error, refusal));
-    let Some(Refusal { key, place, reason }) = culprit else { return };
+    let Some(RefusedObject { key, place, reason }) = culprit else { return };
 
     let new_text = format!("The API server refuses {key}: {reason}");
     let old_text = std::mem::replace(&mut error.text, new_text);
@@ -444,7 +449,7 @@ fn blame_refused_object(error: &mut Finding, refused: &[Refusal], is_unexplained
 }
 
 /// Whether the error names the refused object, but points at another location.
-fn misses_object(error: &Finding, refusal: &Refusal) -> bool {
+fn misses_object(error: &Finding, refusal: &RefusedObject) -> bool {
     let mention = format!("{} \"{}\"", refusal.key.kind.to_lowercase(), refusal.key.name);
     error.text.to_lowercase().contains(&mention) && error.place.as_ref() != Some(&refusal.place)
 }
@@ -466,7 +471,10 @@ fn add_duplicates_as_evidence(error: &mut Finding, remarks: &[String], is_unexpl
 
 /// Skips the scenario if a start script called a tool that the stand-in for its image lacks. The
 /// script may then have chosen the wrong role.
-pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
+pub(super) fn skip_if_tool_is_missing(
+    observation: &EventObservation,
+    plan: &SurvivalPlan,
+) -> StepResult {
     for server in plan.roles.servers() {
         let Some(workload) = plan.set.get(&server.id.workload).and_then(Workload::of) else {
             continue;
@@ -474,7 +482,7 @@ pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
 
         for container in workload.containers() {
             let image = container.json["image"].as_str().unwrap_or_default();
-            let Some(stand_in) = StandIn::applied(&plan.applied, image) else { continue };
+            let Some(stand_in) = ImageStandIn::applied(&plan.applied, image) else { continue };
 
             let logs = observation.logs.iter().filter(|log| {
                 log.container == container.name() && log.pod.starts_with(&server.id.workload.name)
@@ -482,7 +490,9 @@ pub(super) fn needs_all_tools(observation: &Observation, plan: &Plan) -> Step {
             let lines = logs.flat_map(|log| &log.lines).map(String::as_str);
             if let Some(lack) = stand_in.lacks_program(lines) {
                 let place = container.workload.object.place_of(&container.pointer);
-                return Err(Failure::skipped(lack.at(&place)).held_against(Some(lack.record)));
+                return Err(
+                    Failure::skipped(lack.message_at(&place)).held_against(Some(lack.record))
+                );
             }
         }
     }

@@ -14,12 +14,12 @@ use crate::{
     manifest::{Object, roles},
     plan::spec::declare,
     report::evidence::Evidence,
-    scenario::steps::{Failure, Step, World, later_loss},
+    scenario::steps::{Failure, StepResult, World, later_loss},
     survival,
     survival::{
         Event, injectors,
-        result::Checked,
-        run::{Inject, Run},
+        result::EventVerdict,
+        run::{FaultInjector, SurvivalRun},
         traffic::{Comparison, Ledger, Observation, json_lines},
     },
     verdicts::{history::Outage, survival::Survival},
@@ -32,11 +32,11 @@ const NEEDS_WRITES: &str = "this step needs: Given clients have written keys";
 
 /// The state of the survival engine in one scenario.
 #[derive(Default)]
-pub(super) struct Engine {
+pub(super) struct SurvivalState {
     /// The run of the Redis under test; `None` until a step needs it.
-    pub(super) run: Option<Rc<Run>>,
+    pub(super) run: Option<Rc<SurvivalRun>>,
     /// The runs of other Redis workloads that a request has named. No fault hits them.
-    pub(super) others: Vec<Rc<Run>>,
+    pub(super) others: Vec<Rc<SurvivalRun>>,
     /// Whether the last fault was a whole event, from which the deployment must recover.
     pub(super) is_after_event: bool,
     /// The last comparison of the recorded writes with the data in Redis.
@@ -56,10 +56,10 @@ pub(super) struct Engine {
     result: Option<Survival>,
 }
 
-impl Engine {
+impl SurvivalState {
     /// Stops the clients that the scenario has left running, and saves their records as evidence.
     /// Returns the run, if there was one.
-    pub(super) async fn stop(&mut self, evidence: &Evidence) -> Option<Rc<Run>> {
+    pub(super) async fn stop(&mut self, evidence: &Evidence) -> Option<Rc<SurvivalRun>> {
         let run = self.run.take()?;
 
         let clients_stopped = run.stop_clients().await;
@@ -84,7 +84,7 @@ impl Engine {
 }
 
 /// Returns the run. After an event, fails unless the deployment has recovered from that event.
-pub(super) async fn recovered_run(world: &mut World) -> Step<Rc<Run>> {
+pub(super) async fn recovered_run(world: &mut World) -> StepResult<Rc<SurvivalRun>> {
     let run = world.run().await?;
     if world.engine.is_after_event
         && let Some(symptom) = run.recovery_error().await?
@@ -96,17 +96,17 @@ pub(super) async fn recovered_run(world: &mut World) -> Step<Rc<Run>> {
 }
 
 /// Injects the faults of an event.
-pub(super) async fn inject_event(world: &mut World, event: Event) -> Step {
+pub(super) async fn inject_event(world: &mut World, event: Event) -> StepResult {
     let is_in_event_table = world.stage.case.tagged_event().is_some();
-    let faults = match injectors::parts(event) {
+    let faults = match injectors::split_faults(event) {
         // The table of events has another scenario for the last fault.
         Some([first_faults, _]) if is_in_event_table => first_faults,
-        _ => injectors::whole(event),
+        _ => injectors::all_faults(event),
     };
     inject_faults(world, event, faults).await
 }
 
-async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step {
+async fn inject_faults(world: &mut World, event: Event, faults: FaultInjector) -> StepResult {
     Box::pin(workers::watch_listeners(world)).await?;
     let run = recovered_run(world).await?;
     if event.changes_manifests() {
@@ -116,7 +116,7 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
 
     let is_in_event_table = world.stage.case.tagged_event().is_some();
     run.inject(event, faults, is_in_event_table).await?;
-    let run = upgrade::follow(world, run);
+    let run = upgrade::run_after_event(world, run);
     world.record_faults(&run);
     world.engine.is_after_event = true;
 
@@ -130,11 +130,11 @@ async fn inject_faults(world: &mut World, event: Event, faults: Inject) -> Step 
     }
 }
 
-impl From<survival::Error> for Failure {
-    fn from(error: survival::Error) -> Self {
+impl From<survival::SurvivalError> for Failure {
+    fn from(error: survival::SurvivalError) -> Self {
         match error {
-            survival::Error::Fault(error) => (*error).into(),
-            survival::Error::Untested(reason) => Self::skipped(reason),
+            survival::SurvivalError::Fault(error) => (*error).into(),
+            survival::SurvivalError::Untested(reason) => Self::skipped(reason),
             other => Self::broken(other.to_string()),
         }
     }
@@ -144,7 +144,7 @@ declare!(redis_runs_with_only_what_it_needs: StartsRedis, DeploysOneRedis);
 /// Applies only what Redis needs and waits until it has settled. Works for every topology; the
 /// scenario runs once for each Redis workload.
 #[given("Redis runs with only what it needs")]
-async fn redis_runs_with_only_what_it_needs(world: &mut World) -> Step {
+async fn redis_runs_with_only_what_it_needs(world: &mut World) -> StepResult {
     deploy::deploy_needed(world).await
 }
 
@@ -152,7 +152,7 @@ declare!(it_happens: InjectsFault, InjectsEvent);
 /// Injects an event, such as `pod-deleted` or `failover`, while a client writes. `verify --help`
 /// lists all events.
 #[when(expr = "{string} happens to it")]
-async fn it_happens(world: &mut World, event: String) -> Step {
+async fn it_happens(world: &mut World, event: String) -> StepResult {
     let event: Event = event.parse().map_err(Failure::broken)?;
     if world.engine.impossible.is_some() {
         return Ok(());
@@ -164,15 +164,15 @@ declare!(its_last_fault_happens: InjectsFault, InjectsEndOfEvent);
 /// Injects only the last fault of an event that has several, so that it meets the pods of the first
 /// start: of `failover`, the freeze.
 #[when(expr = "the last fault of {string} happens to it")]
-async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
+async fn its_last_fault_happens(world: &mut World, event: String) -> StepResult {
     let event: Event = event.parse().map_err(Failure::broken)?;
     if world.engine.impossible.is_some() {
         return Ok(());
     }
 
-    let last_fault = match injectors::parts(event) {
+    let last_fault = match injectors::split_faults(event) {
         Some([_, last_fault]) => last_fault,
-        None => injectors::whole(event),
+        None => injectors::all_faults(event),
     };
     inject_faults(world, event, last_fault).await
 }
@@ -180,7 +180,7 @@ async fn its_last_fault_happens(world: &mut World, event: String) -> Step {
 /// Reads back all acknowledged writes. A loss fails only if the manifests promise to keep the data.
 /// After an event, Redis must also recover.
 #[then("what was acknowledged is kept as far as the manifests promise")]
-async fn kept_as_far_as_promised(world: &mut World) -> Step {
+async fn kept_as_far_as_promised(world: &mut World) -> StepResult {
     if world.engine.impossible.is_some() {
         return Ok(());
     }
@@ -203,7 +203,7 @@ declare!(no_write_is_lost: ChecksWrites);
 /// Fails if Redis does not recover from the event or loses any acknowledged write, even one that
 /// its settings allow it to lose.
 #[then("no write that was acknowledged before or during the event is lost")]
-async fn no_write_is_lost(world: &mut World) -> Step {
+async fn no_write_is_lost(world: &mut World) -> StepResult {
     let run = world.engine.run.clone().filter(|run| run.observation.borrow().event.is_some());
     let run = run.ok_or_else(|| {
         Failure::broken("this step needs an event: When \"power-cut\" happens to it")
@@ -214,13 +214,13 @@ async fn no_write_is_lost(world: &mut World) -> Step {
 
     let checked = survival::check::check(&run.observation.borrow());
     match describe_loss(&checked) {
-        Some(loss) => Err(diagnose::lost(world, &run, loss).await),
+        Some(loss) => Err(diagnose::lost_writes_failure(world, &run, loss).await),
         None => Box::pin(later_loss::qualify_deletions(world)).await,
     }
 }
 
 /// Says how many acknowledged writes are lost; `None` if all are kept.
-fn describe_loss(checked: &Checked) -> Option<String> {
+fn describe_loss(checked: &EventVerdict) -> Option<String> {
     if let Some(in_flight) = &checked.in_flight
         && in_flight.lost > 0
     {

@@ -4,26 +4,26 @@
 //! manifests under test to themselves.
 
 use crate::{
-    base::assumption::{Assumption, Kind},
+    base::assumption::{Assumption, AssumptionKind},
     manifest::{
         ManifestSet, Roles,
-        applications::Applications,
+        applications::ApplicationAnalysis,
         compose::{keep_anonymous_volumes, with_claim_names_of},
         take_known_values,
     },
     scenario::steps::{
-        Circumstance, Failure, Step, World,
+        Circumstance, Failure, StepResult, World,
         stage::{admission::admit_clients, assumed},
         survival::deploy,
     },
-    survival::{OLD_DO_NOT_RUN, run::Run},
+    survival::{OLD_DO_NOT_RUN, run::SurvivalRun},
     targets::{Capability, apply_accepted},
 };
 use std::{rc::Rc, sync::Arc};
 
 impl World {
     /// Deploys the old manifests. The stage holds the new manifests before and after this call.
-    pub(super) async fn deploy_old(&mut self) -> Step {
+    pub(super) async fn deploy_old(&mut self) -> StepResult {
         let selected_redis = self.stage.case.redis;
         let new_index = selected_redis.unwrap_or(0);
 
@@ -43,7 +43,7 @@ impl World {
 
         // Switch the stage to the old version, and deploy it.
         old.teach_secrets(self.stage.evidence().redactor());
-        self.stage.keep_set(Arc::new(old));
+        self.stage.replace_set(Arc::new(old));
         self.stage.case.redis = Some(old_index);
         self.engine.upgraded = self.stage.roles()?.redis.get(old_index).cloned();
         let deployed = match deploy::objects_to_apply(self).await {
@@ -52,7 +52,7 @@ impl World {
         };
 
         // Switch back, even if the deployment failed.
-        self.stage.keep_set(Arc::new(new));
+        self.stage.replace_set(Arc::new(new));
         self.stage.applications = Some(applications);
         self.stage.case.redis = selected_redis;
         self.engine.result = None;
@@ -62,10 +62,10 @@ impl World {
 }
 
 /// Returns the manifests that run before the upgrade.
-async fn load_old_manifests(world: &World) -> Step<Arc<ManifestSet>> {
+async fn load_old_manifests(world: &World) -> StepResult<Arc<ManifestSet>> {
     let case = &world.stage.case;
 
-    let rendered = match case.subject.old().await {
+    let rendered = match case.subject.old_manifests().await {
         Some(rendered) => rendered,
         // A mutant is a change of the subject's own manifests.
         None if case.is_generic() => case.subject.needed().await.map(|(set, _)| set),
@@ -84,14 +84,16 @@ async fn load_old_manifests(world: &World) -> Step<Arc<ManifestSet>> {
 }
 
 /// Returns the manifests that the upgrade applies, and their applications.
-async fn load_new_manifests(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Applications>)> {
+async fn load_new_manifests(
+    world: &mut World,
+) -> StepResult<(Arc<ManifestSet>, Arc<ApplicationAnalysis>)> {
     let subject = Arc::clone(&world.stage.case.subject);
     if world.stage.case.mutant.is_some() {
         return Ok((world.stage.set()?, world.stage.applications()?));
     }
 
     let installed = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
-    let old_as_written = subject.old_as_written().await.transpose();
+    let old_as_written = subject.all_old_manifests().await.transpose();
     let old_as_written = old_as_written.map_err(|error| Failure::from(error.as_ref()))?;
     let old = old_as_written.as_ref().unwrap_or(&installed);
     old.teach_secrets(world.stage.evidence().redactor());
@@ -102,13 +104,16 @@ async fn load_new_manifests(world: &mut World) -> Step<(Arc<ManifestSet>, Arc<Ap
         .map_err(|reason| Failure::skipped(format!("at the upgrade, {reason}")))?;
     let Some(new) = upgraded else {
         // An upgrade applies the same manifests as a first installation.
-        return Ok((world.stage.set()?, Arc::new(Applications::of_upgrade(old, &installed))));
+        return Ok((
+            world.stage.set()?,
+            Arc::new(ApplicationAnalysis::for_upgrade(old, &installed)),
+        ));
     };
 
     let relevant = new.relevant(&Roles::of(&new)).set;
     let needed = world.stage.completed(&relevant).await?.set;
     needed.teach_secrets(world.stage.evidence().redactor());
-    Ok((Arc::new(needed), Arc::new(Applications::of_upgrade(old, &new))))
+    Ok((Arc::new(needed), Arc::new(ApplicationAnalysis::for_upgrade(old, &new))))
 }
 
 /// Returns the old manifests with claims for the Compose volumes that the new version takes over.
@@ -141,7 +146,7 @@ fn share_known_values(world: &mut World, old: &mut ManifestSet, new: &mut Manife
         let text = format!(
             "only one version has the values of {key}: the upgrade assumes that they stay the same"
         );
-        let assumption = Assumption::harmless(Kind::Invented, key.to_string(), text);
+        let assumption = Assumption::harmless(AssumptionKind::Invented, key.to_string(), text);
         assumed::announce(&mut world.stage, assumption);
     }
 }
@@ -156,10 +161,10 @@ fn skip_if_violation(failure: Failure) -> Failure {
 
 /// Returns why a deployment tool would delete the volume claim of the upgraded Redis; `None` if the
 /// claim stays or nothing is upgraded.
-pub(super) async fn claim_deletion(world: &World) -> Step<Option<String>> {
+pub(super) async fn claim_deletion(world: &World) -> StepResult<Option<String>> {
     let subject = &world.stage.case.subject;
     let Some(redis) = &world.engine.upgraded else { return Ok(None) };
-    let Some(old) = subject.old_as_written().await else { return Ok(None) };
+    let Some(old) = subject.all_old_manifests().await else { return Ok(None) };
 
     let old = old.map_err(|error| Failure::from(error.as_ref()))?;
     let new = subject.manifests().await.map_err(|error| Failure::from(error.as_ref()))?;
@@ -167,13 +172,13 @@ pub(super) async fn claim_deletion(world: &World) -> Step<Option<String>> {
 }
 
 /// Gives the run the manifests to upgrade to.
-pub(super) async fn prepare_upgrade(world: &mut World, run: &Run) -> Step {
+pub(super) async fn prepare_upgrade(world: &mut World, run: &SurvivalRun) -> StepResult {
     if Arc::ptr_eq(&run.plan.set, &world.stage.set()?) {
         return Ok(());
     }
 
     let objects = deploy::objects_to_apply(world).await?.unwrap_or_default();
-    let namespaces = world.stage.namespaces_in_no_file(&objects).await?;
+    let namespaces = world.stage.missing_namespaces(&objects).await?;
     world.engine.objects = [namespaces, objects].concat();
 
     // The test clients must be admitted through each network policy, so new ones are applied first.
@@ -194,8 +199,8 @@ pub(super) async fn prepare_upgrade(world: &mut World, run: &Run) -> Step {
 
 /// Returns the run that continues after an event. An upgrade leaves a successor, which becomes the
 /// scenario's run. After any other event it is `run` itself.
-pub(super) fn follow(world: &mut World, run: Rc<Run>) -> Rc<Run> {
+pub(super) fn run_after_event(world: &mut World, run: Rc<SurvivalRun>) -> Rc<SurvivalRun> {
     let Some(successor) = run.successor.take() else { return run };
-    world.stage.was_applied(&successor.plan.applied, &successor.plan.objects);
+    world.stage.record_applied(&successor.plan.applied, &successor.plan.objects);
     Rc::clone(world.engine.run.insert(Rc::from(successor)))
 }

@@ -4,40 +4,44 @@
 //! module adds advice on the chart's values, and moves the finding to the value behind that line.
 
 use crate::{
-    manifest::{Index, Place, Releases, Roles, addressed},
+    manifest::{ObjectIndex, Place, Releases, Roles, with_field_addresses},
     rules,
-    rules::{Diagnosis, Facts},
-    survival::{observation::Observation, result::Symptom, run::Plan},
+    rules::{ManifestFacts, ObservationDiagnosis},
+    survival::{observation::EventObservation, result::Symptom, run::SurvivalPlan},
     verdicts::finding::Finding,
 };
 
 /// Diagnoses the symptoms again on a copy of the manifests in which each location is the address of
 /// a field instead of a line. The rules are pure, so they produce the same findings.
-pub(super) fn addresses(plan: &Plan, observation: &Observation, symptoms: &[Symptom]) -> Diagnosis {
-    let set = addressed(&plan.set);
+pub(super) fn diagnose_by_address(
+    plan: &SurvivalPlan,
+    observation: &EventObservation,
+    symptoms: &[Symptom],
+) -> ObservationDiagnosis {
+    let set = with_field_addresses(&plan.set);
     let roles = Roles::of(&set);
 
     let tested = &plan.redis.server.id;
     let redis = roles.redis.iter().find(|redis| {
         redis.server.id.workload == tested.workload && redis.server.id.name == tested.name
     });
-    let Some(redis) = redis else { return Diagnosis::default() };
+    let Some(redis) = redis else { return ObservationDiagnosis::default() };
 
-    let index = Index::of(&set);
-    let facts = Facts::new(&index, &roles, redis, &plan.usage);
+    let index = ObjectIndex::new(&set);
+    let facts = ManifestFacts::new(&index, &roles, redis, &plan.usage);
     rules::diagnose(&facts, observation, symptoms)
 }
 
 /// Moves each finding, and the causes at its location, to the Helm value that the user can change.
-/// `by_address` is the result of [`addresses`].
+/// `by_address` is the result of [`diagnose_by_address`].
 pub(super) async fn point_at_values(
-    diagnosis: &mut Diagnosis,
-    by_address: &Diagnosis,
+    diagnosis: &mut ObservationDiagnosis,
+    by_address: &ObservationDiagnosis,
     releases: &Releases,
-    plan: &Plan,
+    plan: &SurvivalPlan,
 ) {
-    let index = Index::of(&plan.set);
-    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
 
     for finding in &mut diagnosis.findings {
         let advised = rules::advise_values(&facts, releases, finding, &plan.redactor).await;
@@ -56,14 +60,14 @@ pub(super) async fn point_at_values(
 /// Returns the location of the value that the template has copied into the line of a finding.
 fn source_value(
     finding: &Finding,
-    by_address: &Diagnosis,
+    by_address: &ObservationDiagnosis,
     releases: &Releases,
-    plan: &Plan,
+    plan: &SurvivalPlan,
 ) -> Option<Place> {
     let same_finding = by_address
         .findings
         .iter()
         .find(|other| other.id == finding.id && other.subject == finding.subject)?;
-    let (object, written) = plan.set.written_at(same_finding.place.as_ref()?)?;
+    let (object, written) = plan.set.object_and_line_at(same_finding.place.as_ref()?)?;
     releases.values_for(object)?.source_of(&written)
 }

@@ -5,15 +5,15 @@
 
 use crate::{
     base::assumption::Assumption,
-    plan::spec::{Property, has_function},
+    plan::spec::{Property, has_step_function},
     rules,
-    scenario::steps::{Step, World, survival::judge, words},
+    scenario::steps::{StepResult, World, survival::judge, words},
     survival::{
         Event, Severity,
         check::check,
-        observation::{Observation, Shard},
+        observation::{EventObservation, ShardRecord},
         result::{Symptom, SymptomKind},
-        run::{Plan, Run},
+        run::{SurvivalPlan, SurvivalRun},
     },
     verdicts::{
         doubt::Doubt,
@@ -25,7 +25,7 @@ use std::{sync::Arc, time::Duration};
 
 /// Completes the observation, and returns the findings that it proves or cannot refute. They are
 /// all warnings, because no step has failed by them.
-pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
+pub(crate) async fn warnings_of_run(world: &mut World) -> StepResult<Vec<Finding>> {
     // A scenario that is tagged with an event makes this judgement in its last step.
     let is_judged = world.stage.case.tagged_event().is_some();
     if is_judged || world.engine.run.is_none() {
@@ -41,10 +41,11 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
 
     let mut symptoms = find_symptoms(&mut observation, allows_loss);
     symptoms.retain(|symptom| {
-        !is_allowed_loss(symptom, allows_loss) && !super::interventions::is_error_of_system(symptom)
+        !is_allowed_loss(symptom, allows_loss)
+            && !super::interventions::is_system_wide_error(symptom)
     });
     let plan = plan_with_usage(world, &run)?;
-    let rules::Diagnosis { mut findings, race, .. } =
+    let rules::ObservationDiagnosis { mut findings, race, .. } =
         world.diagnose(&plan, &observation, &symptoms).await;
 
     let has_writes_to_keep = !allows_loss && observation.shards.iter().any(has_writes);
@@ -75,7 +76,7 @@ pub(crate) async fn warnings_of_run(world: &mut World) -> Step<Vec<Finding>> {
 
 /// Returns the run's plan with the use of its Redis, such as cache or queue. As in `verify PATH`, a
 /// finding that does not matter for that use is then only a hint.
-fn plan_with_usage(world: &World, run: &Run) -> Step<Plan> {
+fn plan_with_usage(world: &World, run: &SurvivalRun) -> StepResult<SurvivalPlan> {
     let applications = world.stage.applications()?;
     let config = &run.plan.config;
     let redis = &run.plan.redis;
@@ -83,12 +84,12 @@ fn plan_with_usage(world: &World, run: &Run) -> Step<Plan> {
     let stated_use =
         world.stage.stated_use.or_else(|| config.stated_use(&redis.server.id.workload));
     let usage = applications.usage(redis, stated_use, !config.all_findings);
-    Ok(Plan { usage: Arc::new(usage), ..run.plan.clone() })
+    Ok(SurvivalPlan { usage: Arc::new(usage), ..run.plan.clone() })
 }
 
 /// The fate of the writes of a scenario that ended early.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Writes {
+pub(crate) enum WritesOutcome {
     Kept,
     /// The text says how many are lost.
     Lost(String),
@@ -104,9 +105,9 @@ pub(crate) enum Writes {
 pub(crate) async fn check_writes(
     world: &World,
     max_loss: impl Fn(&str) -> Option<Duration>,
-) -> Writes {
+) -> WritesOutcome {
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
-        return Writes::Kept;
+        return WritesOutcome::Kept;
     };
     let is_event = world.stage.case.tagged_event().is_some();
 
@@ -123,23 +124,25 @@ pub(crate) async fn check_writes(
 
     let may_forbid_loss = remaining.bound.is_some() || remaining.has_unknown;
     if remaining.follows_allowed_loss && !may_forbid_loss {
-        return Writes::Kept;
+        return WritesOutcome::Kept;
     }
 
     // An event reads its writes back itself, and a second reading would replace a loss that is
     // already known.
     let so_far = judge_writes(run.observation.borrow().clone(), &remaining);
-    if is_event || matches!(so_far, Writes::Lost(_) | Writes::Unknown(Doubt::UnjudgedLoss)) {
+    if is_event
+        || matches!(so_far, WritesOutcome::Lost(_) | WritesOutcome::Unknown(Doubt::UnjudgedLoss))
+    {
         return so_far;
     }
 
     let read_back = Box::pin(run.conclude(true)).await;
     let writes = judge_writes(run.observation.borrow().clone(), &remaining);
-    if writes == Writes::Kept
+    if writes == WritesOutcome::Kept
         && let Err(error) = read_back
     {
         tracing::debug!(%error, "the writes cannot be read back");
-        return Writes::Unknown(Doubt::UnreadAttempt);
+        return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }
     writes
 }
@@ -164,10 +167,11 @@ impl RemainingChecks {
             follows_own_writes: steps.iter().take(first_left).any(may_write_own_data),
             ..Self::default()
         };
-        let required = steps.iter().take_while(|step| !Property::BeginsRecommendations.is_of(step));
+        let required =
+            steps.iter().take_while(|step| !Property::BeginsRecommendations.applies_to(step));
         let checks = required
             .skip(first_left)
-            .filter(|step| step.ty == gherkin::StepType::Then || !has_function(step));
+            .filter(|step| step.ty == gherkin::StepType::Then || !has_step_function(step));
 
         let mut expects_total_loss = false;
         for step in checks {
@@ -182,7 +186,8 @@ impl RemainingChecks {
                 remaining.tighten(bound);
             }
 
-            let ignores_loss = Property::IgnoresData.is_of(step) || Property::OnlyReads.is_of(step);
+            let ignores_loss =
+                Property::IgnoresData.applies_to(step) || Property::OnlyReads.applies_to(step);
             if bound.is_none() && !ignores_loss {
                 remaining.has_unknown = true;
             }
@@ -202,14 +207,14 @@ fn may_write_own_data(step: &gherkin::Step) -> bool {
     use Property::{InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites, StartsRedis};
     let is_known = [StartsRedis, InjectsFault, NeedsNodes, OnlyReads, OnlyWaits, RecordsWrites]
         .iter()
-        .any(|known| known.is_of(step));
-    let is_built_in_check = step.ty == gherkin::StepType::Then && has_function(step);
-    Property::MayWrite.is_of(step) || !(is_known || is_built_in_check)
+        .any(|known| known.applies_to(step));
+    let is_built_in_check = step.ty == gherkin::StepType::Then && has_step_function(step);
+    Property::MayWrite.applies_to(step) || !(is_known || is_built_in_check)
 }
 
 /// Returns the time span of writes that this step allows to be lost; `None` if it sets no bound.
 fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
-    if Property::ChecksWrites.is_of(step) {
+    if Property::ChecksWrites.applies_to(step) {
         return Some(Duration::ZERO);
     }
     let argument = Property::LimitsLoss.first_argument(step)?;
@@ -219,7 +224,7 @@ fn bound_on_loss(step: &gherkin::Step) -> Option<Duration> {
 
 /// Describes the loss if it exceeds the bound. This reads the writes themselves, because a loss
 /// that no setting prevents has no symptom.
-fn loss_beyond(observation: &Observation, bound: Duration) -> Option<String> {
+fn loss_beyond(observation: &EventObservation, bound: Duration) -> Option<String> {
     let (lost_before_faults, lost_ms) = observation.loss();
     if lost_before_faults > 0 {
         Some(format!("{lost_before_faults} acknowledged writes are lost"))
@@ -230,7 +235,7 @@ fn loss_beyond(observation: &Observation, bound: Duration) -> Option<String> {
     }
 }
 
-fn judge_writes(mut observation: Observation, remaining: &RemainingChecks) -> Writes {
+fn judge_writes(mut observation: EventObservation, remaining: &RemainingChecks) -> WritesOutcome {
     let loss_against_settings = find_symptoms(&mut observation, false)
         .into_iter()
         .find(|symptom| symptom.kind.is_loss() && symptom.severity == Severity::Error)
@@ -239,31 +244,31 @@ fn judge_writes(mut observation: Observation, remaining: &RemainingChecks) -> Wr
         loss_against_settings.or_else(|| loss_beyond(&observation, remaining.bound?));
     if let Some(loss) = forbidden_loss {
         if remaining.follows_allowed_loss {
-            return Writes::Unknown(Doubt::UnjudgedLoss);
+            return WritesOutcome::Unknown(Doubt::UnjudgedLoss);
         }
-        return Writes::Lost(loss);
+        return WritesOutcome::Lost(loss);
     }
 
     if remaining.has_unknown && loss_beyond(&observation, Duration::ZERO).is_some() {
-        return Writes::Unknown(Doubt::UnjudgedLoss);
+        return WritesOutcome::Unknown(Doubt::UnjudgedLoss);
     }
 
     let has_unread_shard =
         observation.shards.iter().any(|shard| has_writes(shard) && shard.read_back.is_none());
     let has_unread_own_writes = remaining.has_unknown && remaining.follows_own_writes;
     if has_unread_shard || has_unread_own_writes {
-        return Writes::Unknown(Doubt::UnreadAttempt);
+        return WritesOutcome::Unknown(Doubt::UnreadAttempt);
     }
-    Writes::Kept
+    WritesOutcome::Kept
 }
 
-fn has_writes(shard: &Shard) -> bool {
+fn has_writes(shard: &ShardRecord) -> bool {
     shard.acknowledged > 0 || !shard.writes.is_empty()
 }
 
 /// Returns the symptoms of the observation. If a scenario without an event has lost writes that a
 /// forced deletion must keep, the observation gets that event.
-fn find_symptoms(observation: &mut Observation, allows_loss: bool) -> Vec<Symptom> {
+fn find_symptoms(observation: &mut EventObservation, allows_loss: bool) -> Vec<Symptom> {
     let mut symptoms = check(observation).symptoms;
     if observation.event.is_some() || allows_loss {
         return symptoms;
@@ -320,7 +325,7 @@ mod tests {
         );
     }
 
-    fn recorded(name: &str) -> Observation {
+    fn recorded(name: &str) -> EventObservation {
         let json =
             std::fs::read(format!("fixtures/survival/observations/{name}.json")).expect("recorded");
         serde_json::from_slice(&json).expect("an observation")
@@ -343,9 +348,9 @@ mod tests {
             ..RemainingChecks::default()
         };
         let writes =
-            judge_writes(Observation { stall: Some("3 s".into()), ..recorded(name) }, &left);
-        assert_eq!(matches!(writes, Writes::Lost(_)), is_lost);
-        assert_eq!(writes == Writes::Kept, !is_lost);
+            judge_writes(EventObservation { stall: Some("3 s".into()), ..recorded(name) }, &left);
+        assert_eq!(matches!(writes, WritesOutcome::Lost(_)), is_lost);
+        assert_eq!(writes == WritesOutcome::Kept, !is_lost);
     }
 
     #[rstest]
@@ -377,11 +382,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case(1, Writes::Unknown(Doubt::UnreadAttempt))]
-    #[case(2, Writes::Kept)]
+    #[case(1, WritesOutcome::Unknown(Doubt::UnreadAttempt))]
+    #[case(2, WritesOutcome::Kept)]
     fn a_teams_own_writes_are_unread_until_its_check_has_run(
         #[case] stalled: usize,
-        #[case] expected: Writes,
+        #[case] expected: WritesOutcome,
     ) {
         let steps = [
             step(gherkin::StepType::When, r#""SET basket tea" is sent to Redis"#),
@@ -400,16 +405,16 @@ mod tests {
     #[rstest]
     #[case(
         "no write is lost except the last ones to the old master",
-        Writes::Unknown(Doubt::UnjudgedLoss)
+        WritesOutcome::Unknown(Doubt::UnjudgedLoss)
     )]
-    #[case("alice still has her basket", Writes::Unknown(Doubt::UnjudgedLoss))]
+    #[case("alice still has her basket", WritesOutcome::Unknown(Doubt::UnjudgedLoss))]
     #[case(
         "Redis recovers within 5 seconds; at most 60 seconds of acknowledged writes are lost",
-        Writes::Kept
+        WritesOutcome::Kept
     )]
     fn a_loss_is_excused_only_if_each_check_is_known_to_allow_it(
         #[case] texts: &str,
-        #[case] expected: Writes,
+        #[case] expected: WritesOutcome,
     ) {
         assert_eq!(
             judge_writes(recorded("control-sentinel.master-isolated"), &checks(texts)),
@@ -417,7 +422,7 @@ mod tests {
         );
         assert_eq!(
             judge_writes(recorded("control-single.pod-deleted"), &checks(texts)),
-            Writes::Kept
+            WritesOutcome::Kept
         );
     }
 
@@ -440,7 +445,7 @@ mod tests {
             RemainingChecks::from_steps(&texts.map(|text| step(gherkin::StepType::Then, text)), 1);
         assert_eq!(
             judge_writes(recorded("control-single.pod-deleted"), &left),
-            Writes::Unknown(Doubt::UnreadAttempt)
+            WritesOutcome::Unknown(Doubt::UnreadAttempt)
         );
     }
 
@@ -452,7 +457,7 @@ mod tests {
         };
         assert_eq!(
             judge_writes(recorded("control-sentinel.master-isolated"), &left),
-            Writes::Unknown(Doubt::UnjudgedLoss)
+            WritesOutcome::Unknown(Doubt::UnjudgedLoss)
         );
     }
 
@@ -462,7 +467,7 @@ mod tests {
         observation.shards[0].read_back = None;
         assert_eq!(
             judge_writes(observation, &RemainingChecks::default()),
-            Writes::Unknown(Doubt::UnreadAttempt)
+            WritesOutcome::Unknown(Doubt::UnreadAttempt)
         );
     }
 

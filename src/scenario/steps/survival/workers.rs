@@ -5,22 +5,22 @@
 
 use super::unless_stalled;
 use crate::{
-    base::assumption::{Assumption, Kind},
-    manifest::{Index, ManifestSet, Object, ObjectKey, Workload},
+    base::assumption::{Assumption, AssumptionKind},
+    manifest::{ManifestSet, Object, ObjectIndex, ObjectKey, Workload},
     plan::spec::{Property, declare},
     rules,
-    rules::Facts,
+    rules::ManifestFacts,
     scenario::steps::{
-        Failure, Step, World, caveat,
+        Failure, StepResult, World, caveat,
         stage::{assumed, live::pods_of, names},
         words,
     },
     survival::{
         Event, Fate, Severity,
-        check::listening::Listens,
+        check::listening::ListeningResult,
         fault,
-        listening::{Listener, Listening},
-        run::{Goal, Run},
+        listening::{ListeningRecord, ListeningWorkload},
+        run::{SurvivalRun, WaitGoal},
     },
     targets::{Skip, TargetError, apply_accepted},
     verdicts::{Outcome, finding::Finding, survival::Survival, workers::WorkerResult},
@@ -33,10 +33,13 @@ const MAX_PODS: u64 = 3;
 
 /// Applies the workers of the run's Redis and their dependencies. Returns a listener for each
 /// worker.
-async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>> {
+async fn start_applications(
+    world: &mut World,
+    run: &SurvivalRun,
+) -> StepResult<Vec<ListeningWorkload>> {
     let all_workers = world.stage.case.subject.workers().await;
     let set = world.stage.set()?;
-    let workers: Vec<_> = all_workers.of(&run.plan.redis.server.id.workload).collect();
+    let workers: Vec<_> = all_workers.using_redis(&run.plan.redis.server.id.workload).collect();
     for key in workers.iter().flat_map(|worker| &worker.forbidden) {
         world.stage.case.subject.remark(format!(
             "{key} was not started, because pods reach the network here: add it to \
@@ -60,7 +63,7 @@ async fn start_applications(world: &mut World, run: &Run) -> Step<Vec<Listener>>
         let missing_image = describe_missing_image(world, &key)?;
 
         if workers.iter().any(|worker| worker.key == key) {
-            listeners.push(Listener::of(&workload, refusal.or(missing_image)));
+            listeners.push(ListeningWorkload::for_workload(&workload, refusal.or(missing_image)));
         }
     }
     Ok(listeners)
@@ -71,14 +74,14 @@ async fn apply_supporting_objects(
     world: &mut World,
     set: &ManifestSet,
     already_applied: &BTreeSet<ObjectKey>,
-) -> Step {
+) -> StepResult {
     let objects: Vec<Object> = set
         .objects
         .iter()
         .filter(|object| Workload::of(object).is_none() && !already_applied.contains(&object.key()))
         .cloned()
         .collect();
-    let namespaces = world.stage.namespaces_in_no_file(&set.objects).await?;
+    let namespaces = world.stage.missing_namespaces(&set.objects).await?;
 
     for object in [namespaces, objects].concat() {
         apply_application(world, object).await?;
@@ -87,7 +90,7 @@ async fn apply_supporting_objects(
 }
 
 /// Says which image of the workload is not available; `None` if all of them are.
-fn describe_missing_image(world: &World, workload: &ObjectKey) -> Step<Option<String>> {
+fn describe_missing_image(world: &World, workload: &ObjectKey) -> StepResult<Option<String>> {
     let applied = world.stage.applied()?;
     let missing = applied.without_program.iter().find(|container| container.owner == *workload);
     let Some(missing) = missing else { return Ok(None) };
@@ -99,7 +102,7 @@ fn describe_missing_image(world: &World, workload: &ObjectKey) -> Step<Option<St
 
 /// Applies one object of an application. If it cannot run here, returns the reason instead of
 /// failing, so that the other applications are still tested.
-async fn apply_application(world: &mut World, mut object: Object) -> Step<Option<String>> {
+async fn apply_application(world: &mut World, mut object: Object) -> StepResult<Option<String>> {
     clamp_replicas(world, &mut object);
 
     let target = world.stage.target().await?;
@@ -108,7 +111,7 @@ async fn apply_application(world: &mut World, mut object: Object) -> Step<Option
             world.stage.remark_on(&applied, &[]);
             world.stage.also_applied(&applied);
             let assumptions =
-                assumed::of_applied(&world.stage, &applied, std::slice::from_ref(&object));
+                assumed::records_for_applied(&world.stage, &applied, std::slice::from_ref(&object));
             world.stage.assumed.extend(assumptions);
             refusals.first().map(|refusal| format!("the API server refuses it: {}", refusal.reason))
         }
@@ -134,12 +137,12 @@ fn clamp_replicas(world: &mut World, object: &mut Object) {
     object.json["spec"]["replicas"] = clamped.into();
 
     let text = format!("{} was scaled from {replicas} to {clamped}", object.key());
-    let assumption = Assumption::harmless(Kind::Invented, object.subject(), text);
+    let assumption = Assumption::harmless(AssumptionKind::Invented, object.subject(), text);
     assumed::announce(&mut world.stage, assumption);
 }
 
 /// Returns the workload that a step names.
-fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
+fn listener_named(world: &World, name: &str) -> StepResult<ObjectKey> {
     // Users know the names in their manifests. A built-in guarantee runs on any manifests, and
     // means the workload that runs its example server.
     if world.stage.case.is_built_in() {
@@ -156,9 +159,10 @@ fn listener_named(world: &World, name: &str) -> Step<ObjectKey> {
 }
 
 /// Before the first fault, records the listening state of the workloads that later steps check.
-pub(crate) async fn watch_listeners(world: &mut World) -> Step {
+pub(crate) async fn watch_listeners(world: &mut World) -> StepResult {
     let names = world.stage.case.scenario.steps.arguments(Property::ChecksListener);
-    let keys = names.map(|name| listener_named(world, name)).collect::<Step<BTreeSet<_>>>()?;
+    let keys =
+        names.map(|name| listener_named(world, name)).collect::<StepResult<BTreeSet<_>>>()?;
     if keys.is_empty() {
         return Ok(());
     }
@@ -170,8 +174,8 @@ pub(crate) async fn watch_listeners(world: &mut World) -> Step {
     let set = world.stage.set()?;
     let mut listeners = Vec::new();
     for workload in set.workloads().filter(|workload| keys.contains(&workload.object.key())) {
-        world.stage.has_a_program(&workload.object.key(), workload.object.name())?;
-        listeners.push(Listener::of(&workload, None));
+        world.stage.require_program(&workload.object.key(), workload.object.name())?;
+        listeners.push(ListeningWorkload::for_workload(&workload, None));
     }
 
     let run = world.run().await?;
@@ -179,7 +183,11 @@ pub(crate) async fn watch_listeners(world: &mut World) -> Step {
 }
 
 /// Waits until Redis has recovered, and then until the workloads listen again.
-async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Duration>) -> Step {
+async fn watch_listeners_again(
+    world: &mut World,
+    run: &SurvivalRun,
+    limit: Option<Duration>,
+) -> StepResult {
     if run.observation.borrow().listening.is_none() || world.fault.began().is_none() {
         return Err(Failure::broken(
             "this step needs a fault of Redis, such as: When Redis refuses connections for 10 \
@@ -190,7 +198,7 @@ async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Durat
     let settling = if run.has_lasting_fault() {
         run.await_masters(None).await?
     } else {
-        run.await_goal(Goal::Recovered, None).await?
+        run.await_goal(WaitGoal::Recovered, None).await?
     };
     if let Some(problem) = settling.problems.first() {
         return Err(Failure::skipped(format!("Redis does not recover: {}", problem.text)));
@@ -203,13 +211,13 @@ async fn watch_listeners_again(world: &mut World, run: &Run, limit: Option<Durat
 }
 
 /// Judges the watched workloads, or just the one that `only` names.
-fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> Step {
+fn judge_listeners(world: &mut World, run: &SurvivalRun, only: Option<&ObjectKey>) -> StepResult {
     let observation = run.observation.borrow();
     world.stage.evidence().file("observation.json", serde_json::to_vec(&*observation)?);
 
     let plan = &run.plan;
-    let index = Index::of(&plan.set);
-    let facts = Facts::new(&index, &plan.roles, &plan.redis, &plan.usage);
+    let index = ObjectIndex::new(&plan.set);
+    let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
     let listening = observation.listening.clone().unwrap_or_default();
 
     let mut results = Vec::new();
@@ -218,7 +226,7 @@ fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> St
         let key = listener.key();
         if only.is_none_or(|only| *only == key) {
             results.push(worker_result(world, key.to_string(), listening.check(listener)));
-            findings.extend(rules::of_worker(&facts, &observation, listener));
+            findings.extend(rules::worker_finding(&facts, &observation, listener));
         }
     }
     if results.is_empty() {
@@ -243,7 +251,7 @@ fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> St
         return verdict.map_err(|failure| failure.with_findings(findings));
     };
 
-    let mut row = world.empty_result(event, Fate::NotTried);
+    let mut row = world.empty_event_row(event, Fate::NotTried);
     row.details.workers = results;
     row.details.findings = findings;
     world.engine.result = Some(row);
@@ -251,20 +259,20 @@ fn judge_listeners(world: &mut World, run: &Run, only: Option<&ObjectKey>) -> St
 }
 
 /// Returns the result of one workload. The fault is named by the scenario's name up to its dash.
-fn worker_result(world: &World, workload: String, listens: Listens) -> WorkerResult {
+fn worker_result(world: &World, workload: String, listens: ListeningResult) -> WorkerResult {
     let fault = world.stage.case.scenario.name.split(" — ").next().unwrap_or_default().to_owned();
     WorkerResult { workload, fault, listens }
 }
 
 /// Marks a row as one that tests only workers. If they were not tested, adds the reason.
-pub(super) fn mark_as_of_workers(world: &World, row: &mut Survival, outcome: &Outcome) {
+pub(super) fn mark_as_workers_only(world: &World, row: &mut Survival, outcome: &Outcome) {
     row.details.only_workers = true;
     match outcome {
         Outcome::Skipped { .. } if !row.details.workers.is_empty() => {}
         Outcome::Unsupported { reason, .. }
         | Outcome::Skipped { reason }
         | Outcome::Broken { message: reason, .. } => {
-            let not_tested = Listens::NotTested { reason: reason.clone() };
+            let not_tested = ListeningResult::NotTested { reason: reason.clone() };
             row.details.workers = vec![worker_result(world, "workers".into(), not_tested)];
         }
         Outcome::Passed | Outcome::Failed { .. } => {}
@@ -272,7 +280,7 @@ pub(super) fn mark_as_of_workers(world: &World, row: &mut Survival, outcome: &Ou
 }
 
 /// Returns the result of the step, which the worst finding decides.
-fn verdict_for(findings: &[Finding]) -> Step {
+fn verdict_for(findings: &[Finding]) -> StepResult {
     let Some(worst) = findings.iter().max_by_key(|finding| finding.severity) else { return Ok(()) };
     let failure = match worst.severity {
         Severity::Warning => return Ok(()),
@@ -290,7 +298,7 @@ declare!(its_applications_run: StartsApplications);
 /// With `--run-applications`, starts the workloads that use this Redis and what they need, and
 /// waits until they listen.
 #[given("its applications run")]
-async fn its_applications_run(world: &mut World) -> Step {
+async fn its_applications_run(world: &mut World) -> StepResult {
     if world.stage.case.subject.workers().await.is_empty() {
         return Err(Failure::skipped("no application may start: add --run-applications=WORKLOAD"));
     }
@@ -307,11 +315,11 @@ async fn its_applications_run(world: &mut World) -> Step {
     }
 
     // A worker on the node that is lost would be replaced, and have no connection to lose.
-    let loses_node = world.stage.case.injected().any(|event| event == Event::NodeLost);
+    let loses_node = world.stage.case.injected_events().any(|event| event == Event::NodeLost);
     let lost_node =
         if loses_node { run.victims().first().map(|victim| victim.node.clone()) } else { None };
     if let Some(node) = &lost_node {
-        fault::can_break_nodes(run.target()).await?;
+        fault::require_node_faults(run.target()).await?;
         fault::cordon_node(run.target(), node).await?;
     }
 
@@ -336,10 +344,10 @@ async fn its_applications_run(world: &mut World) -> Step {
 
 /// Marks each listener as untestable whose pods all run on the node that will be lost.
 async fn exclude_listeners_on_node(
-    run: &Run,
-    listeners: &mut [Listener],
+    run: &SurvivalRun,
+    listeners: &mut [ListeningWorkload],
     lost_node: Option<&str>,
-) -> Step {
+) -> StepResult {
     for listener in listeners {
         let pods = pods_of(run.target(), &listener.key()).await?;
         let all_on_node = pods.iter().all(|pod| pod["spec"]["nodeName"].as_str() == lost_node);
@@ -350,7 +358,7 @@ async fn exclude_listeners_on_node(
     Ok(())
 }
 
-fn has_testable_listener(listening: &Listening) -> bool {
+fn has_testable_listener(listening: &ListeningRecord) -> bool {
     listening.workloads.iter().any(|listener| listening.untestable(listener).is_none())
 }
 
@@ -362,13 +370,13 @@ async fn the_workload_listens_again(
     world: &mut World,
     name: String,
     limit: words::Duration,
-) -> Step {
+) -> StepResult {
     let run = world.run().await?;
     let key = listener_named(world, &name)?;
 
     let is_watched = find_listener(run.observation.borrow().listening.as_ref(), &key).is_some();
     if !is_watched && world.fault.began().is_some() && world.has_inserted_steps() {
-        return Err(Failure::unforeseen("the When of the first fault"));
+        return Err(Failure::unprepared_by("the When of the first fault"));
     }
 
     watch_listeners_again(world, &run, Some(limit.0)).await?;
@@ -376,13 +384,16 @@ async fn the_workload_listens_again(
     judge_listeners(world, &run, Some(&key))
 }
 
-fn find_listener<'l>(listening: Option<&'l Listening>, key: &ObjectKey) -> Option<&'l Listener> {
+fn find_listener<'l>(
+    listening: Option<&'l ListeningRecord>,
+    key: &ObjectKey,
+) -> Option<&'l ListeningWorkload> {
     listening?.workloads.iter().find(|listener| listener.key() == *key)
 }
 
 /// Adds a caveat if the workload waits for jobs only in databases for which no other application is
 /// configured.
-fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step {
+fn qualify_lone_database(world: &mut World, run: &SurvivalRun, key: &ObjectKey) -> StepResult {
     let observation = run.observation.borrow();
     let Some(listener) = find_listener(observation.listening.as_ref(), key) else { return Ok(()) };
 
@@ -411,7 +422,7 @@ fn qualify_lone_database(world: &mut World, run: &Run, key: &ObjectKey) -> Step 
 /// Each workload of `its applications run` is blocked and subscribed as before. It has 30 s, and
 /// more if it restarts.
 #[then("every worker listens again")]
-async fn every_worker_listens_again(world: &mut World) -> Step {
+async fn every_worker_listens_again(world: &mut World) -> StepResult {
     if world.engine.impossible.is_some() {
         return Ok(());
     }
@@ -427,7 +438,7 @@ async fn every_worker_listens_again(world: &mut World) -> Step {
     judge_listeners(world, &run, None)
 }
 
-fn has_promoted_replica(run: &Run) -> bool {
+fn has_promoted_replica(run: &SurvivalRun) -> bool {
     let observation = run.observation.borrow();
     let mut elections = observation.faults.iter().filter_map(|fault| fault.election.as_ref());
     elections.any(|election| election.promoted.is_some())

@@ -6,7 +6,7 @@ use std::{cmp::Ordering, fmt, str::FromStr};
 /// The tool whose suffixes a number uses. `512m` is 512 million for Redis, 512 MiB for Compose, and
 /// 0.512 for Kubernetes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) enum Units {
+pub(in crate::scenario::steps) enum SuffixConvention {
     Redis,
     Compose,
     Kubernetes,
@@ -14,7 +14,7 @@ pub(in crate::scenario::steps) enum Units {
 
 /// The unit of a number that has no suffix.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(in crate::scenario::steps) enum Unit {
+pub(in crate::scenario::steps) enum ImplicitUnit {
     /// Seconds if it is compared with a time, and bytes if it is compared with a size.
     Unknown,
     /// Like `Unknown`, but the name suggests a time, so `5m` means five minutes.
@@ -39,7 +39,7 @@ enum ParsedAmount {
 
 impl ParsedAmount {
     /// Parses a number with an optional suffix. With `is_time`, `5m` means five minutes.
-    fn parse(text: &str, units: Units, is_time: bool) -> Option<Self> {
+    fn parse(text: &str, units: SuffixConvention, is_time: bool) -> Option<Self> {
         let (number, suffix) = split_suffix(text)?;
         if let Some(seconds) = seconds(text) {
             return Some(Self::Time(seconds));
@@ -58,7 +58,7 @@ impl ParsedAmount {
         };
 
         // Outside Compose, `10k` may count anything.
-        let is_compose_size = units == Units::Compose && !suffix.is_empty();
+        let is_compose_size = units == SuffixConvention::Compose && !suffix.is_empty();
         let counts_bytes = suffix.contains(['b', 'B', 'i']) || is_compose_size;
         Some(if counts_bytes { Self::Size(size) } else { Self::Plain(size) })
     }
@@ -108,13 +108,13 @@ pub(super) fn seconds(text: &str) -> Option<f64> {
 }
 
 /// Parses a plain number or a size, and multiplies it by the factor of its suffix.
-fn parse_size(text: &str, units: Units) -> Option<f64> {
+fn parse_size(text: &str, units: SuffixConvention) -> Option<f64> {
     let (number, suffix) = split_suffix(text)?;
     let lower = suffix.to_lowercase();
     if ["", "b", "byte", "bytes", "%", "percent"].contains(&lower.as_str()) {
         return Some(number);
     }
-    if suffix == "m" && units == Units::Kubernetes {
+    if suffix == "m" && units == SuffixConvention::Kubernetes {
         return Some(number / 1000.0);
     }
 
@@ -127,7 +127,7 @@ fn parse_size(text: &str, units: Units) -> Option<f64> {
         _ => return None,
     };
     match rest {
-        "" if units != Units::Compose => Some(number * 1000_f64.powi(power)),
+        "" if units != SuffixConvention::Compose => Some(number * 1000_f64.powi(power)),
         "" | "b" | "i" | "ib" => Some(number * 1024_f64.powi(power)),
         _ => None,
     }
@@ -141,9 +141,12 @@ fn format_whole(number: f64) -> Option<String> {
 }
 
 /// Formats a size with the largest suffix that leaves a whole number.
-fn format_size(bytes: f64, units: Units) -> Option<String> {
-    let suffixes =
-        if units == Units::Kubernetes { ["Gi", "Mi", "Ki", ""] } else { ["gb", "mb", "kb", ""] };
+fn format_size(bytes: f64, units: SuffixConvention) -> Option<String> {
+    let suffixes = if units == SuffixConvention::Kubernetes {
+        ["Gi", "Mi", "Ki", ""]
+    } else {
+        ["gb", "mb", "kb", ""]
+    };
 
     for (power, suffix) in [3, 2, 1, 0].into_iter().zip(suffixes) {
         let number = bytes / 1024_f64.powi(power);
@@ -161,12 +164,12 @@ fn parse_version(text: &str) -> Option<Vec<u64>> {
 
 /// The value that a step expects: a text in quotes, or a number without them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) struct Value {
+pub(in crate::scenario::steps) struct ExpectedValue {
     pub(in crate::scenario::steps) text: String,
     pub(in crate::scenario::steps) is_number: bool,
 }
 
-impl FromStr for Value {
+impl FromStr for ExpectedValue {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -178,13 +181,13 @@ impl FromStr for Value {
     }
 }
 
-impl fmt::Display for Value {
+impl fmt::Display for ExpectedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_number { f.write_str(&self.text) } else { write!(f, "\"{}\"", self.text) }
     }
 }
 
-impl Value {
+impl ExpectedValue {
     pub(super) fn text(text: String) -> Self {
         Self { text, is_number: false }
     }
@@ -198,7 +201,7 @@ impl Value {
         }
 
         let is_number = self.is_time()
-            || parse_size(&self.text, Units::Redis).is_some()
+            || parse_size(&self.text, SuffixConvention::Redis).is_some()
             || parse_version(&self.text).is_some();
         if !is_number {
             return Err(format!("{self} is no number; write one such as 3, 8gb or 2 minutes"));
@@ -218,9 +221,10 @@ impl Value {
         }
 
         // `500m` to `2` descends for Redis, but is a valid range of cores for Kubernetes.
-        let descends =
-            |units| high.compare(&low.text, Unit::Size(1.0), units) == Ok(Ordering::Greater);
-        if descends(Units::Redis) && descends(Units::Kubernetes) {
+        let descends = |units| {
+            high.compare(&low.text, ImplicitUnit::Size(1.0), units) == Ok(Ordering::Greater)
+        };
+        if descends(SuffixConvention::Redis) && descends(SuffixConvention::Kubernetes) {
             return Err(format!("{low} is above {high}; write the lower end first"));
         }
         Ok((low, high))
@@ -241,27 +245,31 @@ impl Value {
 
     /// Formats the amount for a Redis setting or a Kubernetes field that has this unit. `None`
     /// unless that gives a whole number.
-    pub(in crate::scenario::steps) fn spelled(&self, unit: Unit, units: Units) -> Option<String> {
+    pub(in crate::scenario::steps) fn format_for_unit(
+        &self,
+        unit: ImplicitUnit,
+        units: SuffixConvention,
+    ) -> Option<String> {
         use ParsedAmount::{Percent, Plain, Size, Time};
 
-        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime);
+        let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime);
         let amount = ParsedAmount::parse(&self.text, units, is_time)?;
         match (amount, unit) {
-            (Plain(_) | Percent(_), _) if units == Units::Kubernetes => {
+            (Plain(_) | Percent(_), _) if units == SuffixConvention::Kubernetes => {
                 Some(self.text.replace(' ', "").replace("percent", "%"))
             }
-            (Size(bytes), Unit::Size(1.0)) => format_size(bytes, units),
-            (Size(number), Unit::Size(factor)) | (Time(number), Unit::Time(factor)) => {
-                format_whole(number / factor)
-            }
-            (Plain(number), _) | (Percent(number), Unit::Percent) => format_whole(number),
+            (Size(bytes), ImplicitUnit::Size(1.0)) => format_size(bytes, units),
+            (Size(number), ImplicitUnit::Size(factor))
+            | (Time(number), ImplicitUnit::Time(factor)) => format_whole(number / factor),
+            (Plain(number), _) | (Percent(number), ImplicitUnit::Percent) => format_whole(number),
             _ => None,
         }
     }
 
     /// Whether the text is a number, a size, a time or a version.
     pub(in crate::scenario::steps) fn is_amount(text: &str) -> bool {
-        ParsedAmount::parse(text, Units::Redis, false).is_some() || parse_version(text).is_some()
+        ParsedAmount::parse(text, SuffixConvention::Redis, false).is_some()
+            || parse_version(text).is_some()
     }
 
     /// Returns the unit that [`Self::compare`] has to guess for `actual`: `seconds` or `bytes`.
@@ -269,15 +277,15 @@ impl Value {
     pub(in crate::scenario::steps) fn assumed_unit(
         &self,
         actual: &str,
-        unit: Unit,
-        units: Units,
+        unit: ImplicitUnit,
+        units: SuffixConvention,
     ) -> Option<&'static str> {
         let is_bare = split_suffix(actual).is_some_and(|(_, suffix)| suffix.is_empty());
-        if !is_bare || !matches!(unit, Unit::Unknown | Unit::UnknownTime) {
+        if !is_bare || !matches!(unit, ImplicitUnit::Unknown | ImplicitUnit::UnknownTime) {
             return None;
         }
 
-        match ParsedAmount::parse(&self.text, units, unit == Unit::UnknownTime)? {
+        match ParsedAmount::parse(&self.text, units, unit == ImplicitUnit::UnknownTime)? {
             ParsedAmount::Time(_) => Some("seconds"),
             ParsedAmount::Size(_) => Some("bytes"),
             ParsedAmount::Plain(_) | ParsedAmount::Percent(_) => None,
@@ -289,8 +297,8 @@ impl Value {
     pub(in crate::scenario::steps) fn compare(
         &self,
         actual: &str,
-        unit: Unit,
-        units: Units,
+        unit: ImplicitUnit,
+        units: SuffixConvention,
     ) -> Result<Ordering, &'static str> {
         const NO_NUMBER: &str =
             "it is not a number; compare a field of it or its length, or write the text in quotes";
@@ -310,7 +318,7 @@ impl Value {
             return Ok(actual.cmp(&expected));
         }
 
-        let is_time = matches!(unit, Unit::Time(_) | Unit::UnknownTime)
+        let is_time = matches!(unit, ImplicitUnit::Time(_) | ImplicitUnit::UnknownTime)
             || self.is_time()
             || seconds(actual).is_some();
         let actual_amount = ParsedAmount::parse(actual, units, is_time).ok_or(NO_NUMBER)?;
@@ -328,8 +336,8 @@ fn in_unit_of_expected(
     actual: ParsedAmount,
     expected: ParsedAmount,
     actual_has_suffix: bool,
-    unit: Unit,
-    units: Units,
+    unit: ImplicitUnit,
+    units: SuffixConvention,
 ) -> Result<f64, &'static str> {
     use ParsedAmount::{Percent, Plain, Size, Time};
 
@@ -339,24 +347,25 @@ fn in_unit_of_expected(
         | (Size(_), Size(_), _)
         | (Time(_), Time(_), _)
         | (Percent(_), Percent(_), _)
-        | (Plain(_), Percent(_), Unit::Percent) => Ok(number),
+        | (Plain(_), Percent(_), ImplicitUnit::Percent) => Ok(number),
 
         // Zero needs no unit.
         (Time(_) | Percent(_), Plain(0.0), _) => Ok(number),
         // In Kubernetes, a share of the pods is not a number of pods.
-        (Percent(_), Plain(_), _) if units != Units::Kubernetes => Ok(number),
+        (Percent(_), Plain(_), _) if units != SuffixConvention::Kubernetes => Ok(number),
         // A suffix such as the `m` of `48m` has been applied already.
         (Plain(_), Size(_), _) if actual_has_suffix => Ok(number),
 
         // A bare number has the unit of its field. If that is unknown, it counts seconds or bytes.
-        (Plain(_), Time(_), Unit::Time(factor)) | (Plain(_), Size(_), Unit::Size(factor)) => {
-            Ok(number * factor)
-        }
-        (Plain(_), Time(_) | Size(_), Unit::Unknown | Unit::UnknownTime) if number >= 0.0 => {
+        (Plain(_), Time(_), ImplicitUnit::Time(factor))
+        | (Plain(_), Size(_), ImplicitUnit::Size(factor)) => Ok(number * factor),
+        (Plain(_), Time(_) | Size(_), ImplicitUnit::Unknown | ImplicitUnit::UnknownTime)
+            if number >= 0.0 =>
+        {
             Ok(number)
         }
 
-        (Plain(_), _, Unit::Unknown | Unit::UnknownTime | Unit::Plain) => {
+        (Plain(_), _, ImplicitUnit::Unknown | ImplicitUnit::UnknownTime | ImplicitUnit::Plain) => {
             Err("it has no known unit; write the number without a unit")
         }
         _ => Err("it has another kind of unit; write the number as the answer has it"),
@@ -365,51 +374,51 @@ fn in_unit_of_expected(
 
 #[cfg(test)]
 mod tests {
-    use super::{super::Meaning, *};
+    use super::{super::ValueMeaning, *};
     use Ordering::{Equal, Greater, Less};
     use proptest::{prelude::*, sample::select};
     use rstest::rstest;
 
     #[rstest]
-    #[case("maxmemory", Units::Redis, "8589934592", "8gb", Some(Equal))]
-    #[case("maxmemory", Units::Redis, "8589934593", "8 GiB", Some(Greater))]
-    #[case("maxmemory", Units::Redis, "48000000", "48mb", Some(Less))]
-    #[case("maxmemory", Units::Redis, "48000000", "48m", Some(Equal))]
-    #[case("/cpu", Units::Kubernetes, "0.1", "100m", Some(Equal))]
-    #[case("/memory", Units::Kubernetes, "10240Mi", "10Gi", Some(Equal))]
-    #[case("/mem_limit", Units::Compose, "512m", "512mb", Some(Equal))]
-    #[case("TTL", Units::Redis, "119", "2 minutes", Some(Less))]
-    #[case("PTTL", Units::Redis, "120000", "2 minutes", Some(Equal))]
-    #[case("down-after-milliseconds", Units::Redis, "5000", "5s", Some(Equal))]
-    #[case("/interval", Units::Compose, "1m30s", "90 seconds", Some(Equal))]
-    #[case("redis_version", Units::Redis, "7.10.1", "7.2", Some(Greater))]
-    #[case("redis_version", Units::Redis, "7.2.4", "7.2", Some(Equal))]
-    #[case("timeout", Units::Redis, "300", "5m", Some(Equal))]
-    #[case("SESSION_TTL", Units::Kubernetes, "300", "5m", Some(Equal))]
-    #[case("US_SESSION_TTL", Units::Kubernetes, "86400", "1 hour", Some(Greater))]
-    #[case("TTL_MS", Units::Kubernetes, "3600", "1 hour", Some(Less))]
-    #[case("x", Units::Redis, "3600", "1 hour", Some(Equal))]
-    #[case("x", Units::Redis, "1025", "1kb", Some(Greater))]
-    #[case("created_at", Units::Redis, "1700000000", "1 hour", None)]
-    #[case("x", Units::Redis, "-1", "1 hour", None)]
-    #[case("/spec/minAvailable", Units::Kubernetes, "10%", "2", None)]
-    #[case("/spec/minAvailable", Units::Kubernetes, "50%", "50 percent", Some(Equal))]
-    #[case("x", Units::Redis, "1e+06", "1000000", Some(Equal))]
-    #[case("x", Units::Redis, "NaN", "1", None)]
-    #[case("x", Units::Redis, "(nil)", "1", None)]
-    #[case("x", Units::Redis, "5 apples", "5", None)]
+    #[case("maxmemory", SuffixConvention::Redis, "8589934592", "8gb", Some(Equal))]
+    #[case("maxmemory", SuffixConvention::Redis, "8589934593", "8 GiB", Some(Greater))]
+    #[case("maxmemory", SuffixConvention::Redis, "48000000", "48mb", Some(Less))]
+    #[case("maxmemory", SuffixConvention::Redis, "48000000", "48m", Some(Equal))]
+    #[case("/cpu", SuffixConvention::Kubernetes, "0.1", "100m", Some(Equal))]
+    #[case("/memory", SuffixConvention::Kubernetes, "10240Mi", "10Gi", Some(Equal))]
+    #[case("/mem_limit", SuffixConvention::Compose, "512m", "512mb", Some(Equal))]
+    #[case("TTL", SuffixConvention::Redis, "119", "2 minutes", Some(Less))]
+    #[case("PTTL", SuffixConvention::Redis, "120000", "2 minutes", Some(Equal))]
+    #[case("down-after-milliseconds", SuffixConvention::Redis, "5000", "5s", Some(Equal))]
+    #[case("/interval", SuffixConvention::Compose, "1m30s", "90 seconds", Some(Equal))]
+    #[case("redis_version", SuffixConvention::Redis, "7.10.1", "7.2", Some(Greater))]
+    #[case("redis_version", SuffixConvention::Redis, "7.2.4", "7.2", Some(Equal))]
+    #[case("timeout", SuffixConvention::Redis, "300", "5m", Some(Equal))]
+    #[case("SESSION_TTL", SuffixConvention::Kubernetes, "300", "5m", Some(Equal))]
+    #[case("US_SESSION_TTL", SuffixConvention::Kubernetes, "86400", "1 hour", Some(Greater))]
+    #[case("TTL_MS", SuffixConvention::Kubernetes, "3600", "1 hour", Some(Less))]
+    #[case("x", SuffixConvention::Redis, "3600", "1 hour", Some(Equal))]
+    #[case("x", SuffixConvention::Redis, "1025", "1kb", Some(Greater))]
+    #[case("created_at", SuffixConvention::Redis, "1700000000", "1 hour", None)]
+    #[case("x", SuffixConvention::Redis, "-1", "1 hour", None)]
+    #[case("/spec/minAvailable", SuffixConvention::Kubernetes, "10%", "2", None)]
+    #[case("/spec/minAvailable", SuffixConvention::Kubernetes, "50%", "50 percent", Some(Equal))]
+    #[case("x", SuffixConvention::Redis, "1e+06", "1000000", Some(Equal))]
+    #[case("x", SuffixConvention::Redis, "NaN", "1", None)]
+    #[case("x", SuffixConvention::Redis, "(nil)", "1", None)]
+    #[case("x", SuffixConvention::Redis, "5 apples", "5", None)]
     fn numbers_are_compared_by_value(
         #[case] name: &str,
-        #[case] units: Units,
+        #[case] units: SuffixConvention,
         #[case] seen: &str,
         #[case] wanted: &str,
         #[case] expected: Option<Ordering>,
     ) {
-        let unit = Meaning::of_command(&name.to_uppercase())
-            .unwrap_or_else(|| Meaning::of_setting(name))
+        let unit = ValueMeaning::for_command(&name.to_uppercase())
+            .unwrap_or_else(|| ValueMeaning::for_setting(name))
             .unit;
         assert_eq!(
-            wanted.parse::<Value>().expect("a number").compare(seen, unit, units).ok(),
+            wanted.parse::<ExpectedValue>().expect("a number").compare(seen, unit, units).ok(),
             expected
         );
     }
@@ -419,14 +428,14 @@ mod tests {
 
         #[test]
         fn sizes_are_those_of_redis(number in 0..100_000u64, unit in select(&["", "k", "kb", "M", "mb", "g", "GB"][..]), more in 0..2u64) {
-            let wanted: Value = format!("{number}{unit}").parse().expect("a size");
+            let wanted: ExpectedValue = format!("{number}{unit}").parse().expect("a size");
             let bytes = crate::manifest::roles::bytes(&wanted.text).expect("a size") + more;
-            prop_assert_eq!(wanted.compare(&bytes.to_string(), Unit::Size(1.0), Units::Redis), Ok(more.cmp(&0)));
+            prop_assert_eq!(wanted.compare(&bytes.to_string(), ImplicitUnit::Size(1.0), SuffixConvention::Redis), Ok(more.cmp(&0)));
         }
 
         #[test]
         fn no_text_makes_the_comparison_panic(seen in ".{0,12}", wanted in "[-0-9.a-zé %]{0,8}") {
-            let order = Value::text(wanted).compare(&seen, Unit::Unknown, Units::Redis).ok();
+            let order = ExpectedValue::text(wanted).compare(&seen, ImplicitUnit::Unknown, SuffixConvention::Redis).ok();
             prop_assert!(order.is_none() || seen.contains(|letter: char| letter.is_ascii_digit()));
         }
     }

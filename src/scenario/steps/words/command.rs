@@ -5,14 +5,14 @@
 
 use super::{
     command_line::split,
-    meaning::{Meaning, Nothing, is_among, row_of},
+    meaning::{AbsenceMarker, ValueMeaning, is_among, look_up_row},
 };
 use crate::base::products::mentions_redis_with;
 use std::{fmt, str::FromStr};
 
 /// The thing that a command acts on, for commands that do not act on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) enum Scope {
+pub(in crate::scenario::steps) enum CommandScope {
     /// It prepares later commands of its connection.
     Prelude,
     /// Its effect ends with its connection. A step can only ask whether Redis accepts it.
@@ -28,28 +28,28 @@ pub(in crate::scenario::steps) enum Scope {
 }
 
 /// The first row that names a command counts.
-const SCOPES: &[(&str, Scope)] = &[
-    ("AUTH HELLO MULTI SELECT WATCH", Scope::Prelude),
+const SCOPES: &[(&str, CommandScope)] = &[
+    ("AUTH HELLO MULTI SELECT WATCH", CommandScope::Prelude),
     (
         "ASKING DISCARD EXEC MONITOR PSUBSCRIBE PUNSUBSCRIBE READONLY READWRITE RESET SSUBSCRIBE \
          SUBSCRIBE SUNSUBSCRIBE UNSUBSCRIBE UNWATCH CLIENT|CACHING CLIENT|NO-EVICT \
          CLIENT|NO-TOUCH CLIENT|REPLY CLIENT|SETINFO CLIENT|SETNAME CLIENT|TRACKING",
-        Scope::Connection,
+        CommandScope::Connection,
     ),
-    ("WAIT WAITAOF", Scope::LastWrite),
+    ("WAIT WAITAOF", CommandScope::LastWrite),
     (
         "ACL BGREWRITEAOF BGSAVE CLIENT CLUSTER CONFIG FLUSHALL FLUSHDB FUNCTION INFO LASTSAVE \
          LATENCY MODULE PING ROLE SAVE SCRIPT SLOWLOG MEMORY|DOCTOR MEMORY|PURGE MEMORY|STATS",
-        Scope::Server,
+        CommandScope::Server,
     ),
-    ("DBSIZE KEYS PUBSUB RANDOMKEY SCAN", Scope::Shard),
-    ("COMMAND ECHO PUBLISH SPUBLISH TIME", Scope::Anywhere),
+    ("DBSIZE KEYS PUBSUB RANDOMKEY SCAN", CommandScope::Shard),
+    ("COMMAND ECHO PUBLISH SPUBLISH TIME", CommandScope::Anywhere),
 ];
 
 /// The structure of a reply, for commands whose RESP 3 reply does not show it, or has other JSON
 /// pointers than the RESP 2 reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) enum Layout {
+pub(in crate::scenario::steps) enum ReplyLayout {
     /// Names and values alternate.
     Pairs,
     /// A list in no particular order.
@@ -60,15 +60,15 @@ pub(in crate::scenario::steps) enum Layout {
     Record(usize),
 }
 
-const LAYOUTS: &[(&str, Layout)] = &[
+const LAYOUTS: &[(&str, ReplyLayout)] = &[
     (
         "CONFIG|GET HGETALL HSCAN PUBSUB|NUMSUB PUBSUB|SHARDNUMSUB ZPOPMAX ZPOPMIN ZSCAN",
-        Layout::Pairs,
+        ReplyLayout::Pairs,
     ),
-    ("ACL|USERS HKEYS HVALS KEYS PUBSUB|CHANNELS SCAN SSCAN", Layout::Unordered),
-    ("XAUTOCLAIM XCLAIM XRANGE XREAD XREADGROUP XREVRANGE", Layout::Entries),
-    ("ROLE", Layout::Record(0)),
-    ("BLPOP BRPOP BZPOPMAX BZPOPMIN", Layout::Record(1)),
+    ("ACL|USERS HKEYS HVALS KEYS PUBSUB|CHANNELS SCAN SSCAN", ReplyLayout::Unordered),
+    ("XAUTOCLAIM XCLAIM XRANGE XREAD XREADGROUP XREVRANGE", ReplyLayout::Entries),
+    ("ROLE", ReplyLayout::Record(0)),
+    ("BLPOP BRPOP BZPOPMAX BZPOPMIN", ReplyLayout::Record(1)),
 ];
 
 /// The position of the cursor among the words of a command.
@@ -88,9 +88,9 @@ const NAMES: &str = include_str!("command_names.txt");
 
 /// A Redis command with its arguments. It has at least one word.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::scenario::steps) struct Command(Vec<Vec<u8>>);
+pub(in crate::scenario::steps) struct StepCommand(Vec<Vec<u8>>);
 
-impl FromStr for Command {
+impl FromStr for StepCommand {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
@@ -100,14 +100,14 @@ impl FromStr for Command {
         }
 
         let command = Self(words);
-        if command.scope() == Some(Scope::Prelude) {
-            return Err(command.does_not_last());
+        if command.scope() == Some(CommandScope::Prelude) {
+            return Err(command.connection_state_error());
         }
         Ok(command)
     }
 }
 
-impl fmt::Display for Command {
+impl fmt::Display for StepCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.words().join(" "))
     }
@@ -125,10 +125,10 @@ fn simplify_script(script: &str) -> String {
     script
 }
 
-impl Command {
+impl StepCommand {
     /// Returns the command of a script that is a single call of `redis-cli` with its default
     /// output. `None` for any other script.
-    pub(in crate::scenario::steps) fn of_script(script: &str) -> Option<Self> {
+    pub(in crate::scenario::steps) fn from_script(script: &str) -> Option<Self> {
         if ["--no-raw", "--csv", "--json", "--scan"].iter().any(|flag| script.contains(flag)) {
             return None;
         }
@@ -148,9 +148,9 @@ impl Command {
         if words.is_empty() { None } else { Some(Self(words)) }
     }
 
-    /// Like [`Self::of_script`], for the last shell command of a script.
-    pub(in crate::scenario::steps) fn last_of_script(script: &str) -> Option<Self> {
-        Self::of_script(simplify_script(script).rsplit([';', '&']).next()?)
+    /// Like [`Self::from_script`], for the last shell command of a script.
+    pub(in crate::scenario::steps) fn from_last_in_script(script: &str) -> Option<Self> {
+        Self::from_script(simplify_script(script).rsplit([';', '&']).next()?)
     }
 
     /// Whether the script names `redis-cli` or the like.
@@ -200,7 +200,7 @@ impl Command {
 
     /// Looks the command up in a table, first with its subcommand and then without.
     fn look_up<T: Copy>(&self, table: &[(&str, T)]) -> Option<T> {
-        row_of(table, &self.with_subcommand()).or_else(|| row_of(table, &self.name()))
+        look_up_row(table, &self.with_subcommand()).or_else(|| look_up_row(table, &self.name()))
     }
 
     /// Returns a copy in which `text` replaces the placeholder, except in words that are not UTF-8.
@@ -212,12 +212,12 @@ impl Command {
         Self(words.collect())
     }
 
-    pub(in crate::scenario::steps) fn scope(&self) -> Option<Scope> {
+    pub(in crate::scenario::steps) fn scope(&self) -> Option<CommandScope> {
         self.look_up(SCOPES)
     }
 
     /// Returns the error message for a command that changes only its own connection.
-    pub(in crate::scenario::steps) fn does_not_last(&self) -> String {
+    pub(in crate::scenario::steps) fn connection_state_error(&self) -> String {
         format!(
             "{} would not last until the next step; write `in database 1` or `with the password \
              \"…\"` after the addressee, or use: When the command \"…\" is run in the workload \
@@ -226,24 +226,24 @@ impl Command {
         )
     }
 
-    pub(in crate::scenario::steps) fn layout(&self) -> Option<Layout> {
-        if self.has_option("WITHSCORES WITHVALUES") && !self.is_of_module() {
-            Some(Layout::Pairs)
+    pub(in crate::scenario::steps) fn layout(&self) -> Option<ReplyLayout> {
+        if self.has_option("WITHSCORES WITHVALUES") && !self.is_module_command() {
+            Some(ReplyLayout::Pairs)
         } else if self.has_option("NOVALUES NOSCORES") {
-            Some(Layout::Unordered)
+            Some(ReplyLayout::Unordered)
         } else {
             self.look_up(LAYOUTS)
         }
     }
 
     /// Whether the command belongs to a Redis module, as `JSON.GET` does.
-    pub(in crate::scenario::steps) fn is_of_module(&self) -> bool {
+    pub(in crate::scenario::steps) fn is_module_command(&self) -> bool {
         self.name().contains('.')
     }
 
     /// Whether RESP 3 adds types to its reply and changes nothing else.
     pub(in crate::scenario::steps) fn wants_types(&self) -> bool {
-        self.layout().is_none() && !self.is_of_module()
+        self.layout().is_none() && !self.is_module_command()
     }
 
     /// Returns the position of the cursor among the words; `None` unless the reply is paged.
@@ -291,7 +291,7 @@ impl Command {
 
     /// Whether this reply, although not an error, says that the command did not achieve its aim.
     pub(in crate::scenario::steps) fn is_declined_by(&self, reply: &str) -> bool {
-        if self.scope() == Some(Scope::LastWrite) {
+        if self.scope() == Some(CommandScope::LastWrite) {
             return self.has_too_few_acknowledgements(reply);
         }
         if self.is("SET ACL|DRYRUN") {
@@ -325,22 +325,25 @@ impl Command {
     }
 
     /// Returns how to interpret the reply, or each item of it.
-    pub(in crate::scenario::steps) fn meaning(&self) -> Meaning {
+    pub(in crate::scenario::steps) fn meaning(&self) -> ValueMeaning {
         if let Some(setting) = self.setting() {
-            return Meaning::of_setting(&setting);
+            return ValueMeaning::for_setting(&setting);
         }
         if self.is("EXISTS TOUCH") && self.0.len() > 2 {
             let key_count = self.0.len() - 1;
-            return Meaning { nothing: Nothing::Below(key_count), ..Meaning::UNKNOWN };
+            return ValueMeaning {
+                nothing: AbsenceMarker::Below(key_count),
+                ..ValueMeaning::UNKNOWN
+            };
         }
         if self.name() == "HGET"
             && let [_, _, field] = self.words().as_slice()
         {
-            return Meaning::of_field(field);
+            return ValueMeaning::for_field(field);
         }
 
-        Meaning::of_command(&self.with_subcommand())
-            .or_else(|| Meaning::of_command(&self.name()))
-            .unwrap_or(Meaning::UNKNOWN)
+        ValueMeaning::for_command(&self.with_subcommand())
+            .or_else(|| ValueMeaning::for_command(&self.name()))
+            .unwrap_or(ValueMeaning::UNKNOWN)
     }
 }

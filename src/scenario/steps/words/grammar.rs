@@ -14,7 +14,7 @@ use std::{
 
 /// A type of step parameter, such as `{addressee}`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Type {
+pub(crate) struct ParameterType {
     pub(crate) name: &'static str,
     /// The Cucumber expressions that the type accepts. An empty one makes the parameter optional.
     pub(crate) forms: &'static [&'static str],
@@ -37,15 +37,15 @@ const VERBS: [(&str, &str); 5] = [
 
 /// The parameter types that steps may use.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grammar(pub(crate) &'static [Type]);
+pub(crate) struct Grammar(pub(crate) &'static [ParameterType]);
 
 impl Grammar {
-    pub(crate) fn find(self, name: &str) -> Option<&'static Type> {
+    pub(crate) fn find(self, name: &str) -> Option<&'static ParameterType> {
         self.0.iter().find(|kind| kind.name == name)
     }
 
     /// Returns the regular expression of a type. It has no capture group.
-    pub(crate) fn pattern(self, kind: &Type) -> String {
+    pub(crate) fn pattern(self, kind: &ParameterType) -> String {
         if kind.forms.is_empty() {
             return kind.pattern.to_owned();
         }
@@ -89,8 +89,8 @@ impl Grammar {
     }
 
     /// Returns a reader for the arguments in the text; `None` if the text does not have this form.
-    pub(super) fn read<'t>(self, form: &str, text: &'t str) -> Option<Arguments<'t>> {
-        self.arguments(form, text).map(|arguments| Arguments(arguments.into_iter()))
+    pub(super) fn read<'t>(self, form: &str, text: &'t str) -> Option<FormArguments<'t>> {
+        self.arguments(form, text).map(|arguments| FormArguments(arguments.into_iter()))
     }
 
     /// Returns each `{string}` that is nested in the form of a parameter, after the kind of thing
@@ -132,7 +132,7 @@ impl Grammar {
 
     /// Replaces each parameter that has forms with one of them. `choose` gets the parameter's index
     /// among those with forms, and its forms.
-    pub(crate) fn spelled(
+    pub(crate) fn expand_forms(
         self,
         expression: &str,
         mut choose: impl FnMut(usize, &[&'static str]) -> &'static str,
@@ -195,9 +195,9 @@ pub(super) fn unquoted(text: &str) -> String {
 
 /// The arguments of a form, in their order. Each method consumes the next one.
 #[derive(Debug)]
-pub(super) struct Arguments<'t>(std::vec::IntoIter<&'t str>);
+pub(super) struct FormArguments<'t>(std::vec::IntoIter<&'t str>);
 
-impl Arguments<'_> {
+impl FormArguments<'_> {
     pub(super) fn string(&mut self) -> String {
         unquoted(self.0.next().unwrap_or_default())
     }

@@ -1,7 +1,7 @@
 //! The typed parameters of steps. They are plain data, and run nothing.
 //!
 //! Most types list their forms with the `forms!` macro: each line maps a Cucumber expression to the
-//! value that it stands for. [`Check`] combines four of them into the general checking step, such
+//! value that it stands for. [`StepCheck`] combines four of them into the general checking step, such
 //! as `the length of the answer is at least 3 within 5 seconds`.
 
 mod amount;
@@ -12,14 +12,14 @@ mod meaning;
 
 use crate::{
     manifest::applications,
-    survival::{run, run::FaultKind, traffic::Kind},
+    survival::{run, run::RedisFaultKind, traffic::WorkloadKind},
 };
-pub(super) use amount::{Unit, Units, Value};
-pub(super) use command::{Command, Layout, Scope};
+pub(super) use amount::{ExpectedValue, ImplicitUnit, SuffixConvention};
+pub(super) use command::{CommandScope, ReplyLayout, StepCommand};
 use cucumber::Parameter;
 use grammar::Grammar;
-pub(crate) use grammar::{Type, unescaped};
-pub(super) use meaning::{Meaning, NO_SUCH_KEY, Nothing};
+pub(crate) use grammar::{ParameterType, unescaped};
+pub(super) use meaning::{AbsenceMarker, NO_SUCH_KEY, ValueMeaning};
 use std::{str::FromStr, time};
 
 /// The pattern of a text in double or single quotes. It is a macro so that `concat!` can use it.
@@ -30,7 +30,7 @@ macro_rules! quoted {
 }
 
 /// The types that Cucumber itself defines.
-pub(crate) const OF_CUCUMBER: [&str; 5] = ["string", "int", "float", "word", ""];
+pub(crate) const CUCUMBER_TYPES: [&str; 5] = ["string", "int", "float", "word", ""];
 
 /// Every type of parameter.
 pub(crate) static GRAMMAR: Grammar = Grammar(&[
@@ -40,7 +40,7 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
     plain::<String>("word", "[^ ]+"),
     plain::<String>("", ".*"),
     plain::<Duration>(Duration::NAME, Duration::REGEX),
-    plain::<Value>(
+    plain::<ExpectedValue>(
         "value",
         concat!(
             quoted!(),
@@ -54,17 +54,20 @@ pub(crate) static GRAMMAR: Grammar = Grammar(&[
     Amount::TYPE,
     Use::TYPE,
     Addressee::TYPE,
-    Login::TYPE,
+    LoginOverride::TYPE,
     Repetition::TYPE,
-    Part::TYPE,
-    Subject::TYPE,
-    Comparison::TYPE,
+    AnswerPart::TYPE,
+    CheckSubject::TYPE,
+    CheckComparison::TYPE,
     Wait::TYPE,
 ]);
 
 /// Defines a type that has a regular expression instead of forms, and is valid if it parses as `T`.
-const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static str) -> Type {
-    Type {
+const fn plain<T: FromStr<Err: ToString>>(
+    name: &'static str,
+    pattern: &'static str,
+) -> ParameterType {
+    ParameterType {
         name,
         forms: &[],
         named: &[],
@@ -76,7 +79,8 @@ const fn plain<T: FromStr<Err: ToString>>(name: &'static str, pattern: &'static 
 }
 
 /// Streams with a group, and with entries that were delivered and never acknowledged.
-pub(super) const STREAMS: run::Data = run::Data { kind: Kind::Streams, keys: &[(0, "stream:")] };
+pub(super) const STREAMS: run::ClientData =
+    run::ClientData { kind: WorkloadKind::Streams, keys: &[(0, "stream:")] };
 
 /// Makes a type a step parameter with these forms. `$next` reads the arguments within a form, one
 /// per call.
@@ -88,7 +92,7 @@ macro_rules! forms {
         $($form:literal $(names $kind:literal)? => $value:expr,)*
     }) => {
         impl $name {
-            const TYPE: Type = Type {
+            const TYPE: ParameterType = ParameterType {
                 name: $id,
                 forms: &[$($form),*],
                 named: &[$($(($form, $kind),)?)*],
@@ -144,18 +148,18 @@ one_of!(Victim(run::Victim) = "victim" {
     "a Sentinel" => run::Victim::Sentinel,
 });
 
-one_of!(Fault(FaultKind) = "fault" {
-    "killed" => FaultKind::Kill,
-    "terminated" => FaultKind::Terminate,
-    "deleted" => FaultKind::Delete,
-    "force-deleted" => FaultKind::ForceDelete,
-    "frozen" => FaultKind::Freeze,
-    "stopped" => FaultKind::Stop,
-    "isolated" => FaultKind::Isolate,
+one_of!(Fault(RedisFaultKind) = "fault" {
+    "killed" => RedisFaultKind::Kill,
+    "terminated" => RedisFaultKind::Terminate,
+    "deleted" => RedisFaultKind::Delete,
+    "force-deleted" => RedisFaultKind::ForceDelete,
+    "frozen" => RedisFaultKind::Freeze,
+    "stopped" => RedisFaultKind::Stop,
+    "isolated" => RedisFaultKind::Isolate,
 });
 
-one_of!(Data(run::Data) = "data" {
-    "keys" => run::Data::KEYS,
+one_of!(Data(run::ClientData) = "data" {
+    "keys" => run::ClientData::KEYS,
     "streams" => STREAMS,
 });
 
@@ -196,7 +200,7 @@ forms!(Addressee = "addressee", next {
 
 /// How a connection differs from that of the deployment's own clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Login {
+pub(super) enum LoginOverride {
     Usual,
     Database(usize),
     As { user: Option<String>, password: Option<String> },
@@ -204,7 +208,7 @@ pub(super) enum Login {
 
 const MAX_DATABASE: usize = 65_535;
 
-forms!(Login = "login", next {
+forms!(LoginOverride = "login", next {
     "" => Self::Usual,
     " in database {int}" => Self::Database(next.count(0, MAX_DATABASE)?),
     " without a password" => Self::As { user: None, password: None },
@@ -216,7 +220,7 @@ forms!(Login = "login", next {
 });
 
 /// The maximum number of requests that one step sends, and of keys that it reads.
-pub(super) const MOST_REQUESTS: usize = 10_000;
+pub(super) const MAX_REQUESTS: usize = 10_000;
 const MAX_CONCURRENT_REQUESTS: usize = 1000;
 
 /// How often a request is sent.
@@ -230,14 +234,14 @@ pub(super) enum Repetition {
 
 forms!(Repetition = "repetition", next {
     "" => Self::Times(1),
-    " {int} times" => Self::Times(next.count(1, MOST_REQUESTS)?),
+    " {int} times" => Self::Times(next.count(1, MAX_REQUESTS)?),
     " {int} times at once" => Self::AtOnce(next.count(1, MAX_CONCURRENT_REQUESTS)?),
     " for each key that matches {string}" => Self::EachKey(next.string()),
 });
 
 /// The part of an answer that a check compares.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum AnswerPart {
     Whole,
     /// A JSON pointer or a name.
     Field(String),
@@ -246,7 +250,7 @@ pub(super) enum Part {
     Length,
 }
 
-forms!(Part = "part", next {
+forms!(AnswerPart = "part", next {
     "" => Self::Whole,
     "the field {string} of " => Self::Field(next.string()),
     "the header {string} of " => Self::Header(next.string()),
@@ -256,15 +260,15 @@ forms!(Part = "part", next {
 
 /// The thing that a check examines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(super) enum CheckSubject {
     /// The answers to the last request.
-    Answers(Which),
+    Answers(AnswerSelection),
     Reading(Reading),
 }
 
 /// Selects the answers that must satisfy the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Which {
+pub(super) enum AnswerSelection {
     Each,
     First,
     Last,
@@ -285,21 +289,21 @@ pub(super) enum Reading {
     File(String),
 }
 
-forms!(Subject = "subject", next {
-    "the answer" => Self::Answers(Which::Each),
-    "each answer" => Self::Answers(Which::Each),
-    "the first answer" => Self::Answers(Which::First),
-    "the last answer" => Self::Answers(Which::Last),
+forms!(CheckSubject = "subject", next {
+    "the answer" => Self::Answers(AnswerSelection::Each),
+    "each answer" => Self::Answers(AnswerSelection::Each),
+    "the first answer" => Self::Answers(AnswerSelection::First),
+    "the last answer" => Self::Answers(AnswerSelection::Last),
     "{int} of the answers" => {
-        let count = next.count(0, MOST_REQUESTS)?;
-        Self::Answers(Which::Count(count, count))
+        let count = next.count(0, MAX_REQUESTS)?;
+        Self::Answers(AnswerSelection::Count(count, count))
     },
     "at least {int} of the answers" => {
-        Self::Answers(Which::Count(next.count(1, MOST_REQUESTS)?, usize::MAX))
+        Self::Answers(AnswerSelection::Count(next.count(1, MAX_REQUESTS)?, usize::MAX))
     },
-    "at most {int} of the answers" => Self::Answers(Which::Count(0, next.count(0, MOST_REQUESTS)?)),
-    "none of the answers" => Self::Answers(Which::Count(0, 0)),
-    "the number of answers" => Self::Answers(Which::Number),
+    "at most {int} of the answers" => Self::Answers(AnswerSelection::Count(0, next.count(0, MAX_REQUESTS)?)),
+    "none of the answers" => Self::Answers(AnswerSelection::Count(0, 0)),
+    "the number of answers" => Self::Answers(AnswerSelection::Number),
     "the setting {string} of {addressee}" => {
         Self::Reading(Reading::Setting(next.string(), next.parse()?))
     },
@@ -311,18 +315,18 @@ forms!(Subject = "subject", next {
 
 /// The condition that a check puts on its subject.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Comparison {
-    Is(Value),
-    IsNot(Value),
+pub(super) enum CheckComparison {
+    Is(ExpectedValue),
+    IsNot(ExpectedValue),
     Contains(String),
     Lacks(String),
     Matches(String),
     /// An inclusive range: the lower end and the upper end.
-    Range(Option<Value>, Option<Value>),
+    Range(Option<ExpectedValue>, Option<ExpectedValue>),
     Present,
     Absent,
     /// The expected value, and the JSON pointer to it.
-    HasAt(Value, String),
+    HasAt(ExpectedValue, String),
     Success,
     /// An error that contains this text.
     Error(String),
@@ -330,22 +334,22 @@ pub(super) enum Comparison {
     NoAnswer,
 }
 
-forms!(Comparison = "comparison", next {
+forms!(CheckComparison = "comparison", next {
     "is {value}" => Self::Is(next.parse()?),
     "is not {value}" => Self::IsNot(next.parse()?),
     "contains {string}" => Self::Contains(search_text(next.string())?),
     "does not contain {string}" => Self::Lacks(search_text(next.string())?),
     "matches {string}" => Self::Matches(next.string()),
-    "is at least {value}" => Self::Range(Some(next.parse::<Value>()?.into_number()?), None),
-    "is at most {value}" => Self::Range(None, Some(next.parse::<Value>()?.into_number()?)),
+    "is at least {value}" => Self::Range(Some(next.parse::<ExpectedValue>()?.into_number()?), None),
+    "is at most {value}" => Self::Range(None, Some(next.parse::<ExpectedValue>()?.into_number()?)),
     "is between {value} and {value}" => {
-        let (low, high) = next.parse::<Value>()?.up_to(next.parse()?)?;
+        let (low, high) = next.parse::<ExpectedValue>()?.up_to(next.parse()?)?;
         Self::Range(Some(low), Some(high))
     },
     "is present" => Self::Present,
     "is absent" => Self::Absent,
     "has {string} at {string}" => {
-        Self::HasAt(Value::text(next.string()), json_pointer(next.string())?)
+        Self::HasAt(ExpectedValue::text(next.string()), json_pointer(next.string())?)
     },
     "is a success" => Self::Success,
     "is an error" => Self::Error(String::new()),
@@ -354,10 +358,10 @@ forms!(Comparison = "comparison", next {
     "does not arrive" => Self::NoAnswer,
 });
 
-impl Comparison {
+impl CheckComparison {
     /// Returns the positive form of a negative comparison, such as `Is` for `IsNot`. `None` if the
     /// comparison is not negative.
-    pub(super) fn denied(&self) -> Option<Self> {
+    pub(super) fn positive_form(&self) -> Option<Self> {
         match self {
             Self::IsNot(value) => Some(Self::Is(value.clone())),
             Self::Lacks(text) => Some(Self::Contains(text.clone())),
@@ -373,7 +377,7 @@ impl Comparison {
     /// Whether it compares with a number such as `5m`, which may mean minutes or millions.
     fn has_ambiguous_unit(&self) -> bool {
         match self {
-            Self::Range(low, high) => low.iter().chain(high).any(Value::is_ambiguous),
+            Self::Range(low, high) => low.iter().chain(high).any(ExpectedValue::is_ambiguous),
             Self::Is(value) | Self::IsNot(value) => value.is_ambiguous(),
             _ => false,
         }
@@ -423,27 +427,34 @@ forms!(Wait = "wait", next {
 
 /// The parameters of the general checking step.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Check {
-    pub(super) part: Part,
-    pub(super) subject: Subject,
-    pub(super) comparison: Comparison,
+pub(super) struct StepCheck {
+    pub(super) part: AnswerPart,
+    pub(super) subject: CheckSubject,
+    pub(super) comparison: CheckComparison,
     pub(super) wait: Wait,
 }
 
-impl Check {
+impl StepCheck {
     /// The Cucumber expression of the step. The step's attribute takes only a literal, so a test
     /// checks that the two are equal.
     pub(super) const EXPRESSION: &str = "{part}{subject} {comparison}{wait}";
 
     /// Creates a check, and joins two JSON pointers: `the field "/a" of … has "x" at "/b"` becomes
     /// `… has "x" at "/a/b"`.
-    pub(super) fn new(part: Part, subject: Subject, comparison: Comparison, wait: Wait) -> Self {
+    pub(super) fn new(
+        part: AnswerPart,
+        subject: CheckSubject,
+        comparison: CheckComparison,
+        wait: Wait,
+    ) -> Self {
         match (part, comparison) {
-            (Part::Field(outer), Comparison::HasAt(value, inner)) if outer.starts_with('/') => {
+            (AnswerPart::Field(outer), CheckComparison::HasAt(value, inner))
+                if outer.starts_with('/') =>
+            {
                 Self {
-                    part: Part::Whole,
+                    part: AnswerPart::Whole,
                     subject,
-                    comparison: Comparison::HasAt(value, format!("{outer}{inner}")),
+                    comparison: CheckComparison::HasAt(value, format!("{outer}{inner}")),
                     wait,
                 }
             }
@@ -452,7 +463,7 @@ impl Check {
     }
 
     /// Parses the text of a step; `None` for any other step, and for one with a bad parameter.
-    pub(super) fn of_step(text: &str) -> Option<Self> {
+    pub(super) fn from_step_text(text: &str) -> Option<Self> {
         let mut arguments = GRAMMAR.read(Self::EXPRESSION, text)?;
         let part = arguments.parse().ok()?;
         let subject = arguments.parse().ok()?;
@@ -470,13 +481,14 @@ impl Check {
 
     /// Whether the subject is the content of answers, and not their number or a reading.
     fn examines_answers(&self) -> bool {
-        matches!(self.subject, Subject::Answers(which) if which != Which::Number)
+        matches!(self.subject, CheckSubject::Answers(which) if which != AnswerSelection::Number)
     }
 
     /// Fails if the subject lacks the part or the status that the check asks for.
     fn validate_subject(&self) -> Result<(), String> {
-        let has_pointer = matches!(self.looks_at(), Part::Field(name) if name.starts_with('/'));
-        if self.subject == Subject::Reading(Reading::Container) && !has_pointer {
+        let has_pointer =
+            matches!(self.compared_part(), AnswerPart::Field(name) if name.starts_with('/'));
+        if self.subject == CheckSubject::Reading(Reading::Container) && !has_pointer {
             return Err("name a field by its JSON pointer, such as: the field \"/image\" of the \
                         Redis container"
                 .into());
@@ -485,7 +497,7 @@ impl Check {
         if self.examines_answers() {
             return Ok(());
         }
-        if matches!(self.part, Part::Header(_) | Part::Duration) {
+        if matches!(self.part, AnswerPart::Header(_) | AnswerPart::Duration) {
             return Err("only an answer has a header or a duration".into());
         }
         if self.comparison.is_about_status() {
@@ -496,13 +508,13 @@ impl Check {
 
     /// Fails if the check names a part, but its comparison needs the whole answer.
     fn validate_part(&self) -> Result<(), String> {
-        let is_has_at = matches!(self.comparison, Comparison::HasAt(..));
-        if is_has_at && matches!(self.part, Part::Field(_)) {
+        let is_has_at = matches!(self.comparison, CheckComparison::HasAt(..));
+        if is_has_at && matches!(self.part, AnswerPart::Field(_)) {
             return Err("`has … at` continues a JSON pointer; write the field like /items/0".into());
         }
 
         let needs_whole_answer = is_has_at || self.comparison.is_about_status();
-        if needs_whole_answer && self.part != Part::Whole {
+        if needs_whole_answer && self.part != AnswerPart::Whole {
             return Err("this comparison is about the whole answer; leave the part out".into());
         }
         Ok(())
@@ -513,14 +525,15 @@ impl Check {
         if self.examines_answers() && self.comparison.has_ambiguous_unit() {
             return Err("the unit m is ambiguous here; write minutes or mb".into());
         }
-        if self.part == Part::Duration && !self.comparison.is_time_range() {
+        if self.part == AnswerPart::Duration && !self.comparison.is_time_range() {
             return Err("a duration needs a limit with a unit, such as: is at most 100 ms".into());
         }
 
-        let is_count = self.part == Part::Length || self.subject == Subject::Answers(Which::Number);
+        let is_count = self.part == AnswerPart::Length
+            || self.subject == CheckSubject::Answers(AnswerSelection::Number);
         let compares_numbers = matches!(
             self.comparison,
-            Comparison::Is(_) | Comparison::IsNot(_) | Comparison::Range(..)
+            CheckComparison::Is(_) | CheckComparison::IsNot(_) | CheckComparison::Range(..)
         );
         if is_count && !compares_numbers {
             return Err("this is a number; write such as: is at least 1".into());
@@ -531,23 +544,23 @@ impl Check {
     /// Whether the check only sets an upper limit on the number of errors, or of answers with a
     /// status.
     pub(super) fn forbids_a_status(&self) -> bool {
-        matches!(self.subject, Subject::Answers(Which::Count(0, _)))
-            && matches!(self.comparison, Comparison::Error(_) | Comparison::Status(_))
+        matches!(self.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)))
+            && matches!(self.comparison, CheckComparison::Error(_) | CheckComparison::Status(_))
     }
 
     /// Prefixes the JSON pointer of the compared field with `parent`.
-    pub(super) fn look_below(&mut self, parent: &str) {
-        if let Part::Field(pointer) = &mut self.part {
+    pub(super) fn prefix_pointer(&mut self, parent: &str) {
+        if let AnswerPart::Field(pointer) = &mut self.part {
             pointer.insert_str(0, parent);
-        } else if let Comparison::HasAt(_, pointer) = &mut self.comparison {
+        } else if let CheckComparison::HasAt(_, pointer) = &mut self.comparison {
             pointer.insert_str(0, parent);
         }
     }
 
     /// Returns the part that is compared, which `has … at` names by its pointer.
-    pub(super) fn looks_at(&self) -> Part {
-        if let Comparison::HasAt(_, pointer) = &self.comparison {
-            Part::Field(pointer.clone())
+    pub(super) fn compared_part(&self) -> AnswerPart {
+        if let CheckComparison::HasAt(_, pointer) = &self.comparison {
+            AnswerPart::Field(pointer.clone())
         } else {
             self.part.clone()
         }
@@ -555,8 +568,8 @@ impl Check {
 
     /// Whether the check asks only if its whole subject exists.
     pub(super) fn is_about_existence(&self) -> bool {
-        self.part == Part::Whole
-            && matches!(self.comparison, Comparison::Present | Comparison::Absent)
+        self.part == AnswerPart::Whole
+            && matches!(self.comparison, CheckComparison::Present | CheckComparison::Absent)
     }
 }
 
@@ -590,7 +603,7 @@ mod tests {
         let mut spelled = expression.to_owned();
         while !GRAMMAR.choices(&spelled).is_empty() {
             spelled = GRAMMAR
-                .spelled(&spelled, |_, forms| forms[picks.next().unwrap_or(0) % forms.len()]);
+                .expand_forms(&spelled, |_, forms| forms[picks.next().unwrap_or(0) % forms.len()]);
         }
         let string = format!("\"/{}\"", text.replace('"', "\\\""));
         spelled
@@ -620,7 +633,7 @@ mod tests {
         ) {
             let expression = "{part}{subject} {comparison}{wait}";
             let step = example(expression, &mut picks.into_iter(), &text);
-            prop_assert!(Check::of_step(&step).is_some(), "{step}");
+            prop_assert!(StepCheck::from_step_text(&step).is_some(), "{step}");
             for (_, string) in GRAMMAR.strings_in_forms(expression, &step).expect("valid") {
                 prop_assert_eq!(string, format!("/{text}"));
             }
@@ -649,7 +662,7 @@ mod tests {
 
     #[test]
     fn has_at_continues_a_pointer_but_not_a_name() {
-        let check = |text: &str| Check::of_step(text).expect("a check");
+        let check = |text: &str| StepCheck::from_step_text(text).expect("a check");
         assert_eq!(
             check(r#"the field "/a" of the answer has "x" at "/b""#),
             check(r#"the answer has "x" at "/a/b""#)
@@ -662,11 +675,11 @@ mod tests {
 
     #[test]
     fn verbs_may_be_plural() {
-        let check = |text| Check::of_step(text).map(|check| check.comparison);
-        assert_eq!(check("2 of the answers have status 200"), Some(Comparison::Status(200)));
+        let check = |text| StepCheck::from_step_text(text).map(|check| check.comparison);
+        assert_eq!(check("2 of the answers have status 200"), Some(CheckComparison::Status(200)));
         assert_eq!(
             check("2 of the answers do not contain \"a\""),
-            Some(Comparison::Lacks("a".into()))
+            Some(CheckComparison::Lacks("a".into()))
         );
     }
 }

@@ -2,7 +2,7 @@
 //! of its guarantee.
 
 use super::World;
-use crate::base::assumption::{Assumption, Effect, Kind};
+use crate::base::assumption::{Assumption, AssumptionKind, VerdictEffect};
 
 /// Adds a caveat to the scenario. For a step that is only a recommendation, adds a note instead.
 ///
@@ -16,6 +16,11 @@ pub(in crate::scenario::steps) fn add(
     if world.recommendations.is_beyond_the_guarantee() {
         world.stage.note(reason.into());
     } else {
-        world.stage.assumed.add(Assumption::new(Kind::Caveat, Effect::Helps, label, reason));
+        world.stage.assumed.add(Assumption::new(
+            AssumptionKind::Caveat,
+            VerdictEffect::Helps,
+            label,
+            reason,
+        ));
     }
 }

@@ -6,7 +6,8 @@
 
 use super::World;
 use crate::{
-    base::assumption::Assumption, manifest::ObjectKey, scenario::steps::Step, survival::run::peers,
+    base::assumption::Assumption, manifest::ObjectKey, scenario::steps::StepResult,
+    survival::run::peers,
 };
 use std::sync::{
     Arc,
@@ -61,7 +62,7 @@ impl Premise {
 
 /// The unmet premises of a scenario, and the facts from which later steps derive theirs.
 #[derive(Debug, Default)]
-pub(crate) struct Grounds {
+pub(crate) struct PremiseState {
     /// The premises that were not met.
     pub(crate) unmet: Vec<Premise>,
     /// A step has deleted the data on purpose.
@@ -84,18 +85,18 @@ pub(crate) struct Grounds {
 impl World {
     /// States the premise that the user's own code has reached the deployment. Call it once all of
     /// that code has run.
-    pub(crate) fn premise_of_own_code(&mut self) {
-        let Grounds { reached, has_asked, has_commands, .. } = &self.grounds;
+    pub(crate) fn require_own_code_connected(&mut self) {
+        let PremiseState { reached, has_asked, has_commands, .. } = &self.grounds;
         let has_connected = reached.as_ref().is_none_or(|reached| reached.load(Ordering::Relaxed));
 
         // A step that Rust code ran says nothing about where a shell command connected.
         let has_used_only_steps = *has_asked && !has_commands;
-        self.premise(Premise::Reached, has_connected || has_used_only_steps);
+        self.require_premise(Premise::Reached, has_connected || has_used_only_steps);
     }
 
     /// States a premise of a check. If it is not met, the scenario goes on and may still fail, but
     /// it cannot pass.
-    pub(crate) fn premise(&mut self, premise: Premise, is_met: bool) {
+    pub(crate) fn require_premise(&mut self, premise: Premise, is_met: bool) {
         if is_met {
             return;
         }
@@ -107,14 +108,14 @@ impl World {
     }
 
     /// States the premise that a fault or a successful `When` step came before the check.
-    pub(in crate::scenario::steps) fn premise_of_change(&mut self) {
-        self.premise(Premise::Change, self.fault.has_acted_before(self.step));
-        self.premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
+    pub(in crate::scenario::steps) fn require_earlier_change(&mut self) {
+        self.require_premise(Premise::Change, self.fault.has_acted_before(self.step));
+        self.require_premise(Premise::ActionSucceeded, !self.fault.has_failed_before(self.step));
     }
 
     /// States that a check left out a member, such as `alert RedisDown`. `why` completes a sentence
     /// that begins with the member.
-    pub(crate) fn not_asked(&mut self, member: String, why: &str) {
+    pub(crate) fn record_not_checked(&mut self, member: String, why: &str) {
         if self.recommendations.is_beyond_the_guarantee() {
             self.stage.note(format!("a recommendation was tested in part: {member} {why}"));
         } else {
@@ -124,7 +125,7 @@ impl World {
 
     /// Returns the other workloads of the deployment that run Redis. There are none if the scenario
     /// has chosen one workload.
-    pub(in crate::scenario::steps) fn other_redis(&self) -> Step<Vec<ObjectKey>> {
+    pub(in crate::scenario::steps) fn other_redis(&self) -> StepResult<Vec<ObjectKey>> {
         if self.stage.case.redis.is_some() {
             return Ok(Vec::new());
         }
@@ -142,14 +143,14 @@ impl World {
     }
 
     /// States that a check covers only one Redis workload, and leaves out the others.
-    pub(in crate::scenario::steps) fn asks_one_workload(&mut self) -> Step {
+    pub(in crate::scenario::steps) fn record_other_workloads_unchecked(&mut self) -> StepResult {
         let asked = self.stage.redis()?.workload.name;
         for other in self.other_redis()? {
             let why = format!(
                 "was not checked, only {asked}; add a scenario with: Given Redis \"{}\" runs",
                 other.name
             );
-            self.not_asked(format!("Redis {}", other.name), &why);
+            self.record_not_checked(format!("Redis {}", other.name), &why);
         }
         Ok(())
     }

@@ -2,15 +2,15 @@
 //! nothing.
 //!
 //! There are three time bases. Agents record Unix time in nanoseconds (`_unix_ns`). The engine's
-//! observation counts milliseconds from the start of its [`Run`] (`_ms`). The history counts from
+//! observation counts milliseconds from the start of its [`SurvivalRun`] (`_ms`). The history counts from
 //! the start of the whole test run, as a `Duration`.
 
 use crate::{
     report::evidence::Clock,
     scenario::steps::World,
     survival::{
-        run::Run,
-        traffic::{Comparison, Ledger, Observation, Published, Standing, Write},
+        run::SurvivalRun,
+        traffic::{Comparison, Ledger, Observation, Published, ServerState, Write},
     },
     verdicts::history::{
         Event, EventKind, History, Limit, Loss, Outage, Server, Span, State, Stood, TwoMasters,
@@ -102,7 +102,7 @@ impl World {
     /// Returns the longest outage of the faults that began at these times.
     pub(in crate::scenario::steps) fn longest_outage(
         &self,
-        run: &Run,
+        run: &SurvivalRun,
         faults_unix_ns: &[u64],
     ) -> Option<Outage> {
         longest(&outages_since(self, run, faults_unix_ns)).cloned()
@@ -111,7 +111,7 @@ impl World {
     /// Adds a note with the longest outage (RTO) and the longest span of lost writes (RPO).
     pub(in crate::scenario::steps) fn note_outage(
         &mut self,
-        run: &Run,
+        run: &SurvivalRun,
         ledger: &Ledger,
         comparison: &Comparison,
     ) {
@@ -140,11 +140,11 @@ impl World {
 }
 
 /// Returns the outage of each fault that interrupted the clients. Call it after they have stopped.
-pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &Run) -> Vec<Outage> {
+pub(in crate::scenario::steps) fn outages_of_run(world: &World, run: &SurvivalRun) -> Vec<Outage> {
     outages_since(world, run, &world.faults_unix_ns())
 }
 
-fn outages_since(world: &World, run: &Run, faults_unix_ns: &[u64]) -> Vec<Outage> {
+fn outages_since(world: &World, run: &SurvivalRun, faults_unix_ns: &[u64]) -> Vec<Outage> {
     let faults_ms: Vec<u64> = faults_unix_ns.iter().map(|fault| run.at_ms(*fault)).collect();
 
     let mut outages = Vec::new();
@@ -164,7 +164,7 @@ fn outages_since(world: &World, run: &Run, faults_unix_ns: &[u64]) -> Vec<Outage
 
 /// Keeps the outages for the history. If the run skipped a probe's delay, the pod counts as ready
 /// only after that delay.
-pub(super) fn record_outages(world: &mut World, run: &Run) {
+pub(super) fn record_outages(world: &mut World, run: &SurvivalRun) {
     world.engine.outages = outages_of_run(world, run);
 
     let Some(probe_due_ms) = run.observation.borrow().skipped_until_ms else { return };
@@ -179,7 +179,7 @@ pub(super) fn record_outages(world: &mut World, run: &Run) {
 }
 
 /// Converts a time of the engine's observation to a time of the history.
-fn from_observation_ms(world: &World, run: &Run, at_ms: u64) -> Duration {
+fn from_observation_ms(world: &World, run: &SurvivalRun, at_ms: u64) -> Duration {
     let test_run_began = world.stage.evidence().clock().began();
     let offset = run.began.duration_since(test_run_began).unwrap_or_default();
     offset + Duration::from_millis(at_ms)
@@ -428,12 +428,12 @@ impl FaultRecords<'_> {
         // The state alone does not identify a Sentinel: a silent one looks like a silent Redis.
         for polled in observed.spans.iter().filter(|polled| !polled.sentinel) {
             let state = match &polled.standing {
-                Standing::Writable => State::Writable,
-                Standing::Master { .. } => State::Refusing,
-                Standing::Replica { linked: true, .. } => State::Replica,
-                Standing::Replica { linked: false, .. } => State::Unlinked,
-                Standing::Silent => State::Silent,
-                Standing::Sentinel { .. } => continue,
+                ServerState::Writable => State::Writable,
+                ServerState::Master { .. } => State::Refusing,
+                ServerState::Replica { linked: true, .. } => State::Replica,
+                ServerState::Replica { linked: false, .. } => State::Unlinked,
+                ServerState::Silent => State::Silent,
+                ServerState::Sentinel { .. } => continue,
             };
             let span = self.span(polled.from_unix_ns, polled.until_unix_ns);
             states_by_server.entry(&polled.server).or_default().push(Stood { span, state });
@@ -734,13 +734,23 @@ mod tests {
     fn servers_and_sentinels_are_told_as_they_were_observed() {
         let (clock, events) = (Clock::start(), [killed(1000)]);
         let seen = [
-            ("redis-0", Standing::Writable, 0, 1000),
-            ("redis-0", Standing::Silent, 2050, 3000),
-            ("redis-1", Standing::Replica { of: "redis-0:6379".into(), linked: true }, 0, 1000),
-            ("redis-1", Standing::Replica { of: "redis-0:6379".into(), linked: false }, 1050, 2400),
-            ("redis-1", Standing::Writable, 2450, 3000),
-            ("Sentinel of redis-1", Standing::Sentinel { names: "redis-1.a:6379".into() }, 0, 3000),
-            ("Sentinel of redis-0", Standing::Silent, 2050, 3000),
+            ("redis-0", ServerState::Writable, 0, 1000),
+            ("redis-0", ServerState::Silent, 2050, 3000),
+            ("redis-1", ServerState::Replica { of: "redis-0:6379".into(), linked: true }, 0, 1000),
+            (
+                "redis-1",
+                ServerState::Replica { of: "redis-0:6379".into(), linked: false },
+                1050,
+                2400,
+            ),
+            ("redis-1", ServerState::Writable, 2450, 3000),
+            (
+                "Sentinel of redis-1",
+                ServerState::Sentinel { names: "redis-1.a:6379".into() },
+                0,
+                3000,
+            ),
+            ("Sentinel of redis-0", ServerState::Silent, 2050, 3000),
         ];
         let published = [
             ("redis-1", "+sdown", "sentinel 5f redis-0.a 26379 @ cache redis-0.a 6379", 2040),
@@ -755,7 +765,7 @@ mod tests {
             message: message.into(),
             at_unix_ns: unix_ns(clock, at),
         });
-        let span = |(server, standing, from, until): (&str, Standing, u64, u64)| Observed {
+        let span = |(server, standing, from, until): (&str, ServerState, u64, u64)| Observed {
             server: server.into(),
             sentinel: server.starts_with("Sentinel"),
             standing,

@@ -11,16 +11,16 @@ use crate::{
     plan::spec::Property,
     report::evidence::Evidence,
     scenario::{
-        case::{Case, Places},
+        case::{Case, Environments},
         steps::{
-            application::Applications,
-            data::Data,
-            failure::{Failure, Step},
-            faults::Timeline,
+            application::ApplicationState,
+            data::ScenarioData,
+            failure::{Failure, StepResult},
+            faults::FaultTimeline,
             own,
             recommendations::Recommendations,
-            stage::{Stage, assumed},
-            survival::Engine,
+            stage::{ScenarioStage, assumed},
+            survival::SurvivalState,
         },
     },
     survival::traffic::Progress,
@@ -32,19 +32,19 @@ use tokio::sync::watch;
 
 /// The state of one scenario. Every step function gets it as its first argument.
 pub struct World {
-    pub(crate) stage: Stage,
-    pub(super) data: Data,
-    pub(crate) fault: Timeline,
+    pub(crate) stage: ScenarioStage,
+    pub(super) data: ScenarioData,
+    pub(crate) fault: FaultTimeline,
     /// The survival engine, which writes data, injects faults and finds lost writes.
-    pub(super) engine: Engine,
-    pub(super) applications: Applications,
+    pub(super) engine: SurvivalState,
+    pub(super) applications: ApplicationState,
     pub(super) recommendations: Recommendations,
     /// The index of the current step.
     pub(crate) step: usize,
     /// The number of steps that the user's own code has inserted up to the current step.
     pub(super) inserted: usize,
-    pub(crate) grounds: grounds::Grounds,
-    pub(crate) state: state::State,
+    pub(crate) grounds: grounds::PremiseState,
+    pub(crate) state: state::TypeMap,
 }
 
 impl fmt::Debug for World {
@@ -58,29 +58,29 @@ impl fmt::Debug for World {
 impl World {
     /// Creates the state of a case before its first step.
     #[must_use]
-    pub fn of(case: Case, places: Arc<Places>, evidence: Evidence) -> Self {
+    pub fn of(case: Case, places: Arc<Environments>, evidence: Evidence) -> Self {
         Self {
-            stage: Stage::new(case, places, evidence),
-            data: Data::default(),
-            fault: Timeline::default(),
-            engine: Engine::default(),
-            applications: Applications::default(),
+            stage: ScenarioStage::new(case, places, evidence),
+            data: ScenarioData::default(),
+            fault: FaultTimeline::default(),
+            engine: SurvivalState::default(),
+            applications: ApplicationState::default(),
             recommendations: Recommendations::default(),
             step: 0,
             inserted: 0,
-            grounds: grounds::Grounds::default(),
-            state: state::State::default(),
+            grounds: grounds::PremiseState::default(),
+            state: state::TypeMap::default(),
         }
     }
 
     /// Advances to the step that has this index in the feature file's scenario.
-    pub(crate) fn go_to(&mut self, index: usize) {
+    pub(crate) fn advance_to_step(&mut self, index: usize) {
         self.step = index + self.inserted;
         self.stage.assumed.begin_step();
     }
 
     /// Returns the index of the current step in the feature file's scenario.
-    pub(crate) fn written_step(&self) -> usize {
+    pub(crate) fn step_index_in_feature(&self) -> usize {
         self.step - self.inserted
     }
 
@@ -98,12 +98,13 @@ impl World {
 
     /// Reassesses the failure of a step, which an assumption of the run or a crashing exporter may
     /// have caused.
-    pub(crate) fn explained(&self, failure: Failure) -> Failure {
+    pub(crate) fn reassess_failure(&self, failure: Failure) -> Failure {
         let current_step = self.stage.case.scenario.steps.get(self.step);
         let is_start_failure = self.has_only_files()
-            || current_step.is_some_and(|step| Property::StartsRedis.is_of(step));
+            || current_step.is_some_and(|step| Property::StartsRedis.applies_to(step));
 
-        let failure = assumed::hold_failure(&self.stage, failure, is_start_failure);
+        let failure =
+            assumed::check_failure_against_assumptions(&self.stage, failure, is_start_failure);
         self.stage.blame_exporter(failure)
     }
 
@@ -143,19 +144,19 @@ impl World {
         if let Some(run) = self.engine.stop(self.stage.evidence()).await {
             history::record_outages(self, &run);
         }
-        self.stage.gather().await;
+        self.stage.gather_diagnostics().await;
     }
 
     /// Whether the scenario has begun to run anything.
     #[must_use]
     pub fn stands(&self) -> bool {
-        self.stage.standing().is_some()
+        self.stage.existing_target().is_some()
     }
 
     /// Returns the target, and the current Redis container if there is one. `None` if nothing runs
     /// yet.
     pub async fn look(&mut self) -> Option<(Arc<dyn Target>, Option<ContainerRef>)> {
-        let target = Arc::clone(self.stage.standing()?);
+        let target = Arc::clone(self.stage.existing_target()?);
         Some((target, self.stage.redis_container().await.ok()))
     }
 
@@ -163,8 +164,8 @@ impl World {
     ///
     /// # Errors
     /// Fails if something of the target cannot be removed.
-    pub async fn down(&mut self) -> Step {
-        self.stage.down().await
+    pub async fn down(&mut self) -> StepResult {
+        self.stage.release_target().await
     }
 
     /// Takes the target down, and returns the final outcome of the scenario. A failure to take it

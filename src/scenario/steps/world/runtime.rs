@@ -1,22 +1,22 @@
 //! Gives steps access to the running deployment.
 //!
-//! A scenario has one [`Run`], which knows the deployment's servers, their login and their health.
+//! A scenario has one [`SurvivalRun`], which knows the deployment's servers, their login and their health.
 //! It is started when the first step needs it.
 
 use crate::{
     base::wait::{Look, Until},
     manifest::{Object, Place, roles},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::obstacles,
         survival::{deploy, diagnose, interventions, judge},
     },
     survival::{
         Event,
-        observation::Settling,
-        run::{Goal, Plan, Run, peers},
+        observation::SettledState,
+        run::{SurvivalPlan, SurvivalRun, WaitGoal, peers},
         traffic::{Endpoint, Limits},
-        view::{Member, Topology},
+        view::{Member, RedisTopology},
     },
     targets::ContainerRef,
 };
@@ -32,7 +32,7 @@ const SERVICE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running Redis or Sentinel, with its address and login.
 #[derive(Clone, Debug)]
-pub(in crate::scenario::steps) struct Instance {
+pub(in crate::scenario::steps) struct ServerInstance {
     /// The pod's name.
     pub(in crate::scenario::steps) name: String,
     pub(in crate::scenario::steps) container: ContainerRef,
@@ -46,8 +46,11 @@ pub(in crate::scenario::steps) struct Instance {
     pub(in crate::scenario::steps) answers: bool,
 }
 
-impl Instance {
-    pub(in crate::scenario::steps) fn of(run: &Run, member: &Member) -> Step<Self> {
+impl ServerInstance {
+    pub(in crate::scenario::steps) fn from_member(
+        run: &SurvivalRun,
+        member: &Member,
+    ) -> StepResult<Self> {
         let deployment = &run.deployment;
         Ok(Self {
             name: member.pod.clone(),
@@ -67,7 +70,7 @@ impl Instance {
 
     /// Returns a suffix such as ` on redis-1` for a message. It is empty if `instances` has only
     /// one.
-    pub(in crate::scenario::steps) fn among(&self, instances: &[Self]) -> String {
+    pub(in crate::scenario::steps) fn message_suffix(&self, instances: &[Self]) -> String {
         if instances.len() > 1 { format!(" on {}", self.name) } else { String::new() }
     }
 }
@@ -75,7 +78,7 @@ impl Instance {
 impl World {
     /// Returns the run for the applied manifests. The first call starts it, and fails if no master
     /// accepts writes in time. Later calls reload it if the manifests or the client have changed.
-    pub(in crate::scenario::steps) async fn run(&mut self) -> Step<Rc<Run>> {
+    pub(in crate::scenario::steps) async fn run(&mut self) -> StepResult<Rc<SurvivalRun>> {
         let Some(mut run) = self.engine.run.clone() else {
             let limit = if self.stage.case.tests_one_redis() {
                 None
@@ -87,7 +90,7 @@ impl World {
 
         // An upgrade changes the manifests itself.
         let is_plan_current = Arc::ptr_eq(&run.plan.set, &self.stage.set()?)
-            || self.stage.case.injected().any(Event::changes_manifests);
+            || self.stage.case.injected_events().any(Event::changes_manifests);
         let keeps_client = is_plan_current && self.data.has_client(&run.deployment.client);
         let new_plan = if is_plan_current { None } else { Some(deploy::plan(self)?) };
         let new_client = if keeps_client { None } else { Some(self.client().await?) };
@@ -106,21 +109,23 @@ impl World {
 
     /// Waits until every Redis pod is ready and Redis answers through its Service. Without a
     /// `limit`, waits as long as the manifests allow.
-    pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> Step {
+    pub(crate) async fn redis_becomes_ready(&mut self, limit: Option<Duration>) -> StepResult {
         if self.engine.run.is_some() {
             return await_ready(self, limit).await;
         }
-        Box::pin(self.first_start_by(async move |world: &mut Self| await_ready(world, limit).await))
-            .await
+        Box::pin(
+            self.run_first_start(async move |world: &mut Self| await_ready(world, limit).await),
+        )
+        .await
     }
 
     /// Waits until Redis answers through its Service, which learns of ready pods a moment late.
-    pub(in crate::scenario::steps) async fn service_answers(
+    pub(in crate::scenario::steps) async fn await_service_answer(
         &mut self,
-        run: &Run,
+        run: &SurvivalRun,
         limit: Duration,
-    ) -> Step {
-        let Some(service) = run.service().await? else {
+    ) -> StepResult {
+        let Some(service) = run.service_endpoint().await? else {
             self.stage.note(format!(
                 "no Service leads to {}: clients connect to its pod",
                 run.plan.redis.server.id.workload
@@ -136,38 +141,39 @@ impl World {
 
     /// Returns the run once the servers of a Sentinel or Cluster deployment know each other. A
     /// fault before that would say nothing about failover.
-    pub(in crate::scenario::steps) async fn steady_run(&mut self) -> Step<Rc<Run>> {
+    pub(in crate::scenario::steps) async fn steady_run(&mut self) -> StepResult<Rc<SurvivalRun>> {
         let run = self.run().await?;
         if run.has_faults() {
             return Ok(run);
         }
-        let can_fail_over = matches!(run.view().topology(), Topology::Sentinel | Topology::Cluster);
+        let can_fail_over =
+            matches!(run.view().topology(), RedisTopology::Sentinel | RedisTopology::Cluster);
         if !can_fail_over {
             return Ok(run);
         }
 
         let settling = run.await_steady_state().await?;
         let message = "the deployment is not healthy before any fault";
-        self.is_settled(&run, message, settling).await.map_err(Failure::blocked)?;
+        self.ensure_settled(&run, message, settling).await.map_err(Failure::blocked)?;
         Ok(run)
     }
 
     /// Fails with `message` and a diagnosis if a wait has ended with problems.
-    pub(in crate::scenario::steps) async fn is_settled(
+    pub(in crate::scenario::steps) async fn ensure_settled(
         &mut self,
-        run: &Run,
+        run: &SurvivalRun,
         message: &str,
-        settling: Settling,
-    ) -> Step {
+        settling: SettledState,
+    ) -> StepResult {
         if settling.problems.is_empty() {
             Ok(())
         } else {
-            Err(diagnose::unhealthy(self, run, message, settling).await)
+            Err(diagnose::unhealthy_failure(self, run, message, settling).await)
         }
     }
 
     /// Returns the address and login of the current master, with this database selected.
-    pub(crate) async fn endpoint(&mut self, database: u64) -> Step<Endpoint> {
+    pub(crate) async fn endpoint(&mut self, database: u64) -> StepResult<Endpoint> {
         let database = u32::try_from(database)
             .map_err(|_| Failure::broken(format!("{database} is no database number")))?;
         let run = self.run().await?;
@@ -178,21 +184,23 @@ impl World {
     }
 
     /// Returns the current master of each shard.
-    pub(in crate::scenario::steps) async fn every_master(&mut self) -> Step<Vec<Instance>> {
+    pub(in crate::scenario::steps) async fn every_master(
+        &mut self,
+    ) -> StepResult<Vec<ServerInstance>> {
         let run = self.run().await?;
         if run.has_faults() {
             run.poll().await?;
         }
-        run.shard_masters().iter().map(|master| Instance::of(&run, master)).collect()
+        run.shard_masters().iter().map(|master| ServerInstance::from_member(&run, master)).collect()
     }
 
     /// Returns the master of the first shard, for a check that cannot ask the others. Records that
     /// they were left out.
-    pub(in crate::scenario::steps) async fn first_master(&mut self) -> Step<Instance> {
+    pub(in crate::scenario::steps) async fn first_master(&mut self) -> StepResult<ServerInstance> {
         let mut masters = self.every_master().await?.into_iter();
         let first = masters.next().ok_or_else(|| Failure::broken("no master accepts writes"))?;
         for other in masters {
-            self.not_asked(
+            self.record_not_checked(
                 format!("master {}", other.name),
                 &format!("was not asked, only {}", first.name),
             );
@@ -201,20 +209,24 @@ impl World {
     }
 
     /// Returns every Redis. Fails if one is missing, because a check would prove nothing about it.
-    pub(in crate::scenario::steps) async fn every_redis(&mut self) -> Step<Vec<Instance>> {
+    pub(in crate::scenario::steps) async fn every_redis(
+        &mut self,
+    ) -> StepResult<Vec<ServerInstance>> {
         instances(self, false).await
     }
 
     /// Returns every Sentinel. Fails if one is missing.
-    pub(in crate::scenario::steps) async fn every_sentinel(&mut self) -> Step<Vec<Instance>> {
+    pub(in crate::scenario::steps) async fn every_sentinel(
+        &mut self,
+    ) -> StepResult<Vec<ServerInstance>> {
         instances(self, true).await
     }
 }
 
 /// Starts the scenario's run. `limit` is how long the pods may take to start; without it, as long
 /// as their manifests allow.
-async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
-    world.stage.has_images_for_redis()?;
+async fn start(world: &mut World, limit: Option<Duration>) -> StepResult<Rc<SurvivalRun>> {
+    world.stage.require_redis_images()?;
     let plan = deploy::plan(world)?;
     skip_if_untestable(&plan)?;
 
@@ -222,14 +234,14 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
         .iter()
         .map(|(server, _)| server.id.workload.clone())
         .collect();
-    let missing_tool = world.stage.missing_tool(workloads).await?;
+    let missing_tool = world.stage.watch_for_missing_tool(workloads).await?;
     let target = world.stage.target().await?;
     let client = world.client().await?;
 
     // A scenario that applies the manifests in a `When` step tests its own order.
     let chooses_order = !world.fault.has_acted_before(world.step);
     let started = async move {
-        let run = Run::start(plan, target, client, limit).await?;
+        let run = SurvivalRun::start(plan, target, client, limit).await?;
         if chooses_order { run.start_in_order(limit).await } else { Ok(run) }
     };
     // Stop waiting if a start script keeps calling a tool that its stand-in lacks.
@@ -247,14 +259,14 @@ async fn start(world: &mut World, limit: Option<Duration>) -> Step<Rc<Run>> {
         }
     } else if !run.is_writable() {
         let before = run.observation.borrow().before.clone();
-        return Err(diagnose::unhealthy(world, &run, &run.readiness(), before).await);
+        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), before).await);
     }
 
     Ok(Rc::clone(world.engine.run.insert(run)))
 }
 
 /// Skips the scenario if a server would not behave here as it does when it is deployed.
-fn skip_if_untestable(plan: &Plan) -> Step {
+fn skip_if_untestable(plan: &SurvivalPlan) -> StepResult {
     for (server, _) in peers(&plan.roles, &plan.redis) {
         let workload = plan.set.get(&server.id.workload);
         if let Some((place, reason)) = workload.and_then(Object::obstacle) {
@@ -264,7 +276,7 @@ fn skip_if_untestable(plan: &Plan) -> Step {
     Ok(())
 }
 
-async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
+async fn await_ready(world: &mut World, limit: Option<Duration>) -> StepResult {
     let began = Instant::now();
     let limit = match limit {
         Some(limit) => limit,
@@ -277,17 +289,17 @@ async fn await_ready(world: &mut World, limit: Option<Duration>) -> Step {
     } else {
         Box::pin(start(world, Some(limit))).await?
     };
-    let settling = run.await_goal(Goal::Ready, Some(time_left())).await?;
+    let settling = run.await_goal(WaitGoal::Ready, Some(time_left())).await?;
     if !settling.problems.is_empty() {
-        return Err(diagnose::unhealthy(world, &run, &run.readiness(), settling).await);
+        return Err(diagnose::unhealthy_failure(world, &run, &run.readiness(), settling).await);
     }
 
     await_sidecars(world, &run).await?;
-    world.service_answers(&run, time_left()).await
+    world.await_service_answer(&run, time_left()).await
 }
 
 /// Sends one `PING` through the Service.
-async fn ping_service(run: &Run, service: &Endpoint) -> Step<Look<()>> {
+async fn ping_service(run: &SurvivalRun, service: &Endpoint) -> StepResult<Look<()>> {
     let client = &run.deployment.client;
     let reply = client.command_within(service, &["PING"], Limits::THROUGH_SERVICE).await?;
 
@@ -297,7 +309,7 @@ async fn ping_service(run: &Run, service: &Endpoint) -> Step<Look<()>> {
 }
 
 /// Waits for the sidecars. Fails if one of them keeps a pod out of its Services.
-async fn await_sidecars(world: &mut World, run: &Run) -> Step {
+async fn await_sidecars(world: &mut World, run: &SurvivalRun) -> StepResult {
     let is_blocked =
         |member: &Member| member.blocked_sidecar.is_some() || member.is_unready_after_restart();
     if !run.view().members.iter().any(is_blocked) {
@@ -321,7 +333,7 @@ async fn await_sidecars(world: &mut World, run: &Run) -> Step {
 }
 
 /// Returns all Sentinels or all Redis servers. Fails unless the expected number of them runs.
-async fn instances(world: &mut World, are_sentinels: bool) -> Step<Vec<Instance>> {
+async fn instances(world: &mut World, are_sentinels: bool) -> StepResult<Vec<ServerInstance>> {
     let run = world.run().await?;
     let mut members = run.poll().await?.members;
     members.retain(|member| {
@@ -334,5 +346,5 @@ async fn instances(world: &mut World, are_sentinels: bool) -> Step<Vec<Instance>
         let kind = if are_sentinels { "Sentinels" } else { "Redis" };
         return Err(Failure::broken(format!("{} of {expected} {kind} are running", members.len())));
     }
-    members.iter().map(|member| Instance::of(&run, member)).collect()
+    members.iter().map(|member| ServerInstance::from_member(&run, member)).collect()
 }

@@ -1,10 +1,10 @@
 //! Reads a setting of a running Redis or Sentinel: by `CONFIG GET`, else from `INFO`, else from the
 //! manifests.
 
-use super::{World, runtime::Instance};
+use super::{World, runtime::ServerInstance};
 use crate::{
     manifest::roles,
-    scenario::steps::{Failure, Step},
+    scenario::steps::{Failure, StepResult},
     survival::{replies, traffic::Answer},
 };
 use serde_json::Value;
@@ -46,9 +46,9 @@ impl World {
     /// If the value cannot be found out, the step is inconclusive.
     pub(in crate::scenario::steps) async fn setting_of(
         &mut self,
-        instance: &Instance,
+        instance: &ServerInstance,
         name: &str,
-    ) -> Step<Option<String>> {
+    ) -> StepResult<Option<String>> {
         let unknown = format!("the value of {name} is unknown");
         if instance.is_sentinel {
             let value = setting_of_sentinel(self, instance, name).await;
@@ -81,9 +81,9 @@ impl World {
 /// Reads a setting from `INFO`, in the format of `CONFIG GET`. `None` if `INFO` does not show it.
 async fn setting_from_info(
     world: &mut World,
-    instance: &Instance,
+    instance: &ServerInstance,
     name: &str,
-) -> Step<Option<String>> {
+) -> StepResult<Option<String>> {
     let Some(field) = look_up(&IN_INFO, name) else { return Ok(None) };
     let reply = world.reply(&instance.endpoint, &["INFO"]).await?;
     let Some(info) = reply.text() else { return Ok(None) };
@@ -139,9 +139,9 @@ fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
 /// the Sentinel itself.
 async fn setting_of_sentinel(
     world: &mut World,
-    instance: &Instance,
+    instance: &ServerInstance,
     name: &str,
-) -> Step<Option<String>> {
+) -> StepResult<Option<String>> {
     let reply = world.command(&instance.endpoint, &["SENTINEL", "MASTERS"]).await?;
     let masters = reply.as_array().map(Vec::as_slice).unwrap_or_default();
     let mut values: Vec<String> =
@@ -169,7 +169,7 @@ fn field_of_master(master: &Value, name: &str) -> Option<String> {
 }
 
 /// Returns the single value in a reply to `CONFIG GET`; `None` if the reply is empty.
-fn only_value(answer: &Value, name: &str) -> Step<Option<String>> {
+fn only_value(answer: &Value, name: &str) -> StepResult<Option<String>> {
     match answer.as_array().map(Vec::as_slice) {
         Some([]) => Ok(None),
         Some([_, Value::String(value)]) => Ok(Some(value.clone())),

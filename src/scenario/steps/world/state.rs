@@ -6,16 +6,16 @@ use std::{any::Any, cell::OnceCell};
 ///
 /// It is a linked list of `OnceCell`s, so that the first read can add a value without `&mut`.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct TypeMap {
     first: OnceCell<TypeMapEntry>,
 }
 
 struct TypeMapEntry {
     value: Box<dyn Any + Send>,
-    rest: Box<State>,
+    rest: Box<TypeMap>,
 }
 
-impl State {
+impl TypeMap {
     pub(crate) fn get<T: Any + Default + Send>(&self) -> &T {
         let TypeMapEntry { value, rest } = self
             .first
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn each_type_keeps_its_own_value() {
-        let mut state = State::default();
+        let mut state = TypeMap::default();
         assert_eq!(*state.get::<u8>(), 0);
         state.get_mut::<String>().push('a');
         *state.get_mut::<u8>() = 7;

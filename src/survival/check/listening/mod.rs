@@ -6,7 +6,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::survival::listening::{Level, Listener, Listening, Pods, Sample};
+use crate::survival::listening::{
+    ListeningLevel, ListeningRecord, ListeningSample, ListeningWorkload, SlowestPodState,
+};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -20,7 +22,7 @@ const REPEATED_ERRORS: u64 = 5;
 /// The result for one workload, ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
-pub(crate) enum Listens {
+pub(crate) enum ListeningResult {
     #[serde(rename = "listens-again")]
     Again {
         after_ms: u64,
@@ -42,7 +44,7 @@ pub(crate) enum Listens {
     Never,
 }
 
-impl Listens {
+impl ListeningResult {
     pub(crate) fn reason_mut(&mut self) -> Option<&mut String> {
         if let Self::NoWorker { reason } | Self::NotTested { reason } = self {
             Some(reason)
@@ -61,7 +63,7 @@ impl Listens {
     }
 }
 
-impl fmt::Display for Listens {
+impl fmt::Display for ListeningResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Again { after_ms, restarts, exit_code } => {
@@ -86,7 +88,7 @@ impl fmt::Display for Listens {
 
 /// Returns the samples of the last `STEADY_MS`, and at least `FEWEST_SAMPLES` of them. Returns
 /// `None` if there are too few samples, or if they do not cover that time.
-fn recent_samples(samples: &[Sample]) -> Option<&[Sample]> {
+fn recent_samples(samples: &[ListeningSample]) -> Option<&[ListeningSample]> {
     let end_ms = samples.last()?.at_ms;
     let start_by_time = samples.iter().rposition(|sample| sample.at_ms + STEADY_MS <= end_ms)?;
     let start_by_count = samples.len().checked_sub(FEWEST_SAMPLES)?;
@@ -95,16 +97,16 @@ fn recent_samples(samples: &[Sample]) -> Option<&[Sample]> {
 
 /// Returns the level that four in five of the recent samples reach. Not all of them can, because a
 /// worker is not blocked between two of its commands.
-pub(crate) fn usual_level(samples: &[Sample]) -> Level {
+pub(crate) fn usual_level(samples: &[ListeningSample]) -> ListeningLevel {
     let recent = recent_samples(samples).unwrap_or_default();
-    Level {
+    ListeningLevel {
         blocked: usual_count(recent, |sample| sample.level.blocked),
         subscriptions: usual_count(recent, |sample| sample.level.subscriptions),
     }
 }
 
 /// Returns the count that four in five of the samples reach; 0 if there are none.
-fn usual_count(samples: &[Sample], count: fn(&Sample) -> u64) -> u64 {
+fn usual_count(samples: &[ListeningSample], count: fn(&ListeningSample) -> u64) -> u64 {
     let mut counts: Vec<u64> = samples.iter().map(count).collect();
     counts.sort_unstable();
     counts.get(counts.len() / 5).copied().unwrap_or(0)
@@ -112,7 +114,7 @@ fn usual_count(samples: &[Sample], count: fn(&Sample) -> u64) -> u64 {
 
 /// Returns the time of the first recent sample, if the recent samples stay at `level` without a
 /// restart.
-fn steady_since(samples: &[Sample], level: Level) -> Option<u64> {
+fn steady_since(samples: &[ListeningSample], level: ListeningLevel) -> Option<u64> {
     let [first, .., last] = recent_samples(samples)? else { return None };
     let is_steady = first.level.reaches(level)
         && usual_level(samples).reaches(level)
@@ -121,14 +123,14 @@ fn steady_since(samples: &[Sample], level: Level) -> Option<u64> {
     (is_steady && !has_restarted).then_some(first.at_ms)
 }
 
-impl Listener {
+impl ListeningWorkload {
     fn takes_jobs(&self) -> bool {
         self.before.iter().any(|sample| sample.level.blocked > 0 || sample.popped_s.is_some())
     }
 
     /// Returns the level at which the workload listened before the fault; `None` if it did not
     /// listen steadily.
-    pub(crate) fn baseline(&self) -> Option<Level> {
+    pub(crate) fn baseline(&self) -> Option<ListeningLevel> {
         let level = usual_level(&self.before);
         // For a workload that takes jobs, subscriptions alone prove nothing.
         if level.blocked == 0 && self.takes_jobs() {
@@ -141,7 +143,7 @@ impl Listener {
     pub(in crate::survival) fn has_settled(&self) -> bool {
         let Some(baseline) = self.baseline() else { return false };
         let Some(latest) = self.before.last() else { return false };
-        latest.pods == Pods::Connected
+        latest.pods == SlowestPodState::Connected
             && latest.level == baseline
             && steady_since(&self.before, baseline).is_some()
     }
@@ -156,40 +158,42 @@ impl Listener {
 
     /// Returns `Exits` if the workload ran before the fault, has failed since, and is not
     /// restarted. It then takes no more jobs, whether it blocked or polled for them.
-    fn fatal_exit(&self) -> Option<Listens> {
+    fn fatal_exit(&self) -> Option<ListeningResult> {
         let last_before = self.before.last()?;
-        let was_up = last_before.pods >= Pods::Running && last_before.restarts == 0;
+        let was_up = last_before.pods >= SlowestPodState::Running && last_before.restarts == 0;
         if self.obstacle.is_some() || !was_up {
             return None;
         }
 
         match self.final_result()? {
-            Listens::Exits { exit_code } if exit_code != 0 => Some(Listens::Exits { exit_code }),
+            ListeningResult::Exits { exit_code } if exit_code != 0 => {
+                Some(ListeningResult::Exits { exit_code })
+            }
             _ => None,
         }
     }
 
     /// Returns the result if more samples cannot change it, and `None` otherwise.
-    pub(in crate::survival) fn final_result(&self) -> Option<Listens> {
+    pub(in crate::survival) fn final_result(&self) -> Option<ListeningResult> {
         let latest = self.after.last()?;
         let restarts = self.restarts();
-        let has_exited_since_fault = restarts > 0 || latest.pods < Pods::Running;
+        let has_exited_since_fault = restarts > 0 || latest.pods < SlowestPodState::Running;
         let exit_code = if has_exited_since_fault { self.last_exit } else { None };
 
         if let Some(exit_code) = exit_code
-            && !self.restart.follows(exit_code)
+            && !self.restart.restarts_after(exit_code)
         {
-            return Some(Listens::Exits { exit_code });
+            return Some(ListeningResult::Exits { exit_code });
         }
 
         let after_ms = steady_since(&self.after, self.baseline()?)?;
-        Some(Listens::Again { after_ms, restarts, exit_code })
+        Some(ListeningResult::Again { after_ms, restarts, exit_code })
     }
 }
 
-impl Listening {
+impl ListeningRecord {
     /// Returns the result for one workload at the end of the run.
-    pub(crate) fn check(&self, listener: &Listener) -> Listens {
+    pub(crate) fn check(&self, listener: &ListeningWorkload) -> ListeningResult {
         let certain_result = listener
             .fatal_exit()
             .or_else(|| self.untestable(listener))
@@ -199,30 +203,32 @@ impl Listening {
         }
 
         match recent_samples(&listener.after) {
-            None => Listens::NotTested {
+            None => ListeningResult::NotTested {
                 reason: "Redis did not answer CLIENT LIST after the fault".into(),
             },
             Some(recent) if self.is_busy(listener, recent) => {
-                Listens::NotTested { reason: "it is busy or polls since the fault".into() }
+                ListeningResult::NotTested { reason: "it is busy or polls since the fault".into() }
             }
-            Some(_) => Listens::Never,
+            Some(_) => ListeningResult::Never,
         }
     }
 
     /// Returns a result that says why a fault cannot show anything about this workload; `None` if
     /// the workload can be tested.
-    pub(crate) fn untestable(&self, listener: &Listener) -> Option<Listens> {
+    pub(crate) fn untestable(&self, listener: &ListeningWorkload) -> Option<ListeningResult> {
         if let Some(obstacle) = &listener.obstacle {
-            return Some(Listens::NotTested { reason: obstacle.clone() });
+            return Some(ListeningResult::NotTested { reason: obstacle.clone() });
         }
         if listener.baseline().is_some() && !self.has_unexplained_pops() {
             return None;
         }
 
         let last_before = listener.before.last().copied().unwrap_or_default();
-        if last_before.pods < Pods::Running || last_before.restarts > 1 {
+        if last_before.pods < SlowestPodState::Running || last_before.restarts > 1 {
             let trouble = listener.trouble.as_deref().unwrap_or("it has no pod");
-            return Some(Listens::NotTested { reason: format!("it does not start: {trouble}") });
+            return Some(ListeningResult::NotTested {
+                reason: format!("it does not start: {trouble}"),
+            });
         }
 
         let is_connected = last_before.connections > 0;
@@ -231,13 +237,13 @@ impl Listening {
                 "Redis sees a listener at {address} and none at its pods; a proxy may hide their \
                  addresses"
             );
-            return Some(Listens::NotTested { reason });
+            return Some(ListeningResult::NotTested { reason });
         }
 
         let listened_at_times = listener.before.iter().any(|sample| sample.level.listens());
         if listener.takes_jobs() || listened_at_times {
             let reason = "it polls or is busy, so it was not steadily blocked before the fault";
-            return Some(Listens::NotTested { reason: reason.into() });
+            return Some(ListeningResult::NotTested { reason: reason.into() });
         }
 
         let reason = if is_connected {
@@ -245,7 +251,7 @@ impl Listening {
         } else {
             "it kept no connection to Redis before the fault"
         };
-        Some(Listens::NoWorker { reason: reason.into() })
+        Some(ListeningResult::NoWorker { reason: reason.into() })
     }
 
     /// Whether Redis served blocking pops, although no client was seen to take jobs. Any of the
@@ -253,11 +259,11 @@ impl Listening {
     fn has_unexplained_pops(&self) -> bool {
         self.served_pops
             && self.other_address.is_none()
-            && !self.workloads.iter().any(Listener::takes_jobs)
+            && !self.workloads.iter().any(ListeningWorkload::takes_jobs)
     }
 
     /// Whether the workload listens now and then, or keeps asking for jobs without being refused.
-    fn is_busy(&self, listener: &Listener, recent: &[Sample]) -> bool {
+    fn is_busy(&self, listener: &ListeningWorkload, recent: &[ListeningSample]) -> bool {
         let level_before = usual_level(&listener.before);
         if usual_level(recent).subscriptions < level_before.subscriptions {
             return false;

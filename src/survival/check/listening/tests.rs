@@ -7,27 +7,27 @@ use std::{collections::BTreeMap, fs};
 
 /// One sample a second: `b`locked, `2` blocked, `s`ubscribed, `B`oth, `p`opping, `P`opping and
 /// subscribed, blocked after a `r`estart, `d`own.
-fn samples(letters: &str) -> Vec<Sample> {
-    let sample = |(letter, second): (char, u64)| Sample {
+fn samples(letters: &str) -> Vec<ListeningSample> {
+    let sample = |(letter, second): (char, u64)| ListeningSample {
         at_ms: second * 1000,
-        level: Level {
+        level: ListeningLevel {
             blocked: u64::from("bBr2".contains(letter)) + u64::from(letter == '2'),
             subscriptions: "sBP".contains(letter).into(),
         },
         connections: 1,
         popped_s: "pP".contains(letter).then_some(0),
         restarts: (letter == 'r').into(),
-        pods: if letter == 'd' { Pods::BackingOff } else { Pods::Connected },
+        pods: if letter == 'd' { SlowestPodState::BackingOff } else { SlowestPodState::Connected },
     };
     letters.chars().zip(0..).map(sample).collect()
 }
 
-fn listener(before: &str, after: &str) -> Listener {
-    Listener {
+fn listener(before: &str, after: &str) -> ListeningWorkload {
+    ListeningWorkload {
         before: samples(before),
         after: samples(after),
         last_exit: Some(1),
-        ..Listener::default()
+        ..ListeningWorkload::default()
     }
 }
 
@@ -50,14 +50,15 @@ fn it_must_listen_steadily_as_before(
     #[case] after: &str,
     #[case] expected: &str,
 ) {
-    let result = Listening::default().check(&listener(before, after)).to_string();
+    let result = ListeningRecord::default().check(&listener(before, after)).to_string();
     assert!(result.starts_with(expected), "{result}");
 }
 
 #[test]
 fn a_worker_whose_reads_are_refused_is_not_busy() {
-    let listening = Listening { errors: [("NOGROUP".into(), 30)].into(), ..Listening::default() };
-    assert_eq!(listening.check(&listener("bbbbbb", "pppppppp")), Listens::Never);
+    let listening =
+        ListeningRecord { errors: [("NOGROUP".into(), 30)].into(), ..ListeningRecord::default() };
+    assert_eq!(listening.check(&listener("bbbbbb", "pppppppp")), ListeningResult::Never);
     assert_eq!(
         listening.check(&listener("bbbbbb", "bpbpbpbp")).verdict(),
         None,
@@ -67,7 +68,7 @@ fn a_worker_whose_reads_are_refused_is_not_busy() {
 
 #[test]
 fn a_subscriber_that_may_be_in_a_long_job_does_not_pass() {
-    let listening = Listening { served_pops: true, ..Listening::default() };
+    let listening = ListeningRecord { served_pops: true, ..ListeningRecord::default() };
     assert_eq!(listening.check(&listener("ssssss", "ssssss")).verdict(), None);
 }
 
@@ -80,8 +81,9 @@ fn a_restart_counts_only_if_the_manifests_ask_for_it(
     #[case] code: i32,
     #[case] listens: bool,
 ) {
-    let listener = Listener { restart, last_exit: Some(code), ..listener("bbbbbb", "rrrrrr") };
-    assert_eq!(Listening::default().check(&listener).verdict(), Some(listens));
+    let listener =
+        ListeningWorkload { restart, last_exit: Some(code), ..listener("bbbbbb", "rrrrrr") };
+    assert_eq!(ListeningRecord::default().check(&listener).verdict(), Some(listens));
 }
 
 #[rstest]
@@ -96,8 +98,9 @@ fn a_workload_that_fails_for_good_need_not_have_blocked(
     #[case] code: i32,
     #[case] verdict: Option<bool>,
 ) {
-    let listener = Listener { restart, last_exit: Some(code), ..listener(before, "dddddd") };
-    assert_eq!(Listening::default().check(&listener).verdict(), verdict);
+    let listener =
+        ListeningWorkload { restart, last_exit: Some(code), ..listener(before, "dddddd") };
+    assert_eq!(ListeningRecord::default().check(&listener).verdict(), verdict);
 }
 
 #[test]
@@ -105,7 +108,7 @@ fn each_recorded_verdict_agrees_with_a_real_job() {
     let mut seen = 0;
     for file in fs::read_dir("fixtures/workers/observations").expect("the recordings") {
         let path = file.expect("an entry").path();
-        let (did_job, listening): (BTreeMap<String, bool>, Listening) =
+        let (did_job, listening): (BTreeMap<String, bool>, ListeningRecord) =
             serde_json::from_slice(&fs::read(&path).expect("a recording")).expect("JSON");
         for listener in &listening.workloads {
             assert_eq!(

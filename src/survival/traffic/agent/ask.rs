@@ -5,10 +5,10 @@
 //! the same connection.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
     resp,
-    wire::{Address, Bytes, Outcome, Question, Session, Tree, Value},
+    wire::{Bytes, CommandOutcome, CommandRequest, RedisAddress, ReplyTree, SessionMode, Value},
 };
 use futures::future::join_all;
 use std::{collections::HashMap, sync::Arc};
@@ -22,19 +22,23 @@ const MAX_ITEMS: usize = 200_000;
 pub(super) struct Sessions(Arc<Mutex<HashMap<String, OpenSession>>>);
 
 struct OpenSession {
-    address: Address,
-    connection: Connection,
+    address: RedisAddress,
+    connection: RedisConnection,
 }
 
 impl Sessions {
     /// Sends the command on the requested number of connections, and returns one outcome for each.
-    pub(super) async fn ask(&self, address: &Address, request: &Question) -> Vec<Outcome> {
-        let must_resume = matches!(request.session, Session::Resume(_));
+    pub(super) async fn ask(
+        &self,
+        address: &RedisAddress,
+        request: &CommandRequest,
+    ) -> Vec<CommandOutcome> {
+        let must_resume = matches!(request.session, SessionMode::Resume(_));
         let (address, mut connections) = match self.take(&request.session).await {
             Some(session) if must_resume || is_same_login(&session.address, address) => {
                 (session.address, vec![Ok(session.connection)])
             }
-            None if must_resume => return vec![Outcome::SessionEnded; request.connections],
+            None if must_resume => return vec![CommandOutcome::SessionEnded; request.connections],
             _ => (address.clone(), Vec::new()),
         };
 
@@ -50,7 +54,8 @@ impl Sessions {
         let outcomes = join_all(exchanges).await;
 
         // A connection can only be used again if its reply has arrived.
-        let last_has_reply = matches!(outcomes.last(), Some(Outcome::Reply(_) | Outcome::Error(_)));
+        let last_has_reply =
+            matches!(outcomes.last(), Some(CommandOutcome::Reply(_) | CommandOutcome::Error(_)));
         if let Some(name) = session_name(&request.session)
             && let Some(Ok(connection)) = connections.pop()
             && last_has_reply
@@ -61,46 +66,52 @@ impl Sessions {
     }
 
     /// Removes the named session and returns it, unless its connection is no longer usable.
-    async fn take(&self, mode: &Session) -> Option<OpenSession> {
+    async fn take(&self, mode: &SessionMode) -> Option<OpenSession> {
         let name = session_name(mode)?;
         let mut session = self.0.lock().await.remove(name)?;
         if session.connection.is_stale() { None } else { Some(session) }
     }
 }
 
-fn session_name(mode: &Session) -> Option<&str> {
+fn session_name(mode: &SessionMode) -> Option<&str> {
     match mode {
-        Session::Keep(name) | Session::Resume(name) => Some(name.as_str()),
-        Session::None => None,
+        SessionMode::Keep(name) | SessionMode::Resume(name) => Some(name.as_str()),
+        SessionMode::None => None,
     }
 }
 
 /// Whether both addresses have the same server, database and credentials.
-fn is_same_login(left: &Address, right: &Address) -> bool {
+fn is_same_login(left: &RedisAddress, right: &RedisAddress) -> bool {
     let is_same_database =
         left.host == right.host && left.port == right.port && left.db == right.db;
     is_same_database && left.username == right.username && left.password == right.password
 }
 
 /// Runs the command on one connection. If connecting failed, that error is the outcome.
-async fn outcome_on(connection: &mut Result<Connection, Lost>, request: &Question) -> Outcome {
+async fn outcome_on(
+    connection: &mut Result<RedisConnection, ExchangeError>,
+    request: &CommandRequest,
+) -> CommandOutcome {
     let reply = match connection {
         Ok(connection) => run_command(connection, request).await,
         Err(error) => Err(error.clone()),
     };
 
     match reply {
-        Ok(Tree::Leaf(Value::Error(error))) => Outcome::Error(error),
-        Ok(tree) => Outcome::Reply(tree),
-        Err(Lost::NotSent(reason)) => Outcome::NotSent(reason),
-        Err(Lost::Unknown(reason)) => Outcome::Unknown(reason),
+        Ok(ReplyTree::Leaf(Value::Error(error))) => CommandOutcome::Error(error),
+        Ok(tree) => CommandOutcome::Reply(tree),
+        Err(ExchangeError::NotSent(reason)) => CommandOutcome::NotSent(reason),
+        Err(ExchangeError::Unknown(reason)) => CommandOutcome::Unknown(reason),
     }
 }
 
 /// Selects the protocol version and sends the command. The pages of a command with a cursor are
 /// merged into one reply.
-async fn run_command(connection: &mut Connection, request: &Question) -> Result<Tree, Lost> {
-    let paging_deadline = Instant::now() + request.limits.answer() / 2;
+async fn run_command(
+    connection: &mut RedisConnection,
+    request: &CommandRequest,
+) -> Result<ReplyTree, ExchangeError> {
+    let paging_deadline = Instant::now() + request.limits.reply_timeout() / 2;
     let mut args: Vec<Vec<u8>> = request.command.iter().map(|arg| arg.0.clone()).collect();
 
     // The reply does not matter: after an error, the server continues in RESP 2.
@@ -119,8 +130,8 @@ async fn run_command(connection: &mut Connection, request: &Question) -> Result<
 
         let is_last_page = next_cursor.0 == b"0";
         if is_last_page || items.len() >= MAX_ITEMS || Instant::now() >= paging_deadline {
-            let cursor = Tree::Leaf(Value::Bytes(next_cursor.clone()));
-            return Ok(Tree::List(vec![cursor, Tree::List(items)]));
+            let cursor = ReplyTree::Leaf(Value::Bytes(next_cursor.clone()));
+            return Ok(ReplyTree::List(vec![cursor, ReplyTree::List(items)]));
         }
         args[cursor_index].clone_from(&next_cursor.0);
     }
@@ -128,18 +139,20 @@ async fn run_command(connection: &mut Connection, request: &Question) -> Result<
 
 /// Splits a reply like that of `SCAN` into the next cursor and the items. Returns `None` for a
 /// reply of any other shape.
-fn split_page(reply: &Tree) -> Option<(&Bytes, &[Tree])> {
-    let Tree::List(parts) = reply else { return None };
-    let [Tree::Leaf(Value::Bytes(cursor)), Tree::List(items)] = &parts[..] else { return None };
+fn split_page(reply: &ReplyTree) -> Option<(&Bytes, &[ReplyTree])> {
+    let ReplyTree::List(parts) = reply else { return None };
+    let [ReplyTree::Leaf(Value::Bytes(cursor)), ReplyTree::List(items)] = &parts[..] else {
+        return None;
+    };
     Some((cursor, items))
 }
 
 async fn send_and_read<A: AsRef<[u8]>>(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     args: &[A],
-) -> Result<Tree, Lost> {
+) -> Result<ReplyTree, ExchangeError> {
     let mut encoded = Vec::new();
     connection.encode(args, &mut encoded);
     connection.send(&encoded).await?;
-    connection.read(resp::parse_tree, connection.deadline()).await
+    connection.read_with(resp::parse_tree, connection.reply_deadline()).await
 }

@@ -5,8 +5,8 @@
 
 use super::{
     resp,
-    stream::Stream,
-    wire::{Address, Limits, Value},
+    stream::Transport,
+    wire::{Limits, RedisAddress, Value},
 };
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use tokio::{
@@ -50,24 +50,24 @@ pub(super) fn is_unavailable(reply: &Value) -> bool {
 ///
 /// The connection must not be used again, because unsent bytes may still be buffered in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Lost {
+pub(super) enum ExchangeError {
     /// No byte of the command was sent, so it cannot have run.
     NotSent(String),
     /// Some bytes were sent, so the command may have run.
     Unknown(String),
 }
 
-impl From<Lost> for String {
-    fn from(error: Lost) -> Self {
+impl From<ExchangeError> for String {
+    fn from(error: ExchangeError) -> Self {
         match error {
-            Lost::NotSent(reason) | Lost::Unknown(reason) => reason,
+            ExchangeError::NotSent(reason) | ExchangeError::Unknown(reason) => reason,
         }
     }
 }
 
 /// An open connection that has completed its handshake.
-pub(super) struct Connection {
-    stream: Stream,
+pub(super) struct RedisConnection {
+    stream: Transport,
     /// Bytes that have arrived but are not yet parsed.
     received: Vec<u8>,
     reply_timeout: Duration,
@@ -78,19 +78,23 @@ pub(super) struct Connection {
     pub(super) run_id: Option<String>,
 }
 
-impl Connection {
+impl RedisConnection {
     /// Connects to the host and port of the address, with TLS if it asks for that, and sends the
     /// handshake. The address's route is ignored.
-    pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
+    pub(super) async fn open(
+        address: &RedisAddress,
+        limits: Limits,
+    ) -> Result<Self, ExchangeError> {
         // Whatever fails here, no command has been sent yet.
-        let (stream, peer) = open_stream(address, limits.connect())
-            .await
-            .map_err(|reason| Lost::NotSent(format!("{CANNOT_CONNECT} {address:?}: {reason}")))?;
+        let (stream, peer) =
+            open_stream(address, limits.connect_timeout()).await.map_err(|reason| {
+                ExchangeError::NotSent(format!("{CANNOT_CONNECT} {address:?}: {reason}"))
+            })?;
 
         let mut connection = Self {
             stream,
             received: Vec::with_capacity(4096),
-            reply_timeout: limits.answer(),
+            reply_timeout: limits.reply_timeout(),
             renamed_commands: address.renamed.clone(),
             peer,
             run_id: None,
@@ -100,7 +104,7 @@ impl Connection {
     }
 
     /// Sends `AUTH`, `SELECT` and `INFO server`, as far as they apply, and stores the `run_id`.
-    async fn handshake(&mut self, address: &Address) -> Result<(), Lost> {
+    async fn handshake(&mut self, address: &RedisAddress) -> Result<(), ExchangeError> {
         let db = address.db.to_string();
         let mut commands: Vec<Vec<&str>> = Vec::new();
         match (&address.username, &address.password) {
@@ -117,19 +121,20 @@ impl Connection {
             commands.push(vec!["INFO", "server"]);
         }
 
-        let replies = self.all(&commands).await.map_err(|error| self.handshake_error(error))?;
+        let replies =
+            self.pipeline(&commands).await.map_err(|error| self.handshake_error(error))?;
 
         for (command, reply) in commands.iter().zip(replies) {
             match (command[0], reply) {
                 ("INFO", Value::Bytes(info)) => self.run_id = parse_run_id(&info.text()),
                 // A user who may not run INFO can still write.
                 ("INFO", reply) if is_unavailable(&reply) => {}
-                (_, Value::Error(message)) => return Err(Lost::NotSent(message)),
+                (_, Value::Error(message)) => return Err(ExchangeError::NotSent(message)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
                 (name, other) => {
                     let reason =
                         format!("{name} was answered by {}: this is not Redis", other.to_json());
-                    return Err(Lost::Unknown(reason));
+                    return Err(ExchangeError::Unknown(reason));
                 }
             }
         }
@@ -138,18 +143,18 @@ impl Connection {
 
     /// Marks an error as one of the handshake. If the server rejected the TLS session, the commands
     /// count as not sent.
-    fn handshake_error(&self, error: Lost) -> Lost {
+    fn handshake_error(&self, error: ExchangeError) -> ExchangeError {
         match error {
-            Lost::Unknown(reason) if !self.stream.is_refused() => {
-                Lost::Unknown(format!("{reason} (handshake)"))
+            ExchangeError::Unknown(reason) if !self.stream.was_tls_rejected() => {
+                ExchangeError::Unknown(format!("{reason} (handshake)"))
             }
-            Lost::NotSent(reason) | Lost::Unknown(reason) => {
-                Lost::NotSent(format!("{reason} (handshake)"))
+            ExchangeError::NotSent(reason) | ExchangeError::Unknown(reason) => {
+                ExchangeError::NotSent(format!("{reason} (handshake)"))
             }
         }
     }
 
-    pub(super) fn into_stream(self) -> Stream {
+    pub(super) fn into_stream(self) -> Transport {
         self.stream
     }
 
@@ -186,15 +191,21 @@ impl Connection {
     }
 
     /// Sends one command and reads its reply.
-    pub(super) async fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, Lost> {
+    pub(super) async fn command<A: AsRef<[u8]>>(
+        &mut self,
+        args: &[A],
+    ) -> Result<Value, ExchangeError> {
         let mut encoded = Vec::with_capacity(128);
         self.encode(args, &mut encoded);
         let mut replies = self.exchange(&encoded, 1).await?;
-        replies.pop().ok_or_else(|| Lost::Unknown("no reply".into()))
+        replies.pop().ok_or_else(|| ExchangeError::Unknown("no reply".into()))
     }
 
     /// Sends all commands at once and reads all replies.
-    pub(super) async fn all(&mut self, commands: &[Vec<&str>]) -> Result<Vec<Value>, Lost> {
+    pub(super) async fn pipeline(
+        &mut self,
+        commands: &[Vec<&str>],
+    ) -> Result<Vec<Value>, ExchangeError> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
@@ -207,44 +218,48 @@ impl Connection {
     }
 
     /// Sends encoded commands and reads their replies, which share one reply timeout.
-    async fn exchange(&mut self, encoded: &[u8], reply_count: usize) -> Result<Vec<Value>, Lost> {
+    async fn exchange(
+        &mut self,
+        encoded: &[u8],
+        reply_count: usize,
+    ) -> Result<Vec<Value>, ExchangeError> {
         self.send(encoded).await?;
 
         let mut replies = Vec::with_capacity(reply_count);
-        let deadline = self.deadline();
+        let deadline = self.reply_deadline();
         while replies.len() < reply_count {
-            replies.push(self.reply(deadline).await?);
+            replies.push(self.read_reply(deadline).await?);
         }
         Ok(replies)
     }
 
     /// Sends encoded commands. The error says whether any byte was sent.
-    pub(super) async fn send(&mut self, encoded: &[u8]) -> Result<(), Lost> {
-        let sent_before = self.stream.left();
-        let reason = match timeout_at(self.deadline(), self.stream.send(encoded)).await {
+    pub(super) async fn send(&mut self, encoded: &[u8]) -> Result<(), ExchangeError> {
+        let sent_before = self.stream.sent_bytes();
+        let reason = match timeout_at(self.reply_deadline(), self.stream.send(encoded)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => format!("the connection broke while sending: {error}"),
             Err(_) => format!("not sent within {:?}", self.reply_timeout),
         };
 
-        if self.stream.left() == sent_before {
-            Err(Lost::NotSent(reason))
+        if self.stream.sent_bytes() == sent_before {
+            Err(ExchangeError::NotSent(reason))
         } else {
-            Err(Lost::Unknown(reason))
+            Err(ExchangeError::Unknown(reason))
         }
     }
 
     /// Reads one reply in RESP 2.
-    pub(super) async fn reply(&mut self, deadline: Instant) -> Result<Value, Lost> {
-        self.read(resp::parse, deadline).await
+    pub(super) async fn read_reply(&mut self, deadline: Instant) -> Result<Value, ExchangeError> {
+        self.read_with(resp::parse, deadline).await
     }
 
     /// Reads one reply with the given parser.
-    pub(super) async fn read<T>(
+    pub(super) async fn read_with<T>(
         &mut self,
         parse: fn(&[u8]) -> resp::Parsed<T>,
         deadline: Instant,
-    ) -> Result<T, Lost> {
+    ) -> Result<T, ExchangeError> {
         loop {
             match parse(&self.received) {
                 Ok(Some((reply, length))) => {
@@ -252,9 +267,9 @@ impl Connection {
                     return Ok(reply);
                 }
                 Ok(None) => {}
-                Err(error) => return Err(Lost::Unknown(error.0)),
+                Err(error) => return Err(ExchangeError::Unknown(error.0)),
             }
-            self.receive_more(deadline).await.map_err(Lost::Unknown)?;
+            self.receive_more(deadline).await.map_err(ExchangeError::Unknown)?;
         }
     }
 
@@ -270,14 +285,17 @@ impl Connection {
     }
 
     /// Returns the deadline for the reply to a command that is sent now.
-    pub(super) fn deadline(&self) -> Instant {
+    pub(super) fn reply_deadline(&self) -> Instant {
         Instant::now() + self.reply_timeout
     }
 }
 
 /// Resolves the host, connects and does any TLS handshake, all within `timeout`. Returns the stream
 /// and the server's address.
-async fn open_stream(address: &Address, timeout: Duration) -> Result<(Stream, SocketAddr), String> {
+async fn open_stream(
+    address: &RedisAddress,
+    timeout: Duration,
+) -> Result<(Transport, SocketAddr), String> {
     let deadline = Instant::now() + timeout;
 
     let socket = match timeout_at(deadline, connect_tcp(address)).await {
@@ -287,7 +305,7 @@ async fn open_stream(address: &Address, timeout: Duration) -> Result<(Stream, So
     socket.set_nodelay(true).map_err(|error| error.to_string())?;
     let peer = socket.peer_addr().map_err(|error| error.to_string())?;
 
-    let tls_handshake = Stream::over(socket, address.tls.as_ref(), &address.host);
+    let tls_handshake = Transport::new(socket, address.tls.as_ref(), &address.host);
     match timeout_at(deadline, tls_handshake).await {
         Ok(stream) => Ok((stream?, peer)),
         // A Redis without TLS takes the first bytes of TLS for a command, and waits for its end.
@@ -298,7 +316,7 @@ async fn open_stream(address: &Address, timeout: Duration) -> Result<(Stream, So
 }
 
 /// Looks the host up with the pod's resolver and opens a TCP connection.
-async fn connect_tcp(address: &Address) -> Result<TcpStream, String> {
+async fn connect_tcp(address: &RedisAddress) -> Result<TcpStream, String> {
     let candidates: Vec<SocketAddr> = lookup_host((address.host.as_str(), address.port))
         .await
         .map_err(|error| format!("{UNRESOLVED}: {error}"))?

@@ -4,8 +4,8 @@
 //! sends a write.
 
 use super::{
-    connection::{Connection, Lost, UNRESOLVED, is_unavailable},
-    wire::{Address, Limits, Route, Value},
+    connection::{ExchangeError, RedisConnection, UNRESOLVED, is_unavailable},
+    wire::{Limits, MasterRoute, RedisAddress, Value},
 };
 use crate::base::wait::pause;
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -28,19 +28,22 @@ const MAX_REDIRECTS: usize = 4;
 
 /// Connects to the server that the address leads to. If the address names Sentinels, they are asked
 /// first, and the server that they report must confirm that it is a master.
-pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connection, Lost> {
+pub(super) async fn connect(
+    address: &RedisAddress,
+    limits: Limits,
+) -> Result<RedisConnection, ExchangeError> {
     match &address.route {
-        None => Connection::to(address, limits).await,
-        Some(Route::Sentinels { master, at: sentinels, login }) => {
+        None => RedisConnection::open(address, limits).await,
+        Some(MasterRoute::Sentinels { master, at: sentinels, login }) => {
             let (host, port) = find_master(master, sentinels, login, limits).await?;
             let master_address = announced_address(address, &host, port);
-            let mut connection = Connection::to(&master_address, limits).await?;
+            let mut connection = RedisConnection::open(&master_address, limits).await?;
             ensure_master(&mut connection).await?;
             Ok(connection)
         }
-        Some(Route::Cluster { seeds, key }) => {
+        Some(MasterRoute::Cluster { seeds, key }) => {
             let connect_to_owner = |seed| follow_redirects(seed, key, limits);
-            ask_any(seeds, address, limits, connect_to_owner).await.map_err(Lost::NotSent)
+            ask_any(seeds, address, limits, connect_to_owner).await.map_err(ExchangeError::NotSent)
         }
     }
 }
@@ -49,7 +52,7 @@ pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connect
 /// errors as one message.
 async fn race<T>(
     mut attempts: Vec<impl Future<Output = Result<T, String>>>,
-    login: &Address,
+    login: &RedisAddress,
     limits: Limits,
 ) -> Result<T, String> {
     // Begin with a random server, because an isolated one keeps reporting an old master.
@@ -65,7 +68,7 @@ async fn race<T>(
     }
 
     let mut errors = Vec::new();
-    let mut deadline = Instant::now() + delay + limits.exchange();
+    let mut deadline = Instant::now() + delay + limits.total_timeout();
     while let Ok(Some(result)) = timeout_at(deadline, running.next()).await {
         match result {
             Ok(success) => return Ok(success),
@@ -73,7 +76,7 @@ async fn race<T>(
             // Redis' own error goes first in the message. Waiting for dead nodes after it would
             // lengthen the measured outage.
             Err(error) if error.starts_with("CLUSTERDOWN") => {
-                deadline = deadline.min(Instant::now() + delay + limits.connect() / 10);
+                deadline = deadline.min(Instant::now() + delay + limits.connect_timeout() / 10);
                 errors.insert(0, error);
             }
             Err(error) => errors.push(error),
@@ -99,9 +102,9 @@ async fn start_after<F: Future>(delay: Duration, attempt: F) -> F::Output {
 /// such as that of a headless Service, every address is a candidate.
 async fn ask_any<T, F>(
     hosts: &[(String, u16)],
-    login: &Address,
+    login: &RedisAddress,
     limits: Limits,
-    ask: impl Fn(Address) -> F,
+    ask: impl Fn(RedisAddress) -> F,
 ) -> Result<T, String>
 where
     F: Future<Output = Result<T, String>>,
@@ -110,7 +113,7 @@ where
     let mut attempts_by_host = Vec::new();
     for (host, port) in hosts {
         attempts_by_host.push(async move {
-            let addresses = resolve(login.at(host, *port), limits)
+            let addresses = resolve(login.with_server(host, *port), limits)
                 .await
                 .map_err(|error| format!("{host}:{port}: {UNRESOLVED}: {error}"))?;
             let attempts: Vec<F> = addresses.into_iter().map(ask).collect();
@@ -121,20 +124,20 @@ where
 }
 
 /// Returns one address for each IP address of the host. TLS still expects the host's name.
-async fn resolve(mut address: Address, limits: Limits) -> std::io::Result<Vec<Address>> {
+async fn resolve(mut address: RedisAddress, limits: Limits) -> std::io::Result<Vec<RedisAddress>> {
     if let Some(tls) = &mut address.tls {
         tls.trust.name.get_or_insert_with(|| address.host.clone());
     }
 
-    let deadline = Instant::now() + limits.connect();
+    let deadline = Instant::now() + limits.connect_timeout();
     let peers = timeout_at(deadline, lookup_host((address.host.clone(), address.port))).await??;
-    Ok(peers.map(|peer| address.at(&peer.ip().to_string(), peer.port())).collect())
+    Ok(peers.map(|peer| address.with_server(&peer.ip().to_string(), peer.port())).collect())
 }
 
 /// Returns the login for a server that a Sentinel or a cluster node reported. The server's
 /// certificate must be valid for the reported host.
-fn announced_address(login: &Address, host: &str, port: u16) -> Address {
-    let mut address = login.at(host, port);
+fn announced_address(login: &RedisAddress, host: &str, port: u16) -> RedisAddress {
+    let mut address = login.with_server(host, port);
     if let Some(tls) = &mut address.tls {
         tls.trust.name = None;
     }
@@ -145,25 +148,25 @@ fn announced_address(login: &Address, host: &str, port: u16) -> Address {
 async fn find_master(
     name: &str,
     sentinels: &[(String, u16)],
-    login: &Address,
+    login: &RedisAddress,
     limits: Limits,
-) -> Result<(String, u16), Lost> {
+) -> Result<(String, u16), ExchangeError> {
     let asking = ask_any(sentinels, login, limits, |sentinel| async move {
         let master = ask_sentinel(&sentinel, name, limits).await;
         master.map_err(|reason| format!("{}:{} {reason}", sentinel.host, sentinel.port))
     });
-    asking
-        .await
-        .map_err(|reason| Lost::NotSent(format!("no Sentinel names the master {name}: {reason}")))
+    asking.await.map_err(|reason| {
+        ExchangeError::NotSent(format!("no Sentinel names the master {name}: {reason}"))
+    })
 }
 
 /// Asks one Sentinel for the master's host and port.
 async fn ask_sentinel(
-    sentinel: &Address,
+    sentinel: &RedisAddress,
     name: &str,
     limits: Limits,
 ) -> Result<(String, u16), String> {
-    let mut connection = Connection::to(sentinel, limits).await?;
+    let mut connection = RedisConnection::open(sentinel, limits).await?;
     let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", name]).await?;
     parse_host_and_port(&reply).ok_or_else(|| reply.to_json().to_string())
 }
@@ -175,7 +178,7 @@ fn parse_host_and_port(reply: &Value) -> Option<(String, u16)> {
 
 /// Fails unless the server is a master. A Sentinel may report a server that is not yet, or no
 /// longer, a master.
-async fn ensure_master(connection: &mut Connection) -> Result<(), Lost> {
+async fn ensure_master(connection: &mut RedisConnection) -> Result<(), ExchangeError> {
     let mut reply = connection.command(&["ROLE"]).await;
     if reply.as_ref().is_ok_and(is_unavailable) {
         reply = connection.command(&["INFO", "replication"]).await;
@@ -190,7 +193,7 @@ async fn ensure_master(connection: &mut Connection) -> Result<(), Lost> {
         Ok(reply) => reply.to_json().to_string(),
         Err(error) => String::from(error),
     };
-    Err(Lost::NotSent(format!(
+    Err(ExchangeError::NotSent(format!(
         "{} is not the master that the Sentinels call it: {reason}",
         connection.peer
     )))
@@ -202,12 +205,12 @@ fn is_master_role(role_reply: &[Value]) -> bool {
 
 /// Connects to the cluster node that owns the key, by following `MOVED` errors from `node`.
 async fn follow_redirects(
-    mut node: Address,
+    mut node: RedisAddress,
     key: &str,
     limits: Limits,
-) -> Result<Connection, String> {
+) -> Result<RedisConnection, String> {
     for _ in 0..=MAX_REDIRECTS {
-        let mut connection = Connection::to(&node, limits).await?;
+        let mut connection = RedisConnection::open(&node, limits).await?;
         let Value::Error(error) = connection.command(&["GET", key]).await? else {
             return Ok(connection);
         };
@@ -219,7 +222,7 @@ async fn follow_redirects(
         let (host, port) = parse_redirect(&error).ok_or(error)?;
         // An empty host means the host that answered.
         node = if host.is_empty() {
-            node.at(&node.host, port)
+            node.with_server(&node.host, port)
         } else {
             announced_address(&node, &host, port)
         };

@@ -4,14 +4,14 @@
 //! number into the keys.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
     value,
     wire::{Fill, Tally, Value},
 };
 
 /// The number of keys in one batch.
-pub(crate) const BATCH: u64 = 200;
+pub(crate) const KEYS_PER_BATCH: u64 = 200;
 /// The length of each value.
 pub(crate) const VALUE_BYTES: usize = 100;
 /// The number of the first batch in key names. Starting here gives all numbers the same length.
@@ -32,10 +32,10 @@ pub(super) async fn run(fill: &Fill) -> Tally {
     let mut tally = Tally::default();
     match send_batches(fill, &mut tally.acknowledged).await {
         Ok(()) => {}
-        Err(Lost::NotSent(reason)) => {
+        Err(ExchangeError::NotSent(reason)) => {
             tally.refused.insert(reason, 1);
         }
-        Err(Lost::Unknown(reason)) => {
+        Err(ExchangeError::Unknown(reason)) => {
             tally.unknown = 1;
             tally.first_unknown = Some(reason);
         }
@@ -44,7 +44,7 @@ pub(super) async fn run(fill: &Fill) -> Tally {
 }
 
 /// Adds the keys of each answered batch to `key_count`.
-async fn send_batches(fill: &Fill, key_count: &mut u64) -> Result<(), Lost> {
+async fn send_batches(fill: &Fill, key_count: &mut u64) -> Result<(), ExchangeError> {
     let mut connection = connect(&fill.address, fill.limits).await?;
     let mut template = CommandTemplate::new(fill, &connection);
 
@@ -59,10 +59,10 @@ async fn send_batches(fill: &Fill, key_count: &mut u64) -> Result<(), Lost> {
         connection.send(&encoded).await?;
 
         for _ in start..end {
-            *key_count += match connection.reply(connection.deadline()).await? {
-                Value::Error(message) => return Err(Lost::NotSent(message)),
+            *key_count += match connection.read_reply(connection.reply_deadline()).await? {
+                Value::Error(message) => return Err(ExchangeError::NotSent(message)),
                 Value::Int(existing_keys) => existing_keys.unsigned_abs(),
-                _ => BATCH,
+                _ => KEYS_PER_BATCH,
             };
         }
         start = end;
@@ -78,12 +78,12 @@ struct CommandTemplate {
 }
 
 impl CommandTemplate {
-    fn new(fill: &Fill, connection: &Connection) -> Self {
+    fn new(fill: &Fill, connection: &RedisConnection) -> Self {
         let mut args = vec![Vec::from(if fill.only_count { "EXISTS" } else { "MSET" })];
-        for index in 0..BATCH {
+        for index in 0..KEYS_PER_BATCH {
             args.push(key(&fill.prefix, PLACEHOLDER, index));
             if !fill.only_count {
-                args.push(value::value("", 1, index, VALUE_BYTES));
+                args.push(value::generate("", 1, index, VALUE_BYTES));
             }
         }
 

@@ -4,10 +4,10 @@
 //! stopped. A second connection watches the size of that buffer.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
-    output::{OutputClosed, Sink},
-    wire::{Address, Limits, Value, What},
+    output::{OutputClosed, RecordSink},
+    wire::{Limits, RecordBody, RedisAddress, Value},
 };
 use tokio::sync::watch;
 
@@ -19,15 +19,15 @@ const MAX_EXTRA_BYTES: u64 = 64 << 20;
 
 /// Makes the server buffer `wanted_bytes` of replies, and keeps them there until it is stopped.
 pub(super) async fn run(
-    address: &Address,
+    address: &RedisAddress,
     wanted_bytes: u64,
     limits: Limits,
-    sink: &Sink,
+    sink: &RecordSink,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
     let (mut slow_client, mut watcher) = match connect_twice(address, limits).await {
         Ok(connections) => connections,
-        Err(error) => return sink.say(What::Failed { reason: error.into() }).await,
+        Err(error) => return sink.send(RecordBody::Failed { reason: error.into() }).await,
     };
 
     let mut held_bytes = 0;
@@ -35,10 +35,10 @@ pub(super) async fn run(
         fill_output_buffer(&mut slow_client, &mut watcher, wanted_bytes, &mut held_bytes).await;
     let broke = match filled {
         Ok(()) => None,
-        Err(HoldError::Refused(reason)) => return sink.say(What::Failed { reason }).await,
+        Err(HoldError::Refused(reason)) => return sink.send(RecordBody::Failed { reason }).await,
         Err(HoldError::Disconnected(reason)) => Some(reason),
     };
-    sink.say(What::Held { bytes: held_bytes, broke }).await?;
+    sink.send(RecordBody::Held { bytes: held_bytes, broke }).await?;
 
     // This fails only if the sender is dropped, which happens when the whole agent exits.
     let _ = stopped.wait_for(|stopped| *stopped).await;
@@ -52,24 +52,24 @@ enum HoldError {
     Disconnected(String),
 }
 
-impl From<Lost> for HoldError {
-    fn from(error: Lost) -> Self {
+impl From<ExchangeError> for HoldError {
+    fn from(error: ExchangeError) -> Self {
         Self::Disconnected(error.into())
     }
 }
 
 async fn connect_twice(
-    address: &Address,
+    address: &RedisAddress,
     limits: Limits,
-) -> Result<(Connection, Connection), Lost> {
+) -> Result<(RedisConnection, RedisConnection), ExchangeError> {
     Ok((connect(address, limits).await?, connect(address, limits).await?))
 }
 
 /// Sends commands until the server buffers `wanted_bytes` for `slow_client`. `held_bytes` has the
 /// last size that was measured, also after an error.
 async fn fill_output_buffer(
-    slow_client: &mut Connection,
-    watcher: &mut Connection,
+    slow_client: &mut RedisConnection,
+    watcher: &mut RedisConnection,
     wanted_bytes: u64,
     held_bytes: &mut u64,
 ) -> Result<(), HoldError> {
@@ -96,7 +96,10 @@ async fn fill_output_buffer(
 }
 
 /// Returns the client's `omem` from `CLIENT LIST`.
-async fn output_buffer_size(watcher: &mut Connection, client_id: &str) -> Result<u64, HoldError> {
+async fn output_buffer_size(
+    watcher: &mut RedisConnection,
+    client_id: &str,
+) -> Result<u64, HoldError> {
     let client_info = match watcher.command(&["CLIENT", "LIST", "ID", client_id]).await? {
         Value::Bytes(list) => list.text(),
         other => {

@@ -2,7 +2,7 @@
 //!
 //! Each request has its own connection. TLS and redirects are not supported.
 
-use super::wire::{Bytes, HttpCall, What};
+use super::wire::{Bytes, HttpCall, RecordBody};
 use anyhow::{Context as _, anyhow, ensure};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header};
@@ -24,20 +24,22 @@ pub(super) const CONNECTED: &str = "connected";
 type RequestBody = Full<hyper::body::Bytes>;
 
 /// Sends the request. Returns an `http` record, or a `failed` record for an error.
-pub(super) async fn call(call: HttpCall) -> What {
+pub(super) async fn call(call: HttpCall) -> RecordBody {
     match connect_and_exchange(&call).await {
         Ok(record) => record,
-        Err(error) => What::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) },
+        Err(error) => {
+            RecordBody::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) }
+        }
     }
 }
 
-async fn connect_and_exchange(call: &HttpCall) -> anyhow::Result<What> {
+async fn connect_and_exchange(call: &HttpCall) -> anyhow::Result<RecordBody> {
     let (address, request) = build_request(call)?;
 
     let connecting = async { anyhow::Ok(TcpStream::connect(address).await?) };
-    let stream = within(call.limits.connect(), CONNECTED, connecting).await?;
+    let stream = within(call.limits.connect_timeout(), CONNECTED, connecting).await?;
 
-    within(call.limits.answer(), "answered", exchange(stream, request)).await
+    within(call.limits.reply_timeout(), "answered", exchange(stream, request)).await
 }
 
 /// Returns the server's `host:port` and the request to send there.
@@ -77,7 +79,7 @@ fn escape_url(url: &str) -> String {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<RequestBody>,
-) -> anyhow::Result<What> {
+) -> anyhow::Result<RecordBody> {
     // Some small servers treat header names as case-sensitive.
     let (mut sender, connection) =
         http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
@@ -91,7 +93,7 @@ async fn exchange(
     record
 }
 
-async fn read_response(response: Response<Incoming>) -> anyhow::Result<What> {
+async fn read_response(response: Response<Incoming>) -> anyhow::Result<RecordBody> {
     let (head, body) = response.into_parts();
     let body = Limited::new(body, MAX_BODY_BYTES)
         .collect()
@@ -103,7 +105,7 @@ async fn read_response(response: Response<Incoming>) -> anyhow::Result<What> {
     for (name, value) in &head.headers {
         headers.push((name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
     }
-    Ok(What::Http { status: head.status.as_u16(), headers, body: Bytes(body.into()) })
+    Ok(RecordBody::Http { status: head.status.as_u16(), headers, body: Bytes(body.into()) })
 }
 
 /// Runs `work` with a timeout. Every error begins with "not" and `goal`, as in "not answered".
@@ -124,7 +126,7 @@ mod tests {
     use rstest::rstest;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    async fn answered_with(answer: &str, closes: bool) -> anyhow::Result<What> {
+    async fn answered_with(answer: &str, closes: bool) -> anyhow::Result<RecordBody> {
         let (client, mut server) = tokio::io::duplex(1024);
         let serve = async {
             server.read_u8().await.expect("a request");
@@ -180,7 +182,7 @@ mod tests {
         #[case] body: &str,
     ) {
         match answered_with(answer, closes).await {
-            Ok(What::Http { status: got, body: Bytes(bytes), .. }) => {
+            Ok(RecordBody::Http { status: got, body: Bytes(bytes), .. }) => {
                 assert_eq!((got, bytes), (status, body.as_bytes().to_vec()));
             }
             other => panic!("{other:?}"),

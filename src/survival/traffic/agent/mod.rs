@@ -28,11 +28,11 @@ mod writer;
 
 use ask::Sessions;
 pub(super) use connection::connect_failed;
-use connection::{Connection, Lost};
+use connection::{ExchangeError, RedisConnection};
 pub(crate) use connection::{is_unresolved, was_not_sent};
 use discovery::connect;
 pub use observe::NOBODYS;
-use output::{OutputClosed, Sink};
+use output::{OutputClosed, RecordSink};
 use relay::Relays;
 use std::{
     collections::HashMap,
@@ -40,12 +40,14 @@ use std::{
     process::ExitCode,
     time::{Instant, SystemTime},
 };
-pub(super) use stream::DISTRUSTED;
+pub(super) use stream::UNTRUSTED_CERTIFICATE;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,
 };
-use wire::{Address, Answer, Bytes, Limits, Op, PROTOCOL, Reply, Request, Value, What};
+use wire::{
+    AgentRequest, Answer, Bytes, Limits, Op, PROTOCOL, RecordBody, RedisAddress, Reply, Value,
+};
 
 /// The maximum number of requests that are read but not yet started.
 const REQUEST_BACKLOG: usize = 16;
@@ -86,7 +88,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Starts a thread that parses each line of standard input as a request.
-fn read_requests() -> mpsc::Receiver<Result<Request, String>> {
+fn read_requests() -> mpsc::Receiver<Result<AgentRequest, String>> {
     let (sender, receiver) = mpsc::channel(REQUEST_BACKLOG);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines() {
@@ -98,23 +100,23 @@ fn read_requests() -> mpsc::Receiver<Result<Request, String>> {
     receiver
 }
 
-fn parse_request(line: std::io::Result<String>) -> Result<Request, String> {
+fn parse_request(line: std::io::Result<String>) -> Result<AgentRequest, String> {
     let line = line.map_err(|error| format!("cannot read requests: {error}"))?;
     serde_json::from_str(&line).map_err(|error| format!("not a request: {error}"))
 }
 
 /// Runs each request in its own task, until the input ends or the output is closed.
-async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Sink) {
+async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, output: RecordSink) {
     let state = AgentState {
-        clock: Clock::start(),
+        clock: AgentClock::start(),
         relays: Relays::default(),
         sessions: Sessions::default(),
     };
     let mut tasks = JoinSet::new();
     let mut stop_signals: HashMap<u64, watch::Sender<bool>> = HashMap::new();
 
-    let hello = What::Hello { protocol: PROTOCOL, wall_unix_ns: state.clock.wall_unix_ns };
-    if output.say(hello).await.is_err() {
+    let hello = RecordBody::Hello { protocol: PROTOCOL, wall_unix_ns: state.clock.wall_unix_ns };
+    if output.send(hello).await.is_err() {
         return;
     }
 
@@ -127,7 +129,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
         let request = match received {
             Some(Ok(request)) => request,
             Some(Err(reason)) => {
-                if output.say(What::Failed { reason }).await.is_err() {
+                if output.send(RecordBody::Failed { reason }).await.is_err() {
                     break;
                 }
                 continue;
@@ -145,7 +147,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
             stop_signals.insert(request.id, stop_signal);
         }
 
-        let sink = output.of(request.id);
+        let sink = output.for_request(request.id);
         let state = state.clone();
         tasks.spawn(async move {
             // This fails only if the output is closed, and then the whole agent exits.
@@ -159,7 +161,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Si
 /// The state that all requests share.
 #[derive(Clone)]
 struct AgentState {
-    clock: Clock,
+    clock: AgentClock,
     relays: Relays,
     sessions: Sessions,
 }
@@ -170,24 +172,26 @@ fn can_be_stopped(op: &Op) -> bool {
 
 /// Runs one request and sends its records, the last of which is `done`.
 async fn run_request(
-    request: Request,
+    request: AgentRequest,
     state: &AgentState,
-    sink: &Sink,
+    sink: &RecordSink,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
     match request.op {
         Op::Commands { address, commands, limits } => {
             for reply in run_commands(&address, &commands, limits).await {
-                sink.say(What::Reply(reply)).await?;
+                sink.send(RecordBody::Reply(reply)).await?;
             }
         }
         Op::Ask { address, question } => {
             for outcome in state.sessions.ask(&address, &question).await {
-                sink.say(What::Outcome { outcome }).await?;
+                sink.send(RecordBody::Outcome { outcome }).await?;
             }
         }
-        Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
-        Op::Fill(fill) => sink.say(What::Tally(fill::run(&fill).await)).await?,
+        Op::Pipeline(pipeline) => {
+            sink.send(RecordBody::Tally(pipeline::run(pipeline).await)).await?
+        }
+        Op::Fill(fill) => sink.send(RecordBody::Tally(fill::run(&fill).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, state.clock, stopped).await?,
         // `serve` has already sent the stop signal.
         Op::Stop { .. } => {}
@@ -200,25 +204,25 @@ async fn run_request(
         Op::Observe { servers, every_ms, limits } => {
             observe::run(servers, every_ms, limits, sink, state.clock, stopped).await?;
         }
-        Op::Http(call) => sink.say(http::call(call).await).await?,
+        Op::Http(call) => sink.send(http::call(call).await).await?,
         Op::Relay { address, limits } => {
             state.relays.run(request.id, address, limits, sink, stopped).await?;
         }
         Op::Send { relay, bytes } => {
             if let Err(reason) = state.relays.send(relay, &bytes.0).await {
-                sink.say(What::Failed { reason }).await?;
+                sink.send(RecordBody::Failed { reason }).await?;
             }
         }
     }
 
-    sink.say(What::Done).await
+    sink.send(RecordBody::Done).await
 }
 
 /// Waits for all tasks. If one panics, this sends a `failed` record and the others keep running.
-async fn ended(
+async fn join_tasks(
     mut tasks: JoinSet<Result<(), OutputClosed>>,
     task_name: &str,
-    sink: &Sink,
+    sink: &RecordSink,
 ) -> Result<(), OutputClosed> {
     let mut result = Ok(());
     while let Some(joined) = tasks.join_next().await {
@@ -226,7 +230,7 @@ async fn ended(
             Ok(task_result) => task_result,
             Err(panic) => {
                 let reason = format!("{task_name} ended before its time: {panic}");
-                sink.say(What::Failed { reason }).await
+                sink.send(RecordBody::Failed { reason }).await
             }
         };
         result = result.and(task_result);
@@ -236,28 +240,32 @@ async fn ended(
 
 /// Pipelines commands on a new connection, and returns one reply for each. If the connection
 /// breaks, the replies received so far are kept and the other commands get the error.
-async fn run_commands(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> Vec<Reply> {
+async fn run_commands(
+    address: &RedisAddress,
+    commands: &[Vec<Bytes>],
+    limits: Limits,
+) -> Vec<Reply> {
     let mut connection = match connect(address, limits).await {
         Ok(connection) => connection,
         Err(error) => {
-            let reply = Reply { answer: answer_of(Err(error)), run_id: None };
+            let reply = Reply { answer: classify_reply(Err(error)), run_id: None };
             return vec![reply; commands.len()];
         }
     };
 
     let mut answers = Vec::new();
     if let Err(error) = collect_answers(&mut connection, commands, &mut answers).await {
-        answers.resize(commands.len(), answer_of(Err(error)));
+        answers.resize(commands.len(), classify_reply(Err(error)));
     }
     answers.into_iter().map(|answer| Reply { answer, run_id: connection.run_id.clone() }).collect()
 }
 
 /// Sends all commands at once, and appends each reply to `answers` as it arrives.
 async fn collect_answers(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     commands: &[Vec<Bytes>],
     answers: &mut Vec<Answer>,
-) -> Result<(), Lost> {
+) -> Result<(), ExchangeError> {
     let mut encoded = Vec::new();
     for command in commands {
         let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
@@ -265,33 +273,33 @@ async fn collect_answers(
     }
     connection.send(&encoded).await?;
 
-    let deadline = connection.deadline();
+    let deadline = connection.reply_deadline();
     while answers.len() < commands.len() {
-        let reply = connection.reply(deadline).await?;
-        answers.push(answer_of(Ok(reply)));
+        let reply = connection.read_reply(deadline).await?;
+        answers.push(classify_reply(Ok(reply)));
     }
     Ok(())
 }
 
 /// Classifies the result of a command as answered, refused or unknown.
-fn answer_of(reply: Result<Value, Lost>) -> Answer {
+fn classify_reply(reply: Result<Value, ExchangeError>) -> Answer {
     match reply {
         Ok(Value::Error(message)) => Answer::Refused(message),
         Ok(value) => Answer::Value(value),
-        Err(Lost::NotSent(reason)) => Answer::Refused(reason),
-        Err(Lost::Unknown(reason)) => Answer::Unknown(reason),
+        Err(ExchangeError::NotSent(reason)) => Answer::Refused(reason),
+        Err(ExchangeError::Unknown(reason)) => Answer::Unknown(reason),
     }
 }
 
 /// The monotonic clock for all timestamps of the agent.
 #[derive(Clone, Copy)]
-struct Clock {
+struct AgentClock {
     zero: Instant,
     /// The wall-clock time at `zero`.
     wall_unix_ns: u64,
 }
 
-impl Clock {
+impl AgentClock {
     fn start() -> Self {
         let since_epoch =
             SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -299,7 +307,7 @@ impl Clock {
     }
 
     /// Returns the nanoseconds since the clock was started.
-    fn now(self) -> u64 {
+    fn now_ns(self) -> u64 {
         nanoseconds(self.zero.elapsed())
     }
 }

@@ -5,11 +5,11 @@
 //! reports the events that it publishes.
 
 use super::{
-    Clock,
-    connection::Connection,
-    discovery, ended,
-    output::{OutputClosed, Sink},
-    wire::{Address, Limits, Observed, Server, Standing, Value, What},
+    AgentClock,
+    connection::RedisConnection,
+    discovery, join_tasks,
+    output::{OutputClosed, RecordSink},
+    wire::{Limits, ObserveTarget, Observed, RecordBody, RedisAddress, ServerState, Value},
 };
 use futures::{FutureExt as _, future::select_ok};
 use std::time::Duration;
@@ -29,11 +29,11 @@ const SUBSCRIBE: &str = "PSUBSCRIBE";
 
 /// Observes the servers. Returns when it is stopped and has sent every record.
 pub(super) async fn run(
-    servers: Vec<Server>,
+    servers: Vec<ObserveTarget>,
     every_ms: u64,
     limits: Limits,
-    sink: &Sink,
-    clock: Clock,
+    sink: &RecordSink,
+    clock: AgentClock,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
     let poll_interval = Duration::from_millis(every_ms.max(1));
@@ -47,17 +47,17 @@ pub(super) async fn run(
         tasks.spawn(observer.poll_until_stopped(stopped.clone(), poll_interval));
     }
 
-    ended(tasks, "an observer", sink).await
+    join_tasks(tasks, "an observer", sink).await
 }
 
 #[derive(Clone)]
 struct ServerObserver {
     /// The server's index in the request.
     index: usize,
-    server: Server,
+    server: ObserveTarget,
     limits: Limits,
-    sink: Sink,
-    clock: Clock,
+    sink: RecordSink,
+    clock: AgentClock,
 }
 
 impl ServerObserver {
@@ -78,21 +78,21 @@ impl ServerObserver {
                 _ = stopped.changed() => break,
             }
 
-            let asked_ns = self.clock.now();
+            let asked_ns = self.clock.now_ns();
             // Stopping must not wait for a server that is frozen or gone.
             let state = tokio::select! {
-                state = self.query_state(&mut idle_connection) => state.unwrap_or(Standing::Silent),
+                state = self.query_state(&mut idle_connection) => state.unwrap_or(ServerState::Silent),
                 _ = stopped.changed() => {
                     // A silent server has not answered this poll either.
                     if let Some(period) = &mut current_period
-                        && period.standing == Standing::Silent
+                        && period.standing == ServerState::Silent
                     {
-                        period.until_ns = self.clock.now();
+                        period.until_ns = self.clock.now_ns();
                     }
                     break;
                 }
             };
-            let answered_ns = self.clock.now();
+            let answered_ns = self.clock.now_ns();
 
             if let Some(period) = &mut current_period
                 && period.standing == state
@@ -108,19 +108,22 @@ impl ServerObserver {
                 until_ns: answered_ns,
             };
             if let Some(finished_period) = current_period.replace(new_period) {
-                self.sink.say(What::Observed(finished_period)).await?;
+                self.sink.send(RecordBody::Observed(finished_period)).await?;
             }
         }
 
         match current_period {
-            Some(last_period) => self.sink.say(What::Observed(last_period)).await,
+            Some(last_period) => self.sink.send(RecordBody::Observed(last_period)).await,
             None => Ok(()),
         }
     }
 
     /// Asks the server for its state. Returns `None` if it gives no complete answer. The connection
     /// is put back into `idle_connection` only if it did.
-    async fn query_state(&self, idle_connection: &mut Option<Connection>) -> Option<Standing> {
+    async fn query_state(
+        &self,
+        idle_connection: &mut Option<RedisConnection>,
+    ) -> Option<ServerState> {
         let mut connection = match idle_connection.take() {
             Some(connection) => connection,
             None => connect(&self.server, self.limits).await?,
@@ -171,29 +174,29 @@ impl ServerObserver {
     }
 
     async fn report_event(&self, channel: String, message: String) -> Result<(), OutputClosed> {
-        let at_ns = self.clock.now();
-        self.sink.say(What::Published { server: self.index, channel, message, at_ns }).await
+        let at_ns = self.clock.now_ns();
+        self.sink.send(RecordBody::Published { server: self.index, channel, message, at_ns }).await
     }
 }
 
 /// Connects by address and by host name at once, and takes the first connection that opens. The
 /// name is needed because a recreated pod has a new address.
-async fn connect(server: &Server, limits: Limits) -> Option<Connection> {
+async fn connect(server: &ObserveTarget, limits: Limits) -> Option<RedisConnection> {
     let address = &server.address;
     let Some(host) = server.name.clone() else {
         return discovery::connect(address, limits).await.ok();
     };
 
-    let named_address = Address { host, ..address.clone() };
+    let named_address = RedisAddress { host, ..address.clone() };
     let by_address = discovery::connect(address, limits).boxed();
     let by_name = discovery::connect(&named_address, limits).boxed();
     select_ok([by_address, by_name]).await.ok().map(|(connection, _)| connection)
 }
 
 /// Returns the channel and message of the next event, or `None` if the connection is unusable.
-async fn next_event(connection: &mut Connection) -> Option<(String, String)> {
+async fn next_event(connection: &mut RedisConnection) -> Option<(String, String)> {
     loop {
-        let reply = match connection.reply(connection.deadline()).await {
+        let reply = match connection.read_reply(connection.reply_deadline()).await {
             Ok(reply) => reply,
             // A healthy Sentinel is as silent as a dead connection. PING distinguishes the two.
             Err(_) => connection.command(&["PING"]).await.ok()?,
@@ -207,27 +210,27 @@ async fn next_event(connection: &mut Connection) -> Option<(String, String)> {
 }
 
 /// Asks a Sentinel for the address of the master with this name.
-async fn query_sentinel(connection: &mut Connection, master: &str) -> Option<Standing> {
+async fn query_sentinel(connection: &mut RedisConnection, master: &str) -> Option<ServerState> {
     let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
     let master_address = match reply.array() {
         Some([host, port]) => format!("{}:{}", host.text()?, port.text()?),
         _ => "nobody".into(),
     };
-    Some(Standing::Sentinel { names: master_address })
+    Some(ServerState::Sentinel { names: master_address })
 }
 
 /// Asks a Redis server for its role, and tests whether it accepts writes.
-async fn query_redis(connection: &mut Connection) -> Option<Standing> {
-    let replies = connection.all(&[vec!["ROLE"], vec!["UNLINK", NOBODYS]]).await.ok()?;
+async fn query_redis(connection: &mut RedisConnection) -> Option<ServerState> {
+    let replies = connection.pipeline(&[vec!["ROLE"], vec!["UNLINK", NOBODYS]]).await.ok()?;
     let [role_reply, write_reply] = replies.as_slice() else { return None };
     let (role, details) = role_reply.array()?.split_first()?;
 
     match (role.text()?.as_str(), details) {
         ("master", _) => match write_reply {
-            Value::Error(message) => Some(Standing::Master { refuses: message.clone() }),
-            _ => Some(Standing::Writable),
+            Value::Error(message) => Some(ServerState::Master { refuses: message.clone() }),
+            _ => Some(ServerState::Writable),
         },
-        ("slave", [host, port, link_state, ..]) => Some(Standing::Replica {
+        ("slave", [host, port, link_state, ..]) => Some(ServerState::Replica {
             of: format!("{}:{}", host.text()?, port.int()?),
             linked: link_state.text()? == "connected",
         }),

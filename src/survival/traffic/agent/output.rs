@@ -2,7 +2,7 @@
 //!
 //! The output is buffered, and flushed whenever no further record is waiting.
 
-use super::wire::{Record, What};
+use super::wire::{AgentRecord, RecordBody};
 use std::{
     io::{self, BufWriter, Write},
     thread::JoinHandle,
@@ -19,20 +19,20 @@ pub(super) struct OutputClosed;
 
 /// Sends the records of one request, each with that request's id.
 #[derive(Clone)]
-pub(super) struct Sink {
+pub(super) struct RecordSink {
     id: u64,
-    records: mpsc::Sender<Record>,
+    records: mpsc::Sender<AgentRecord>,
 }
 
 /// Starts the output thread, which ends when every sink is dropped or at the first error. The
 /// returned sink is for records that answer no request.
-pub(super) fn start() -> (Sink, JoinHandle<io::Result<()>>) {
+pub(super) fn start() -> (RecordSink, JoinHandle<io::Result<()>>) {
     let (records, queue) = mpsc::channel(BACKLOG);
     let thread = std::thread::spawn(move || print_records(queue));
-    (Sink { id: 0, records }, thread)
+    (RecordSink { id: 0, records }, thread)
 }
 
-fn print_records(mut queue: mpsc::Receiver<Record>) -> io::Result<()> {
+fn print_records(mut queue: mpsc::Receiver<AgentRecord>) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout().lock());
     while let Some(record) = queue.blocking_recv() {
         serde_json::to_writer(&mut out, &record)?;
@@ -44,9 +44,9 @@ fn print_records(mut queue: mpsc::Receiver<Record>) -> io::Result<()> {
     out.flush()
 }
 
-impl Sink {
+impl RecordSink {
     /// Returns a sink for the records of the request with this id.
-    pub(super) fn of(&self, id: u64) -> Self {
+    pub(super) fn for_request(&self, id: u64) -> Self {
         Self { id, records: self.records.clone() }
     }
 
@@ -56,7 +56,7 @@ impl Sink {
     }
 
     /// Queues a record. Waits if the queue is full.
-    pub(super) async fn say(&self, body: What) -> Result<(), OutputClosed> {
-        self.records.send(Record { id: self.id, what: body }).await.map_err(|_| OutputClosed)
+    pub(super) async fn send(&self, body: RecordBody) -> Result<(), OutputClosed> {
+        self.records.send(AgentRecord { id: self.id, what: body }).await.map_err(|_| OutputClosed)
     }
 }

@@ -4,7 +4,7 @@
 //! numbers from a shared counter, and pipeline each batch.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
     value,
     wire::{Pipeline, Tally, Value},
@@ -72,10 +72,10 @@ async fn send_batches(pipeline: Arc<Pipeline>, next_number: Arc<AtomicU64>) -> T
         let numbers = first..(first + batch_size).min(pipeline.load.to);
         match send_batch(&pipeline, idle_connection.take(), numbers, &mut tally).await {
             Ok(connection) => idle_connection = Some(connection),
-            Err(BatchFailure { unanswered, cause: Lost::NotSent(reason) }) => {
+            Err(BatchFailure { unanswered, cause: ExchangeError::NotSent(reason) }) => {
                 tally.count_refused(unanswered, reason);
             }
-            Err(BatchFailure { unanswered, cause: Lost::Unknown(reason) }) => {
+            Err(BatchFailure { unanswered, cause: ExchangeError::Unknown(reason) }) => {
                 tally.count_unknown(unanswered, &reason);
             }
         }
@@ -85,17 +85,17 @@ async fn send_batches(pipeline: Arc<Pipeline>, next_number: Arc<AtomicU64>) -> T
 struct BatchFailure {
     /// The number of commands in the batch that got no reply.
     unanswered: u64,
-    cause: Lost,
+    cause: ExchangeError,
 }
 
 /// Sends one batch on `idle_connection`, or on a new connection, and counts the replies. Returns
 /// the connection for the next batch.
 async fn send_batch(
     pipeline: &Pipeline,
-    idle_connection: Option<Connection>,
+    idle_connection: Option<RedisConnection>,
     numbers: Range<u64>,
     tally: &mut Tally,
-) -> Result<Connection, BatchFailure> {
+) -> Result<RedisConnection, BatchFailure> {
     let batch_size = numbers.end - numbers.start;
     let whole_batch_failed = move |cause| BatchFailure { unanswered: batch_size, cause };
     let mut connection = match idle_connection {
@@ -110,7 +110,7 @@ async fn send_batch(
     connection.send(&encoded).await.map_err(whole_batch_failed)?;
 
     for number in numbers.clone() {
-        match connection.reply(connection.deadline()).await {
+        match connection.read_reply(connection.reply_deadline()).await {
             Ok(Value::Error(message)) => tally.count_refused(1, message),
             Ok(reply) => tally.count_acknowledged(number, &reply),
             Err(cause) => return Err(BatchFailure { unanswered: numbers.end - number, cause }),
@@ -124,7 +124,7 @@ fn command_args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
     let mut args = Vec::with_capacity(pipeline.load.args.len());
     for template in &pipeline.load.args {
         if template == "{value}" {
-            args.push(value::value("{}", pipeline.seed, number, value_length(pipeline, number)));
+            args.push(value::generate("{}", pipeline.seed, number, value_length(pipeline, number)));
         } else {
             args.push(template.replace("{}", &number.to_string()).into_bytes());
         }

@@ -4,10 +4,13 @@
 //! the values and does not check them.
 
 use super::{
-    connection::{Connection, Lost, is_unavailable},
+    connection::{ExchangeError, RedisConnection, is_unavailable},
     discovery::connect,
-    output::{OutputClosed, Sink},
-    wire::{Address, Content, EntryId, Found, Group, Limits, There, Value, Wanted, What},
+    output::{OutputClosed, RecordSink},
+    wire::{
+        Content, EntryId, Found, Group, KeySelection, Limits, RecordBody, RedisAddress,
+        StoredValue, Value,
+    },
 };
 use crate::base::wait::{Look, TimedOut, Until};
 use std::{collections::BTreeSet, time::Duration};
@@ -21,17 +24,17 @@ const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Reports the value of each key. If one key cannot be read, the whole request fails.
 pub(super) async fn run(
-    address: Address,
-    databases: Vec<Wanted>,
+    address: RedisAddress,
+    databases: Vec<KeySelection>,
     limits: Limits,
-    sink: &Sink,
+    sink: &RecordSink,
 ) -> Result<(), OutputClosed> {
     for selection in databases {
-        let address = Address { db: selection.db, ..address.clone() };
+        let address = RedisAddress { db: selection.db, ..address.clone() };
         let connection = match connect_with_retries(&address, limits).await {
             Ok(connection) => connection,
             Err(timed_out) => {
-                return sink.say(What::Failed { reason: timed_out.to_string() }).await;
+                return sink.send(RecordBody::Failed { reason: timed_out.to_string() }).await;
             }
         };
 
@@ -40,7 +43,7 @@ pub(super) async fn run(
             Err(ReadBackError::OutputClosed) => return Err(OutputClosed),
             Err(ReadBackError::Unreadable(reason)) => {
                 let reason = format!("reading back {address:?}: {reason}");
-                return sink.say(What::Failed { reason }).await;
+                return sink.send(RecordBody::Failed { reason }).await;
             }
         }
     }
@@ -59,8 +62,8 @@ impl From<String> for ReadBackError {
     }
 }
 
-impl From<Lost> for ReadBackError {
-    fn from(error: Lost) -> Self {
+impl From<ExchangeError> for ReadBackError {
+    fn from(error: ExchangeError) -> Self {
         Self::Unreadable(error.into())
     }
 }
@@ -69,14 +72,20 @@ impl From<Lost> for ReadBackError {
 ///
 /// After a restart of a whole cluster, its DNS names come and go for some seconds. This request is
 /// about the data that Redis holds, not about when Redis can be reached.
-async fn connect_with_retries(address: &Address, limits: Limits) -> Result<Connection, TimedOut> {
-    Until::within(limits.connect())
+async fn connect_with_retries(
+    address: &RedisAddress,
+    limits: Limits,
+) -> Result<RedisConnection, TimedOut> {
+    Until::within(limits.connect_timeout())
         .every(RECONNECT_INTERVAL)
         .met(format!("a connection to {address:?}"), || try_to_connect(address, limits))
         .await
 }
 
-async fn try_to_connect(address: &Address, limits: Limits) -> Result<Look<Connection>, TimedOut> {
+async fn try_to_connect(
+    address: &RedisAddress,
+    limits: Limits,
+) -> Result<Look<RedisConnection>, TimedOut> {
     match connect(address, limits).await {
         Ok(connection) => Ok(Look::Ready(connection)),
         Err(error) => Ok(Look::NotYet(error.into())),
@@ -85,9 +94,9 @@ async fn try_to_connect(address: &Address, limits: Limits) -> Result<Look<Connec
 
 /// Sends a `found` record for each selected key of one database.
 async fn report_database(
-    mut connection: Connection,
-    selection: Wanted,
-    sink: &Sink,
+    mut connection: RedisConnection,
+    selection: KeySelection,
+    sink: &RecordSink,
 ) -> Result<(), ReadBackError> {
     let mut keys = selection.keys;
     let other_keys = scan_other_keys(&mut connection, &keys, &selection.matching).await?;
@@ -99,23 +108,27 @@ async fn report_database(
 
         for (key, type_reply) in batch.iter().zip(types) {
             let stored = match type_reply.text().as_deref() {
-                Some("none") => There::Nothing,
+                Some("none") => StoredValue::Nothing,
                 Some("string") => parse_string(strings.next())?,
                 Some("stream") => read_stream(&mut connection, key).await?,
-                Some(other) => There::Other { of_type: other.to_owned() },
+                Some(other) => StoredValue::Other { of_type: other.to_owned() },
                 None => return Err(unexpected_reply(&["TYPE", key], &type_reply).into()),
             };
-            let record = What::Found(Found { db: selection.db, key: key.clone(), there: stored });
-            sink.say(record).await.map_err(|_| ReadBackError::OutputClosed)?;
+            let record =
+                RecordBody::Found(Found { db: selection.db, key: key.clone(), there: stored });
+            sink.send(record).await.map_err(|_| ReadBackError::OutputClosed)?;
         }
     }
     Ok(())
 }
 
 /// Returns the reply to `TYPE` for each key.
-async fn read_types(connection: &mut Connection, keys: &[String]) -> Result<Vec<Value>, Lost> {
+async fn read_types(
+    connection: &mut RedisConnection,
+    keys: &[String],
+) -> Result<Vec<Value>, ExchangeError> {
     let commands: Vec<Vec<&str>> = keys.iter().map(|key| vec!["TYPE", key]).collect();
-    let mut types = connection.all(&commands).await?;
+    let mut types = connection.pipeline(&commands).await?;
 
     // Without TYPE, only strings can be read. GET fails for any other type.
     for type_reply in &mut types {
@@ -128,10 +141,10 @@ async fn read_types(connection: &mut Connection, keys: &[String]) -> Result<Vec<
 
 /// Returns the reply to `GET` for each key that is a string, and nothing for the other keys.
 async fn read_strings(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     keys: &[String],
     types: &[Value],
-) -> Result<Vec<Value>, Lost> {
+) -> Result<Vec<Value>, ExchangeError> {
     let string_type = Value::Status("string".into());
     let mut commands: Vec<Vec<&str>> = Vec::new();
     for (key, type_reply) in keys.iter().zip(types) {
@@ -139,13 +152,13 @@ async fn read_strings(
             commands.push(vec!["GET", key.as_str()]);
         }
     }
-    connection.all(&commands).await
+    connection.pipeline(&commands).await
 }
 
 /// Returns the keys that match one of the patterns and are not in `known`. Finds none if `SCAN` is
 /// unavailable.
 async fn scan_other_keys(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     known: &[String],
     patterns: &[String],
 ) -> Result<BTreeSet<String>, String> {
@@ -181,18 +194,18 @@ fn split_scan_reply(reply: &Value) -> Option<(String, &[Value])> {
     Some((cursor.text()?, keys.array()?))
 }
 
-fn parse_string(get_reply: Option<Value>) -> Result<There, String> {
+fn parse_string(get_reply: Option<Value>) -> Result<StoredValue, String> {
     match get_reply {
-        Some(Value::Bytes(bytes)) => Ok(There::String { content: Content::of(&bytes.0) }),
+        Some(Value::Bytes(bytes)) => Ok(StoredValue::String { content: Content::of(&bytes.0) }),
         // The key expired, was evicted or was deleted after TYPE.
-        Some(Value::Nil) => Ok(There::Nothing),
+        Some(Value::Nil) => Ok(StoredValue::Nothing),
         other => Err(format!("GET was answered by {}", other.unwrap_or(Value::Nil).to_json())),
     }
 }
 
 /// Reads a stream. That takes several commands, and the stream may expire or be evicted between two
 /// of them.
-async fn read_stream(connection: &mut Connection, key: &str) -> Result<There, String> {
+async fn read_stream(connection: &mut RedisConnection, key: &str) -> Result<StoredValue, String> {
     let mut result = read_entries_and_groups(connection, key).await;
 
     // Redis gives this error both for a missing group and for a missing key. Reading again shows
@@ -202,12 +215,15 @@ async fn read_stream(connection: &mut Connection, key: &str) -> Result<There, St
     }
 
     match result {
-        Err(reason) if reason.contains("ERR no such key") => Ok(There::Nothing),
+        Err(reason) if reason.contains("ERR no such key") => Ok(StoredValue::Nothing),
         other => other,
     }
 }
 
-async fn read_entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
+async fn read_entries_and_groups(
+    connection: &mut RedisConnection,
+    key: &str,
+) -> Result<StoredValue, String> {
     let entries =
         read_pages(connection, &["XRANGE", key], &["COUNT", ENTRIES_PER_PAGE], entry_content)
             .await?;
@@ -216,12 +232,12 @@ async fn read_entries_and_groups(connection: &mut Connection, key: &str) -> Resu
     for group_info in read_array(connection, &["XINFO", "GROUPS", key]).await? {
         groups.push(read_group(connection, key, &group_info).await?);
     }
-    Ok(There::Stream { entries, groups })
+    Ok(StoredValue::Stream { entries, groups })
 }
 
 /// Parses one element of the reply to `XINFO GROUPS`, and reads that group's pending entries.
 async fn read_group(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     key: &str,
     group_info: &Value,
 ) -> Result<Group, String> {
@@ -245,7 +261,7 @@ fn field_text(reply: &Value, name: &str) -> Option<String> {
 /// Repeats the command `<before_range> <from> + <after_range>` until it returns no more entries.
 /// Returns each entry's id together with the result of `extract` for that entry.
 async fn read_pages<T>(
-    connection: &mut Connection,
+    connection: &mut RedisConnection,
     before_range: &[&str],
     after_range: &[&str],
     extract: fn(&Value) -> T,
@@ -269,7 +285,10 @@ async fn read_pages<T>(
 }
 
 /// Sends a command whose reply must be an array.
-async fn read_array(connection: &mut Connection, command: &[&str]) -> Result<Vec<Value>, String> {
+async fn read_array(
+    connection: &mut RedisConnection,
+    command: &[&str],
+) -> Result<Vec<Value>, String> {
     match connection.command(command).await? {
         Value::Array(values) => Ok(values),
         other => Err(unexpected_reply(command, &other)),

@@ -4,10 +4,10 @@
 //! itself.
 
 use super::{
-    connection::{Connection, Lost},
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
-    output::{OutputClosed, Sink},
-    wire::{Address, Bytes, Limits, What},
+    output::{OutputClosed, RecordSink},
+    wire::{Bytes, Limits, RecordBody, RedisAddress},
 };
 use std::{
     collections::{BTreeMap, HashMap},
@@ -32,21 +32,21 @@ impl Relays {
     pub(super) async fn run(
         &self,
         id: u64,
-        address: Address,
+        address: RedisAddress,
         limits: Limits,
-        sink: &Sink,
+        sink: &RecordSink,
         mut stopped: watch::Receiver<bool>,
     ) -> Result<(), OutputClosed> {
         let connection = match connect_without_handshake(address, limits).await {
             Ok(connection) => connection,
-            Err(error) => return sink.say(What::Failed { reason: error.into() }).await,
+            Err(error) => return sink.send(RecordBody::Failed { reason: error.into() }).await,
         };
 
         let peer = connection.peer;
         let (mut reader, writer) = split(connection.into_stream().into_inner());
         let writer: SharedWriteHalf = Arc::new(Mutex::new(writer));
         self.0.lock().await.insert(id, writer);
-        sink.say(What::Relaying { peer }).await?;
+        sink.send(RecordBody::Relaying { peer }).await?;
 
         let mut buffer = vec![0; BUFFER_BYTES];
         let failure = loop {
@@ -58,7 +58,8 @@ impl Relays {
             match read {
                 Ok(0) => break None,
                 Ok(length) => {
-                    sink.say(What::Received { bytes: Bytes(buffer[..length].to_vec()) }).await?;
+                    sink.send(RecordBody::Received { bytes: Bytes(buffer[..length].to_vec()) })
+                        .await?;
                 }
                 Err(error) => break Some(format!("the connection broke: {error}")),
             }
@@ -66,7 +67,7 @@ impl Relays {
 
         self.0.lock().await.remove(&id);
         match failure {
-            Some(reason) => sink.say(What::Failed { reason }).await,
+            Some(reason) => sink.send(RecordBody::Failed { reason }).await,
             None => Ok(()),
         }
     }
@@ -86,16 +87,16 @@ impl Relays {
 
 /// Opens a connection on which nothing has been sent. The login is only used to find the master.
 async fn connect_without_handshake(
-    mut address: Address,
+    mut address: RedisAddress,
     limits: Limits,
-) -> Result<Connection, Lost> {
+) -> Result<RedisConnection, ExchangeError> {
     if address.route.is_some() {
         let master = connect(&address, limits).await?.peer;
-        address = address.at(&master.ip().to_string(), master.port());
+        address = address.with_server(&master.ip().to_string(), master.port());
     }
 
     // Without a password, on database 0 and with INFO disabled, the handshake has no commands.
     let info_disabled = BTreeMap::from([("INFO".to_owned(), String::new())]);
-    let bare_address = Address { password: None, db: 0, renamed: info_disabled, ..address };
-    Connection::to(&bare_address, limits).await
+    let bare_address = RedisAddress { password: None, db: 0, renamed: info_disabled, ..address };
+    RedisConnection::open(&bare_address, limits).await
 }

@@ -4,7 +4,7 @@
 //! the `redis` crate is too lenient for that: it trims numbers, takes any negative length for nil,
 //! and allocates as much memory as the peer announces.
 
-use super::wire::{Bytes, Tree, Value};
+use super::wire::{Bytes, ReplyTree, Value};
 
 /// The maximum nesting of a reply. `XPENDING` and `XRANGE` need four levels.
 const MAX_DEPTH: usize = 8;
@@ -21,11 +21,11 @@ const QUOTED_BYTES: usize = 60;
 
 /// The error for bytes that are not RESP. The message quotes their beginning.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Garbage(pub(super) String);
+pub(super) struct NotResp(pub(super) String);
 
 /// A reply and the number of bytes that it took up. `None` means that the reply is incomplete, so
 /// more bytes must be read.
-pub(super) type Parsed<T = Value> = Result<Option<(T, usize)>, Garbage>;
+pub(super) type Parsed<T = Value> = Result<Option<(T, usize)>, NotResp>;
 
 /// Appends a command to `buffer`.
 pub(super) fn encode<A: AsRef<[u8]>>(args: &[A], buffer: &mut Vec<u8>) {
@@ -44,20 +44,20 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
 }
 
 /// Parses the first reply in `bytes` as RESP 3 or RESP 2.
-pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<Tree> {
+pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<ReplyTree> {
     parse_subtree(bytes, 0)
 }
 
-fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
+fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<ReplyTree> {
     // The types with children are array, push, set and map.
     let Some(type_byte @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
         let scalar = parse_scalar(bytes)?;
-        return Ok(scalar.map(|(value, consumed)| (Tree::Leaf(value), consumed)));
+        return Ok(scalar.map(|(value, consumed)| (ReplyTree::Leaf(value), consumed)));
     };
 
     let Some(line) = first_line(bytes)? else { return Ok(None) };
     let Some(length) = parse_length(line.text, MAX_ARRAY_LENGTH, bytes)? else {
-        return Ok(Some((Tree::Leaf(Value::Nil), line.end)));
+        return Ok(Some((ReplyTree::Leaf(Value::Nil), line.end)));
     };
     if depth == MAX_TREE_DEPTH {
         return Err(not_resp(bytes));
@@ -76,9 +76,9 @@ fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
     }
 
     let tree = match type_byte {
-        b'%' => Tree::Map(items),
-        b'~' => Tree::Set(items),
-        _ => Tree::List(items),
+        b'%' => ReplyTree::Map(items),
+        b'~' => ReplyTree::Set(items),
+        _ => ReplyTree::List(items),
     };
     Ok(Some((tree, offset)))
 }
@@ -176,7 +176,7 @@ struct RespLine<'a> {
 }
 
 /// Returns the first line, or `None` if its end has not arrived yet.
-fn first_line(bytes: &[u8]) -> Result<Option<RespLine<'_>>, Garbage> {
+fn first_line(bytes: &[u8]) -> Result<Option<RespLine<'_>>, NotResp> {
     let window = &bytes[..bytes.len().min(MAX_LINE_BYTES)];
     let Some(newline) = window.iter().position(|&byte| byte == b'\n') else {
         return if bytes.len() >= MAX_LINE_BYTES { Err(not_resp(bytes)) } else { Ok(None) };
@@ -190,11 +190,11 @@ fn first_line(bytes: &[u8]) -> Result<Option<RespLine<'_>>, Garbage> {
 }
 
 /// Parses the text of a line as UTF-8. Here and below, `reply` is only for the error message.
-fn parse_text(text: &[u8], reply: &[u8]) -> Result<String, Garbage> {
+fn parse_text(text: &[u8], reply: &[u8]) -> Result<String, NotResp> {
     String::from_utf8(text.to_vec()).map_err(|_| not_resp(reply))
 }
 
-fn parse_integer(text: &[u8], reply: &[u8]) -> Result<i64, Garbage> {
+fn parse_integer(text: &[u8], reply: &[u8]) -> Result<i64, NotResp> {
     // `str::parse` would also accept "+1", which Redis never sends.
     match str::from_utf8(text) {
         Ok(digits) if !digits.starts_with('+') => digits.parse().map_err(|_| not_resp(reply)),
@@ -204,7 +204,7 @@ fn parse_integer(text: &[u8], reply: &[u8]) -> Result<i64, Garbage> {
 
 /// Parses the length of a string or an array. Returns `None` for -1, which means nil. Any other
 /// negative length is an error.
-fn parse_length(text: &[u8], max: usize, reply: &[u8]) -> Result<Option<usize>, Garbage> {
+fn parse_length(text: &[u8], max: usize, reply: &[u8]) -> Result<Option<usize>, NotResp> {
     let length = parse_integer(text, reply)?;
     if length == -1 {
         return Ok(None);
@@ -216,9 +216,9 @@ fn parse_length(text: &[u8], max: usize, reply: &[u8]) -> Result<Option<usize>, 
     }
 }
 
-fn not_resp(bytes: &[u8]) -> Garbage {
+fn not_resp(bytes: &[u8]) -> NotResp {
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES)]).into_owned();
-    Garbage(format!("what came back is not Redis' protocol: {start:?}"))
+    NotResp(format!("what came back is not Redis' protocol: {start:?}"))
 }
 
 #[cfg(test)]
@@ -288,7 +288,7 @@ mod tests {
                 flat.extend(["+name\r\n", in_two]);
             }
             let (tree, taken) = parse_tree(typed.as_bytes()).unwrap().unwrap();
-            assert_eq!((tree.flat(), taken), (parse(flat.as_bytes()).unwrap().unwrap().0, typed.len()));
+            assert_eq!((tree.to_resp2(), taken), (parse(flat.as_bytes()).unwrap().unwrap().0, typed.len()));
             assert!((0..taken).all(|end| parse_tree(&typed.as_bytes()[..end]) == Ok(None)));
         }
     }

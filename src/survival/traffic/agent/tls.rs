@@ -1,7 +1,7 @@
 //! The TLS configuration of a client: which server certificates it accepts, and which certificate
 //! it presents.
 
-use super::wire::{TlsSettings, Verify};
+use super::wire::{TlsSettings, TlsVerification};
 use std::sync::Arc;
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -21,7 +21,7 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
     let trusted = parse_certificates(&tls.trust.authority);
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
-    if roots.is_empty() && tls.verify != Verify::Nothing {
+    if roots.is_empty() && tls.verify != TlsVerification::Nothing {
         return Err("there is no readable CA certificate for TLS".into());
     }
 
@@ -33,7 +33,7 @@ pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
         .map_err(|error| error.to_string())?;
 
     let builder = match tls.verify {
-        Verify::Full => builder.with_root_certificates(roots),
+        TlsVerification::Full => builder.with_root_certificates(roots),
         verify => {
             let verifier = AnyHostNameVerifier { verify, trusted, roots, algorithms };
             builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
@@ -79,7 +79,7 @@ fn parse_certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 /// A verifier that ignores the host name, for a server that is reached by its IP address.
 #[derive(Debug)]
 struct AnyHostNameVerifier {
-    verify: Verify,
+    verify: TlsVerification,
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
@@ -113,7 +113,7 @@ impl ServerCertVerifier for AnyHostNameVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if self.verify == Verify::Nothing {
+        if self.verify == TlsVerification::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
 

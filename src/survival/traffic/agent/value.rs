@@ -26,7 +26,7 @@ pub(crate) fn token(seed: u64, number: u64) -> String {
 
 /// Returns the template with `{}` replaced by the write's token, padded to `length` bytes with
 /// letters that differ from write to write.
-pub(crate) fn value(template: &str, seed: u64, number: u64, length: usize) -> Vec<u8> {
+pub(crate) fn generate(template: &str, seed: u64, number: u64, length: usize) -> Vec<u8> {
     let mut bytes = template.replace("{}", &token(seed, number)).into_bytes();
     let padding_start = bytes.len();
 
@@ -55,7 +55,7 @@ fn eight_letters(state: u64) -> [u8; 8] {
 
 /// Returns the number of the write whose token is in `text`. Returns `None` if `text` has no token
 /// with this seed, or if the checksum is wrong.
-pub(crate) fn number_in(text: &str, seed: u64) -> Option<u64> {
+pub(crate) fn parse_write_number(text: &str, seed: u64) -> Option<u64> {
     let (_, after_seed) = text.split_once(&format!("{seed:016x}."))?;
     let (digits, _) = after_seed.split_once('.')?;
     let number = digits.parse().ok()?;
@@ -68,11 +68,11 @@ mod tests {
 
     #[test]
     fn a_value_shows_its_number_to_whoever_knows_the_seed() {
-        let value = String::from_utf8(value(r#"{"token":"{}"}"#, 7, 42, 0)).expect("text");
-        assert_eq!(number_in(&value, 7), Some(42));
-        assert_eq!(number_in(&value, 8), None);
+        let value = String::from_utf8(generate(r#"{"token":"{}"}"#, 7, 42, 0)).expect("text");
+        assert_eq!(parse_write_number(&value, 7), Some(42));
+        assert_eq!(parse_write_number(&value, 8), None);
         assert_eq!(
-            number_in(&value.replace(".42.", ".43."), 7),
+            parse_write_number(&value.replace(".42.", ".43."), 7),
             None,
             "the checksum is of another number"
         );
@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn a_value_has_its_length_and_no_two_are_equal() {
         for bytes in [1000, 1061, 100_000] {
-            assert_eq!(value("{}", 1, 1, bytes).len(), bytes);
+            assert_eq!(generate("{}", 1, 1, bytes).len(), bytes);
         }
-        assert_ne!(value("{}", 1, 1, 1000)[100..], value("{}", 1, 2, 1000)[100..]);
+        assert_ne!(generate("{}", 1, 1, 1000)[100..], generate("{}", 1, 2, 1000)[100..]);
     }
 }

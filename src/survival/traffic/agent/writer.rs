@@ -4,15 +4,16 @@
 //! a time, and reports the result before it sends the next.
 
 use super::{
-    Clock, answer_of,
-    connection::{Connection, Lost},
+    AgentClock, classify_reply,
+    connection::{ExchangeError, RedisConnection},
     discovery::connect,
-    ended,
-    output::{OutputClosed, Sink},
+    join_tasks,
+    output::{OutputClosed, RecordSink},
     read_back::entry_id,
     value,
     wire::{
-        Address, Answer, Content, EntryId, Fate, Place, Value, What, WriteKind, WritePlan, Written,
+        Answer, Content, EntryId, Fate, Place, RecordBody, RedisAddress, Value, WriteKind,
+        WritePlan, Written,
     },
 };
 use std::{
@@ -46,8 +47,8 @@ const ACKNOWLEDGE_STEP: usize = 5;
 /// Runs the workload. Returns when every writer has ended and has sent all its records.
 pub(super) async fn run(
     plan: WritePlan,
-    sink: &Sink,
-    clock: Clock,
+    sink: &RecordSink,
+    clock: AgentClock,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
     // Each key belongs to one writer, so that its writes are applied in the order of their replies.
@@ -70,7 +71,7 @@ pub(super) async fn run(
         tasks.spawn(writer.run(stopped.clone()));
     }
 
-    ended(tasks, "a writer", sink).await
+    join_tasks(tasks, "a writer", sink).await
 }
 
 struct WorkloadWriter {
@@ -78,8 +79,8 @@ struct WorkloadWriter {
     /// This writer's position among the `writer_count` writers.
     index: u64,
     writer_count: u64,
-    sink: Sink,
-    clock: Clock,
+    sink: RecordSink,
+    clock: AgentClock,
     /// The open connections, by database.
     connections: HashMap<u32, NumberedConnection>,
     /// A counter that all writers of the workload share.
@@ -94,7 +95,7 @@ struct WorkloadWriter {
 /// A connection, and the id by which records refer to it.
 struct NumberedConnection {
     id: u64,
-    connection: Connection,
+    connection: RedisConnection,
 }
 
 /// A write that is about to be sent.
@@ -109,8 +110,8 @@ impl WorkloadWriter {
         index: u64,
         writer_count: u64,
         next_connection_id: Arc<AtomicU64>,
-        sink: Sink,
-        clock: Clock,
+        sink: RecordSink,
+        clock: AgentClock,
     ) -> Self {
         let connecting_is_costly = plan.address.tls.is_some() || plan.address.route.is_some();
         let backoff = steady_interval(if connecting_is_costly { LONG_BACKOFF } else { BACKOFF });
@@ -182,7 +183,7 @@ impl WorkloadWriter {
         let db = place.db;
         let key = self.key(place, round);
         let value =
-            value::value(&self.plan.template, self.plan.seed, number, self.plan.value_bytes);
+            value::generate(&self.plan.template, self.plan.seed, number, self.plan.value_bytes);
         let is_stream = self.is_stream_round(round);
         let pending = if is_stream {
             self.stream_progress(db, &key).next_write(&key, value)
@@ -191,9 +192,9 @@ impl WorkloadWriter {
             PendingWrite { kind, args: vec![b"SET".to_vec(), key.as_bytes().to_vec(), value] }
         };
 
-        let sent_ns = self.clock.now();
+        let sent_ns = self.clock.now_ns();
         let (answer, connection_id) = self.send(db, &pending.args).await?;
-        let answered_ns = self.clock.now();
+        let answered_ns = self.clock.now_ns();
 
         let (kind, fate) = interpret_answer(pending.kind, answer);
         if is_stream {
@@ -215,7 +216,7 @@ impl WorkloadWriter {
             answered_ns,
             connection: connection_id,
         };
-        self.sink.say(What::Written(written)).await?;
+        self.sink.send(RecordBody::Written(written)).await?;
         Ok(is_acknowledged)
     }
 
@@ -269,7 +270,7 @@ impl WorkloadWriter {
                     self.report_connected(&open).await?;
                     open
                 }
-                Err(error) => return Ok((answer_of(Err(error)), None)),
+                Err(error) => return Ok((classify_reply(Err(error)), None)),
             },
         };
 
@@ -279,7 +280,7 @@ impl WorkloadWriter {
         if reply.is_ok() {
             self.connections.insert(db, open);
         }
-        Ok((answer_of(reply), Some(connection_id)))
+        Ok((classify_reply(reply), Some(connection_id)))
     }
 
     fn take_usable_connection(&mut self, db: u32) -> Option<NumberedConnection> {
@@ -287,21 +288,21 @@ impl WorkloadWriter {
         if open.connection.is_stale() { None } else { Some(open) }
     }
 
-    async fn open_connection(&self, db: u32) -> Result<NumberedConnection, Lost> {
-        let address = Address { db, ..self.plan.address.clone() };
+    async fn open_connection(&self, db: u32) -> Result<NumberedConnection, ExchangeError> {
+        let address = RedisAddress { db, ..self.plan.address.clone() };
         let connection = connect(&address, self.plan.limits).await?;
         let id = self.next_connection_id.fetch_add(1, Ordering::Relaxed);
         Ok(NumberedConnection { id, connection })
     }
 
     async fn report_connected(&self, open: &NumberedConnection) -> Result<(), OutputClosed> {
-        let record = What::Connected {
+        let record = RecordBody::Connected {
             connection: open.id,
             peer: open.connection.peer.to_string(),
             run_id: open.connection.run_id.clone(),
-            at_ns: self.clock.now(),
+            at_ns: self.clock.now_ns(),
         };
-        self.sink.say(record).await
+        self.sink.send(record).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! All commands share one connection. If it breaks, the next command connects again.
 
-use super::settings::Settings;
+use super::settings::DispatcherSettings;
 use anyhow::{Context as _, anyhow, bail};
 use redis::{Client, Cmd, FromRedisValue, RedisResult, aio::MultiplexedConnection};
 use std::time::Duration;
@@ -19,7 +19,7 @@ const REDIS_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Bus {
     client: Client,
-    settings: Settings,
+    settings: DispatcherSettings,
     connection: Mutex<BusConnection>,
 }
 
@@ -32,7 +32,7 @@ enum BusConnection {
 
 impl Bus {
     /// Creates a bus that connects at its first command.
-    pub(crate) fn new(settings: Settings) -> anyhow::Result<Self> {
+    pub(crate) fn new(settings: DispatcherSettings) -> anyhow::Result<Self> {
         // The message leaves out the URL, which may contain a password.
         let client = Client::open(settings.redis_url.as_str())
             .context("REDIS_URL is no address of a Redis")?;
@@ -40,19 +40,19 @@ impl Bus {
     }
 
     /// Returns the Redis key of the job's stream.
-    pub(crate) fn stream(&self, job: &str) -> String {
-        format!("{}:{job}", self.settings.stream)
+    pub(crate) fn stream_key(&self, job: &str) -> String {
+        format!("{}:{job}", self.settings.stream_prefix)
     }
 
     /// Whether Redis answers a `PING`.
-    pub(crate) async fn answers(&self) -> bool {
+    pub(crate) async fn is_reachable(&self) -> bool {
         self.query::<String>(&redis::cmd("PING")).await.is_ok()
     }
 
     /// Creates the job's stream with its first entry, its TTL and its consumer group, in one
     /// transaction.
-    pub(crate) async fn begin(&self, job: &str, steps: u32) -> anyhow::Result<()> {
-        let stream = self.stream(job);
+    pub(crate) async fn create_stream(&self, job: &str, steps: u32) -> anyhow::Result<()> {
+        let stream = self.stream_key(job);
         let mut transaction = redis::pipe();
         transaction
             .atomic()
@@ -71,14 +71,14 @@ impl Bus {
 
     /// Reads the job's new entries as a member of the consumer group. They stay pending until the
     /// job ends. Returns whether the stream still exists.
-    pub(crate) async fn take(&self, job: &str) -> anyhow::Result<bool> {
+    pub(crate) async fn read_new_entries(&self, job: &str) -> anyhow::Result<bool> {
         let mut command = redis::cmd("XREADGROUP");
         command
             .arg("GROUP")
             .arg(&self.settings.group)
             .arg("dispatcher")
             .arg("STREAMS")
-            .arg(self.stream(job))
+            .arg(self.stream_key(job))
             .arg(">");
 
         match self.query::<redis::Value>(&command).await {
@@ -90,10 +90,10 @@ impl Bus {
 
     /// Adds an entry to the job's stream, and returns whether the stream still exists. A lost
     /// stream is not created again.
-    pub(crate) async fn add(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
+    pub(crate) async fn add_entry(&self, job: &str, kind: &str, step: u32) -> anyhow::Result<bool> {
         let mut command = redis::cmd("XADD");
         command
-            .arg(self.stream(job))
+            .arg(self.stream_key(job))
             .arg("NOMKSTREAM")
             .arg("*")
             .arg("kind")
@@ -106,13 +106,13 @@ impl Bus {
     }
 
     /// Whether the job's stream exists.
-    pub(crate) async fn has(&self, job: &str) -> anyhow::Result<bool> {
-        self.query(redis::cmd("EXISTS").arg(self.stream(job))).await
+    pub(crate) async fn has_stream(&self, job: &str) -> anyhow::Result<bool> {
+        self.query(redis::cmd("EXISTS").arg(self.stream_key(job))).await
     }
 
     /// Deletes the job's stream.
-    pub(crate) async fn end(&self, job: &str) -> anyhow::Result<()> {
-        self.query(redis::cmd("DEL").arg(self.stream(job))).await
+    pub(crate) async fn delete_stream(&self, job: &str) -> anyhow::Result<()> {
+        self.query(redis::cmd("DEL").arg(self.stream_key(job))).await
     }
 
     async fn query<T: FromRedisValue>(&self, command: &Cmd) -> anyhow::Result<T> {

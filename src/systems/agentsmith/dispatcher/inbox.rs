@@ -1,7 +1,7 @@
 //! Waits for jobs that other programs push onto a Redis list.
 
-use super::{jobs::Jobs, settings::Settings};
-use crate::plan::example_server::{causes, every};
+use super::{jobs::Jobs, settings::DispatcherSettings};
+use crate::plan::example_server::{error_with_causes, ticker};
 use redis::{AsyncConnectionConfig, Client};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -13,20 +13,20 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// Retries until the first connection succeeds. After a later error, it connects again only if
 /// `LISTEN_AGAIN` is true.
-pub(super) async fn listen(jobs: Arc<Jobs>, settings: Settings) {
-    let mut tick = every(RETRY_INTERVAL);
+pub(super) async fn listen(jobs: Arc<Jobs>, settings: DispatcherSettings) {
+    let mut tick = ticker(RETRY_INTERVAL);
     let mut has_listened = false;
     while settings.listen_again || !has_listened {
         tick.tick().await;
         let Err(error) = take_jobs(&jobs, &settings, &mut has_listened).await;
-        eprintln!("{}", serde_json::json!({ "inbox": causes(&error) }));
+        eprintln!("{}", serde_json::json!({ "inbox": error_with_causes(&error) }));
     }
 }
 
 /// Connects to Redis, sets `has_listened`, and submits jobs from the list until an error occurs.
 async fn take_jobs(
     jobs: &Arc<Jobs>,
-    settings: &Settings,
+    settings: &DispatcherSettings,
     has_listened: &mut bool,
 ) -> anyhow::Result<Infallible> {
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(2 * BLOCK_TIMEOUT));

@@ -4,7 +4,7 @@
 //! stream at the end. If the stream disappears before that, the job is lost.
 
 use super::bus::Bus;
-use crate::plan::example_server::{causes, every};
+use crate::plan::example_server::{error_with_causes, ticker};
 use serde::Serialize;
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The stages in the life of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
+pub(crate) enum JobState {
     /// The stream exists, but the consumer group has not read it yet.
     Queued,
     /// The consumer group has read the stream.
@@ -34,7 +34,7 @@ pub(crate) enum State {
     Lost,
 }
 
-impl State {
+impl JobState {
     fn is_final(self) -> bool {
         matches!(self, Self::Done | Self::Lost)
     }
@@ -42,11 +42,11 @@ impl State {
 
 /// A job as the HTTP API reports it.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Job {
+pub(crate) struct DispatchedJob {
     pub(crate) id: String,
     /// The Redis key of the job's stream.
     pub(crate) stream: String,
-    pub(crate) state: State,
+    pub(crate) state: JobState,
 }
 
 /// All jobs that were submitted since the dispatcher started.
@@ -54,7 +54,7 @@ pub(crate) struct Job {
 pub(crate) struct Jobs {
     pub(crate) bus: Bus,
     next_number: AtomicU64,
-    by_id: Mutex<BTreeMap<String, Job>>,
+    by_id: Mutex<BTreeMap<String, DispatchedJob>>,
 }
 
 impl Jobs {
@@ -68,44 +68,48 @@ impl Jobs {
         self: &Arc<Self>,
         steps: u32,
         duration: Duration,
-    ) -> anyhow::Result<Job> {
+    ) -> anyhow::Result<DispatchedJob> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let id = format!("{}-{number}", std::process::id());
-        self.bus.begin(&id, steps).await?;
+        self.bus.create_stream(&id, steps).await?;
 
-        let job = Job { stream: self.bus.stream(&id), id: id.clone(), state: State::Queued };
+        let job = DispatchedJob {
+            stream: self.bus.stream_key(&id),
+            id: id.clone(),
+            state: JobState::Queued,
+        };
         self.log_and_store(job.clone());
         tokio::spawn(Arc::clone(self).run(id, steps.max(1), duration));
         Ok(job)
     }
 
-    pub(crate) fn get(&self, id: &str) -> Option<Job> {
+    pub(crate) fn get(&self, id: &str) -> Option<DispatchedJob> {
         self.lock().get(id).cloned()
     }
 
-    pub(crate) fn list(&self) -> Vec<Job> {
+    pub(crate) fn list(&self) -> Vec<DispatchedJob> {
         self.lock().values().cloned().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Job>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, DispatchedJob>> {
         self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_running(&self, id: &str) -> bool {
-        self.get(id).is_some_and(|job| job.state == State::Running)
+        self.get(id).is_some_and(|job| job.state == JobState::Running)
     }
 
-    fn log_and_store(&self, job: Job) {
+    fn log_and_store(&self, job: DispatchedJob) {
         println!("{}", serde_json::json!({ "job": job.id, "state": job.state }));
         self.lock().insert(job.id.clone(), job);
     }
 
     /// Changes the state of a job, unless the job is already done or lost.
-    fn set_state(&self, id: &str, state: State) {
+    fn set_state(&self, id: &str, state: JobState) {
         if let Some(job) = self.get(id)
             && !job.state.is_final()
         {
-            self.log_and_store(Job { state, ..job });
+            self.log_and_store(DispatchedJob { state, ..job });
         }
     }
 
@@ -113,26 +117,26 @@ impl Jobs {
     /// lost stream is not restored.
     async fn run(self: Arc<Self>, id: String, steps: u32, duration: Duration) {
         let step_duration = (duration / steps).max(Duration::from_millis(1));
-        let mut tick = every(step_duration);
+        let mut tick = ticker(step_duration);
         tick.tick().await;
-        if !self.retry_until_answered(&id, || self.bus.take(&id)).await {
+        if !self.retry_until_answered(&id, || self.bus.read_new_entries(&id)).await {
             return;
         }
 
-        self.set_state(&id, State::Running);
+        self.set_state(&id, JobState::Running);
         for step in 1..=steps {
             tick.tick().await;
-            if !self.retry_until_answered(&id, || self.bus.add(&id, "progress", step)).await {
+            if !self.retry_until_answered(&id, || self.bus.add_entry(&id, "progress", step)).await {
                 return;
             }
         }
 
         // The state changes before the stream is deleted. Otherwise the periodic check of the
         // streams would report a finished job as lost.
-        self.set_state(&id, State::Ending);
-        let delete_stream = || async { self.bus.end(&id).await.map(|()| true) };
+        self.set_state(&id, JobState::Ending);
+        let delete_stream = || async { self.bus.delete_stream(&id).await.map(|()| true) };
         if self.retry_until_answered(&id, delete_stream).await {
-            self.set_state(&id, State::Done);
+            self.set_state(&id, JobState::Done);
         }
     }
 
@@ -145,12 +149,12 @@ impl Jobs {
         id: &str,
         command: impl Fn() -> F,
     ) -> bool {
-        let mut tick = every(POLL_INTERVAL);
+        let mut tick = ticker(POLL_INTERVAL);
         loop {
             tick.tick().await;
             match command().await {
                 Ok(true) => return true,
-                Ok(false) => self.set_state(id, State::Lost),
+                Ok(false) => self.set_state(id, JobState::Lost),
                 Err(error) => log_redis_error(id, &error),
             }
             if self.get(id).is_none_or(|job| job.state.is_final()) {
@@ -161,15 +165,15 @@ impl Jobs {
 }
 
 /// Checks the streams of running jobs periodically, and marks a job as lost if its stream is gone.
-pub(crate) async fn watch(jobs: Arc<Jobs>) {
-    let mut tick = every(POLL_INTERVAL);
+pub(crate) async fn detect_lost_jobs(jobs: Arc<Jobs>) {
+    let mut tick = ticker(POLL_INTERVAL);
     loop {
         tick.tick().await;
-        for job in jobs.list().into_iter().filter(|job| job.state == State::Running) {
-            match jobs.bus.has(&job.id).await {
+        for job in jobs.list().into_iter().filter(|job| job.state == JobState::Running) {
+            match jobs.bus.has_stream(&job.id).await {
                 // A job that has ended since it was listed has no stream either, so its state is
                 // read again.
-                Ok(false) if jobs.is_running(&job.id) => jobs.set_state(&job.id, State::Lost),
+                Ok(false) if jobs.is_running(&job.id) => jobs.set_state(&job.id, JobState::Lost),
                 Ok(_) => {}
                 Err(error) => log_redis_error(&job.id, &error),
             }
@@ -178,5 +182,5 @@ pub(crate) async fn watch(jobs: Arc<Jobs>) {
 }
 
 fn log_redis_error(job_id: &str, error: &anyhow::Error) {
-    eprintln!("{}", serde_json::json!({ "job": job_id, "redis": causes(error) }));
+    eprintln!("{}", serde_json::json!({ "job": job_id, "redis": error_with_causes(error) }));
 }

@@ -14,11 +14,11 @@ use std::sync::Arc;
 
 /// Starts the background tasks and serves the HTTP API.
 pub(super) async fn serve() -> anyhow::Result<()> {
-    let settings = settings::Settings::from_environment()?;
+    let settings = settings::DispatcherSettings::from_environment()?;
     let port = settings.http_port;
     let jobs = Arc::new(jobs::Jobs::new(bus::Bus::new(settings.clone())?));
 
     tokio::spawn(inbox::listen(Arc::clone(&jobs), settings));
-    tokio::spawn(jobs::watch(Arc::clone(&jobs)));
-    crate::plan::example_server::answer(port, web::routes(jobs)).await
+    tokio::spawn(jobs::detect_lost_jobs(Arc::clone(&jobs)));
+    crate::plan::example_server::serve_routes(port, web::routes(jobs)).await
 }

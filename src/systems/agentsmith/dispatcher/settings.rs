@@ -1,15 +1,15 @@
 //! Reads the dispatcher's settings from environment variables.
 
-use crate::plan::example_server::variable;
+use crate::plan::example_server::env_or_default;
 use anyhow::{Context as _, bail};
 use std::time::Duration;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct DispatcherSettings {
     /// `REDIS_URL`, such as `redis://redis:6379`.
     pub(crate) redis_url: String,
     /// `JOB_STREAM`: the key of a job's stream is this prefix, a colon and the job's id.
-    pub(crate) stream: String,
+    pub(crate) stream_prefix: String,
     /// `JOB_GROUP`: the consumer group of each stream.
     pub(crate) group: String,
     /// `STREAM_TTL_SECONDS`. `None` if it is 0: streams then never expire.
@@ -22,13 +22,13 @@ pub(crate) struct Settings {
     pub(crate) http_port: u16,
 }
 
-impl Settings {
+impl DispatcherSettings {
     pub(crate) fn from_environment() -> anyhow::Result<Self> {
         let ttl_seconds: u64 = number_variable("STREAM_TTL_SECONDS", "7200")?;
         Ok(Self {
-            redis_url: variable("REDIS_URL", "redis://redis:6379"),
-            stream: variable("JOB_STREAM", "job"),
-            group: variable("JOB_GROUP", "agents"),
+            redis_url: env_or_default("REDIS_URL", "redis://redis:6379"),
+            stream_prefix: env_or_default("JOB_STREAM", "job"),
+            group: env_or_default("JOB_GROUP", "agents"),
             time_to_live: (ttl_seconds > 0).then(|| Duration::from_secs(ttl_seconds)),
             reconnect: bool_variable("RECONNECT")?,
             listen_again: bool_variable("LISTEN_AGAIN")?,
@@ -39,7 +39,7 @@ impl Settings {
 
 /// Reads a variable that is `true` or `false`. The default is `true`.
 fn bool_variable(name: &str) -> anyhow::Result<bool> {
-    match variable(name, "true").as_str() {
+    match env_or_default(name, "true").as_str() {
         "true" => Ok(true),
         "false" => Ok(false),
         other => bail!("{name} is {other:?}; it must be true or false"),
@@ -50,6 +50,6 @@ fn number_variable<N: std::str::FromStr<Err: std::error::Error + Send + Sync + '
     name: &str,
     default: &str,
 ) -> anyhow::Result<N> {
-    let value = variable(name, default);
+    let value = env_or_default(name, default);
     value.parse().with_context(|| format!("{name} is {value:?}, which is no number in its range"))
 }

@@ -1,7 +1,7 @@
 //! The dispatcher's HTTP interface.
 
-use super::jobs::{Job, Jobs};
-use crate::plan::example_server::causes;
+use super::jobs::{DispatchedJob, Jobs};
+use crate::plan::example_server::error_with_causes;
 use axum::{
     Json, Router,
     extract::{Path, State},
@@ -31,7 +31,7 @@ pub(crate) fn routes(jobs: Arc<Jobs>) -> Router {
 }
 
 async fn readiness(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) {
-    if jobs.bus.answers().await {
+    if jobs.bus.is_reachable().await {
         (StatusCode::OK, "connected")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "Redis does not answer")
@@ -41,21 +41,21 @@ async fn readiness(State(jobs): State<Arc<Jobs>>) -> (StatusCode, &'static str) 
 async fn submit_job(
     State(jobs): State<Arc<Jobs>>,
     Json(request): Json<JobRequest>,
-) -> Result<(StatusCode, Json<Job>), (StatusCode, String)> {
+) -> Result<(StatusCode, Json<DispatchedJob>), (StatusCode, String)> {
     let duration = Duration::from_millis(request.duration_ms);
     match jobs.submit(request.steps, duration).await {
         Ok(job) => Ok((StatusCode::CREATED, Json(job))),
-        Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, causes(&error))),
+        Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, error_with_causes(&error))),
     }
 }
 
-async fn list_jobs(State(jobs): State<Arc<Jobs>>) -> Json<Vec<Job>> {
+async fn list_jobs(State(jobs): State<Arc<Jobs>>) -> Json<Vec<DispatchedJob>> {
     Json(jobs.list())
 }
 
 async fn get_job(
     State(jobs): State<Arc<Jobs>>,
     Path(id): Path<String>,
-) -> Result<Json<Job>, StatusCode> {
+) -> Result<Json<DispatchedJob>, StatusCode> {
     jobs.get(&id).map(Json).ok_or(StatusCode::NOT_FOUND)
 }

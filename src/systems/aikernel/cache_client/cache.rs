@@ -4,13 +4,13 @@
 //! would need its own invalidation.
 
 use super::{
-    catalogue::Thing,
+    catalogue::CatalogueItem,
     invalidation::Invalidations,
-    master::{Away, Master},
-    settings::Settings,
+    master::{MasterConnection, RedisUnavailable},
+    settings::CacheClientSettings,
     statistics::Statistics,
 };
-use crate::plan::example_server::causes;
+use crate::plan::example_server::error_with_causes;
 use anyhow::Context as _;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use std::{
@@ -23,24 +23,24 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// The cache, shared by the HTTP handlers and the background tasks.
 pub(crate) struct Cache {
-    pub(crate) settings: Settings,
-    pub(crate) master: Master,
+    pub(crate) settings: CacheClientSettings,
+    pub(crate) master: MasterConnection,
     pub(crate) invalidations: Invalidations,
     pub(crate) statistics: Statistics,
 }
 
 /// The text of an item, and whether it was a cache hit.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct CacheAnswer {
     pub(crate) text: String,
     pub(crate) from_cache: bool,
 }
 
 impl Cache {
     /// Creates a cache that is not connected to Redis yet.
-    pub(crate) fn new(settings: Settings) -> Self {
+    pub(crate) fn new(settings: CacheClientSettings) -> Self {
         Self {
-            master: Master::new(settings.servers.clone()),
+            master: MasterConnection::new(settings.servers.clone()),
             invalidations: Invalidations::new(settings.invalidation),
             statistics: Statistics::new(settings.metrics.clone()),
             settings,
@@ -48,22 +48,22 @@ impl Cache {
     }
 
     /// Returns the Redis key of the item.
-    pub(crate) fn key(&self, item: Thing) -> String {
+    pub(crate) fn key(&self, item: CatalogueItem) -> String {
         format!("{}{item}", self.settings.servers.instance_name)
     }
 
     /// Returns the text of an item. This succeeds even if Redis is unavailable.
-    pub(crate) async fn get(&self, item: Thing) -> Answer {
+    pub(crate) async fn get(&self, item: CatalogueItem) -> CacheAnswer {
         let cached = self.look_up(item).await;
         self.statistics.count(item.kind, cached.is_some());
         if let Some(text) = cached {
-            return Answer { text, from_cache: true };
+            return CacheAnswer { text, from_cache: true };
         }
 
         let text = item.load();
         // The request is answered whether or not Redis stores the text.
         let _ = self.store(item, &text).await;
-        Answer { text, from_cache: false }
+        CacheAnswer { text, from_cache: false }
     }
 
     /// Whether items are currently read from Redis.
@@ -72,26 +72,33 @@ impl Cache {
     }
 
     /// Returns the cached text of an item, or `None` on a miss or any error.
-    async fn look_up(&self, item: Thing) -> Option<String> {
+    async fn look_up(&self, item: CatalogueItem) -> Option<String> {
         if !self.is_used() {
             return None;
         }
 
         let value: Option<Vec<u8>> =
-            self.master.ask(redis::cmd("GET").arg(self.key(item))).await.ok()?;
+            self.master.query(redis::cmd("GET").arg(self.key(item))).await.ok()?;
         match decompress(&value?) {
             Ok(text) => Some(text),
             // The value is damaged or from another program. The next write replaces it.
             Err(error) => {
                 let key = self.key(item);
-                eprintln!("{}", serde_json::json!({ "key": key, "unreadable": causes(&error) }));
+                eprintln!(
+                    "{}",
+                    serde_json::json!({ "key": key, "unreadable": error_with_causes(&error) })
+                );
                 None
             }
         }
     }
 
     /// Writes the text of an item to Redis with the TTL of its kind, compressed if it is long.
-    pub(crate) async fn store(&self, item: Thing, text: &str) -> Result<(), Away> {
+    pub(crate) async fn store(
+        &self,
+        item: CatalogueItem,
+        text: &str,
+    ) -> Result<(), RedisUnavailable> {
         let defaults = &self.settings.defaults;
         let value = if defaults.compresses(text.len()) {
             Cow::Owned(compress(text.as_bytes()))
@@ -105,11 +112,11 @@ impl Cache {
             .arg(value.as_ref())
             .arg("EX")
             .arg(defaults.time_to_live(item.kind));
-        self.master.ask(&command).await
+        self.master.query(&command).await
     }
 
     /// Schedules the deletion of the cached text, because the item has changed in the catalogue.
-    pub(crate) fn changed(&self, item: Thing) {
+    pub(crate) fn invalidate(&self, item: CatalogueItem) {
         self.invalidations.add(self.key(item));
     }
 }

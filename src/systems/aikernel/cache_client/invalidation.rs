@@ -3,8 +3,8 @@
 //! A single deletion can be undone by a race with another client or by a failover. So each deletion
 //! is repeated until neither can happen any more.
 
-use super::master::Master;
-use crate::plan::example_server::every;
+use super::master::MasterConnection;
+use crate::plan::example_server::ticker;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -54,8 +54,8 @@ impl Invalidations {
 
     /// Deletes each queued key at once, and then repeatedly until the deletion is final. Never
     /// returns.
-    pub(crate) async fn deliver(&self, master: &Master) {
-        let mut tick = every(REPEAT_INTERVAL);
+    pub(crate) async fn delete_queued_keys(&self, master: &MasterConnection) {
+        let mut tick = ticker(REPEAT_INTERVAL);
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
@@ -70,7 +70,7 @@ impl Invalidations {
             let mut command = redis::cmd("UNLINK");
             command.arg(batch.keys().collect::<Vec<_>>());
             // Without a master, all keys stay in the queue.
-            if master.ask::<u64>(&command).await.is_ok() {
+            if master.query::<u64>(&command).await.is_ok() {
                 self.remove_final(&batch, sent_at);
             }
         }

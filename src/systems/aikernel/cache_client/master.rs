@@ -4,7 +4,7 @@
 //! or times out, the connection is dropped, and a background task connects again.
 
 use super::connection_string::Servers;
-use crate::plan::example_server::{causes, every};
+use crate::plan::example_server::{error_with_causes, ticker};
 use anyhow::{Context as _, anyhow, bail};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo as _,
@@ -27,10 +27,10 @@ const UNUSED_KEY: &str = "nobody:has:this:key";
 /// The error of a command while Redis cannot be used. The reason is logged once, not returned to
 /// every caller.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Away;
+pub(crate) struct RedisUnavailable;
 
 /// The connection to the current master, shared by all requests.
-pub(crate) struct Master {
+pub(crate) struct MasterConnection {
     servers: Arc<Servers>,
     state: Mutex<MasterState>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Master {
 struct MasterState {
     /// `None` while the client is disconnected.
     live: Option<LiveConnection>,
-    history: Attempts,
+    history: ConnectionAttempts,
 }
 
 #[derive(Clone)]
@@ -51,7 +51,7 @@ struct LiveConnection {
 
 /// Statistics about the attempts to connect, as `GET /redis` reports them.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Attempts {
+pub(crate) struct ConnectionAttempts {
     /// The number of attempts since the client started.
     attempts: u32,
     /// The number of attempts after which the client went on without Redis, or 0 if it never did.
@@ -62,7 +62,7 @@ pub(crate) struct Attempts {
     reason: Option<String>,
 }
 
-impl Master {
+impl MasterConnection {
     /// Does not connect. Run [`Self::stay_connected`] for that.
     pub(crate) fn new(servers: Servers) -> Self {
         Self { servers: Arc::new(servers), state: Mutex::default() }
@@ -73,7 +73,7 @@ impl Master {
     }
 
     /// Returns the current statistics about the attempts to connect.
-    pub(crate) fn snapshot(&self) -> Attempts {
+    pub(crate) fn connection_attempts(&self) -> ConnectionAttempts {
         self.state().history.clone()
     }
 
@@ -86,8 +86,11 @@ impl Master {
     ///
     /// The client only sends valid commands. So any error means that Redis is gone, hangs or is no
     /// longer the master, and the connection is dropped.
-    pub(crate) async fn ask<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Away> {
-        let Some(mut used) = self.state().live.clone() else { return Err(Away) };
+    pub(crate) async fn query<T: FromRedisValue>(
+        &self,
+        command: &Cmd,
+    ) -> Result<T, RedisUnavailable> {
+        let Some(mut used) = self.state().live.clone() else { return Err(RedisUnavailable) };
         let error = match command.query_async(&mut used.connection).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
@@ -100,14 +103,14 @@ impl Master {
             state.live = None;
             eprintln!("{}", json!({ "redis": "lost", "reason": error.to_string() }));
         }
-        Err(Away)
+        Err(RedisUnavailable)
     }
 
     /// Connects, and connects again whenever the connection was dropped.
     ///
     /// Returns only if all attempts at startup fail and `AbortOnConnectFail` is set.
     pub(crate) async fn stay_connected(&self) -> anyhow::Error {
-        let mut tick = every(RETRY_INTERVAL);
+        let mut tick = ticker(RETRY_INTERVAL);
         let mut has_connected = false;
         loop {
             tick.tick().await;
@@ -131,7 +134,7 @@ impl Master {
                 Err(error) => error,
             };
             state.history.last_failure_ms = Some(began.elapsed().as_millis());
-            state.history.reason = Some(causes(&error));
+            state.history.reason = Some(error_with_causes(&error));
 
             let startup_has_failed = !has_connected && attempts == self.servers.connect_retry;
             if startup_has_failed {
@@ -139,7 +142,7 @@ impl Master {
                     return error;
                 }
                 state.history.gave_up_after = attempts;
-                let reason = causes(&error);
+                let reason = error_with_causes(&error);
                 println!("{}", json!({ "redis": "away", "attempts": attempts, "reason": reason }));
             }
         }
@@ -158,7 +161,7 @@ async fn find_master(servers: &Arc<Servers>) -> anyhow::Result<MultiplexedConnec
     while let Some(attempt) = attempts.join_next().await {
         match attempt? {
             Ok(connection) => return Ok(connection),
-            Err(error) => reasons.push(causes(&error)),
+            Err(error) => reasons.push(error_with_causes(&error)),
         }
     }
     bail!(reasons.join("; "))

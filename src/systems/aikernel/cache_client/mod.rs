@@ -22,17 +22,17 @@ use std::sync::Arc;
 /// Serves the HTTP API and runs the background tasks. Fails if Redis is unreachable at startup and
 /// the settings say to abort in that case.
 pub(super) async fn serve() -> anyhow::Result<()> {
-    let settings = settings::Settings::read()?;
+    let settings = settings::CacheClientSettings::read()?;
     let port = settings.http_port;
     let cache = Arc::new(cache::Cache::new(settings));
     let routes = web::routes(Arc::clone(&cache));
 
     tokio::select! {
-        result = crate::plan::example_server::answer(port, routes) => result,
+        result = crate::plan::example_server::serve_routes(port, routes) => result,
         error = cache.master.stay_connected() => {
             Err(error.context("there is no Redis, and abortConnect is true"))
         }
-        () = cache.invalidations.deliver(&cache.master) => Ok(()),
+        () = cache.invalidations.delete_queued_keys(&cache.master) => Ok(()),
         () = cache.statistics.publish() => Ok(()),
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! The system's document defines the layout of that file.
 
-use super::{catalogue::Kind, connection_string::Servers};
-use crate::plan::example_server::variable;
+use super::{catalogue::ItemKind, connection_string::Servers};
+use crate::plan::example_server::env_or_default;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use std::fs;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct CacheClientSettings {
     /// The Redis servers and how to connect to them.
     pub(crate) servers: Servers,
     /// The TTLs of cached items and the threshold for compression.
-    pub(crate) defaults: Defaults,
+    pub(crate) defaults: CacheDefaults,
     /// Whether and how hits and misses are published.
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: MetricsSettings,
     /// `INVALIDATION`: whether the client deletes changed items from the cache.
     pub(crate) invalidation: bool,
     /// `HTTP_PORT`: the port of the HTTP API.
@@ -33,14 +33,14 @@ struct AppSettings {
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 struct Caching {
     redis: Servers,
-    defaults: Defaults,
-    metrics: Metrics,
+    defaults: CacheDefaults,
+    metrics: MetricsSettings,
 }
 
 /// The section `Caching.Defaults`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
-pub(crate) struct Defaults {
+pub(crate) struct CacheDefaults {
     resource_cache_ttl_seconds: u64,
     search_results_ttl_seconds: u64,
     version_history_ttl_seconds: u64,
@@ -50,15 +50,15 @@ pub(crate) struct Defaults {
     compression_threshold_bytes: usize,
 }
 
-impl Defaults {
+impl CacheDefaults {
     /// Returns the TTL of this kind of item, in seconds.
-    pub(crate) fn time_to_live(&self, kind: Kind) -> u64 {
+    pub(crate) fn time_to_live(&self, kind: ItemKind) -> u64 {
         match kind {
-            Kind::Resource => self.resource_cache_ttl_seconds,
-            Kind::Search => self.search_results_ttl_seconds,
-            Kind::History => self.version_history_ttl_seconds,
-            Kind::Lineage => self.lineage_query_ttl_seconds,
-            Kind::Relationship => self.relationship_cache_ttl_seconds,
+            ItemKind::Resource => self.resource_cache_ttl_seconds,
+            ItemKind::Search => self.search_results_ttl_seconds,
+            ItemKind::History => self.version_history_ttl_seconds,
+            ItemKind::Lineage => self.lineage_query_ttl_seconds,
+            ItemKind::Relationship => self.relationship_cache_ttl_seconds,
         }
     }
 
@@ -71,17 +71,17 @@ impl Defaults {
 /// The section `Caching.Metrics`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
-pub(crate) struct Metrics {
+pub(crate) struct MetricsSettings {
     pub(crate) enabled: bool,
     pub(crate) publish_interval_seconds: u64,
     /// Whether hits and misses are reported for each kind of item.
     pub(crate) enable_detailed_metrics: bool,
 }
 
-impl Settings {
+impl CacheClientSettings {
     /// Reads and validates the file that `APPSETTINGS` names, and the other variables.
     pub(crate) fn read() -> anyhow::Result<Self> {
-        let path = variable("APPSETTINGS", "/app/appsettings.json");
+        let path = env_or_default("APPSETTINGS", "/app/appsettings.json");
         let text = fs::read_to_string(&path).with_context(|| format!("{path} cannot be read"))?;
         let file: AppSettings = serde_json::from_str(&text)
             .with_context(|| format!("{path} is not as the document has it"))?;
@@ -92,10 +92,11 @@ impl Settings {
 
         // The variable overrides the file, because a password does not belong in a file that others
         // can read.
-        let connection_string = variable("REDIS_CONNECTION_STRING", &servers.connection_string);
-        servers.take(&connection_string)?;
+        let connection_string =
+            env_or_default("REDIS_CONNECTION_STRING", &servers.connection_string);
+        servers.apply_connection_string(&connection_string)?;
 
-        let invalidation = match variable("INVALIDATION", "lasting").as_str() {
+        let invalidation = match env_or_default("INVALIDATION", "lasting").as_str() {
             "never" => false,
             "lasting" => true,
             other => bail!("INVALIDATION is {other:?}; it must be never or lasting"),
@@ -109,6 +110,6 @@ fn parse_variable<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 's
     name: &str,
     default: &str,
 ) -> anyhow::Result<T> {
-    let value = variable(name, default);
+    let value = env_or_default(name, default);
     value.parse().with_context(|| format!("{name} is {value:?}"))
 }

@@ -4,8 +4,8 @@
 //! `PublishIntervalSeconds`.
 
 use super::{
-    catalogue::{Kind, since_epoch},
-    settings::Metrics,
+    catalogue::{ItemKind, since_epoch},
+    settings::MetricsSettings,
 };
 use std::{
     fmt::Write as _,
@@ -22,13 +22,13 @@ const HITS: usize = 0;
 const MISSES: usize = 1;
 
 /// Indexed by the kind of item, and then by [`HITS`] or [`MISSES`].
-type CountsByKind = [[u64; 2]; Kind::NAMES.len()];
+type CountsByKind = [[u64; 2]; ItemKind::NAMES.len()];
 
 /// The live counters of hits and misses, and their last published copy.
 pub(crate) struct Statistics {
-    settings: Metrics,
+    settings: MetricsSettings,
     /// Indexed like [`CountsByKind`].
-    counters: [[AtomicU64; 2]; Kind::NAMES.len()],
+    counters: [[AtomicU64; 2]; ItemKind::NAMES.len()],
     published: Mutex<PublishedCounts>,
 }
 
@@ -40,12 +40,12 @@ struct PublishedCounts {
 }
 
 impl Statistics {
-    pub(crate) fn new(settings: Metrics) -> Self {
+    pub(crate) fn new(settings: MetricsSettings) -> Self {
         Self { settings, counters: Default::default(), published: Mutex::default() }
     }
 
     /// Counts one request for an item of this kind.
-    pub(crate) fn count(&self, kind: Kind, is_hit: bool) {
+    pub(crate) fn count(&self, kind: ItemKind, is_hit: bool) {
         let outcome = if is_hit { HITS } else { MISSES };
         self.counters[kind as usize][outcome].fetch_add(1, Ordering::Relaxed);
     }
@@ -91,7 +91,7 @@ fn render_metrics(published: &PublishedCounts, by_kind: bool) -> String {
     for (name, outcome) in counters {
         text.push_str(&format!("# TYPE {name} counter\n"));
         if by_kind {
-            for (kind, counts) in Kind::NAMES.into_iter().zip(&published.counts) {
+            for (kind, counts) in ItemKind::NAMES.into_iter().zip(&published.counts) {
                 text.push_str(&format!("{name}{{kind=\"{kind}\"}} {}\n", counts[outcome]));
             }
         } else {
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn totals_are_reported_by_kind_where_details_are_wanted() {
         let mut counts = CountsByKind::default();
-        counts[Kind::Search as usize] = [3, 1];
+        counts[ItemKind::Search as usize] = [3, 1];
         let published = PublishedCounts { at: Duration::from_millis(1500), counts };
         let detailed = render_metrics(&published, true);
         assert!(

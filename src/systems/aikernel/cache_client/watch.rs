@@ -6,10 +6,10 @@
 
 use super::{
     cache::Cache,
-    catalogue::{CHANGING, Kind, Thing, since_epoch, version_of},
-    workload::Part,
+    catalogue::{CatalogueItem, FIRST_CHANGING_ID, ItemKind, parse_version, since_epoch},
+    workload::WorkShare,
 };
-use crate::plan::example_server::every;
+use crate::plan::example_server::ticker;
 use serde_json::{Value, json};
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -25,7 +25,7 @@ const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The measurements of this client, shared by the reading task and `GET /watch`.
 #[derive(Debug, Default)]
-pub(crate) struct Watch(Mutex<ChangeObservations>);
+pub(crate) struct ChangeWatch(Mutex<ChangeObservations>);
 
 #[derive(Debug, Default)]
 struct ChangeObservations {
@@ -40,7 +40,7 @@ struct ChangeObservations {
 /// The change of an item to a new version.
 #[derive(Clone, Copy, Debug)]
 struct VersionChange {
-    item: Thing,
+    item: CatalogueItem,
     version: u128,
     /// The time from the change to the first up-to-date answer that no outdated one has followed.
     /// `None` until there is such an answer.
@@ -48,7 +48,7 @@ struct VersionChange {
 }
 
 struct WatchedItem {
-    item: Thing,
+    item: CatalogueItem,
     /// The newest version that the task has handled.
     known_version: u128,
 }
@@ -56,7 +56,7 @@ struct WatchedItem {
 impl VersionChange {
     /// Returns how long the change took to be seen, or its age if it has not been seen yet.
     fn latency(&self, now: Duration) -> Duration {
-        self.seen_after.unwrap_or_else(|| now.saturating_sub(self.item.began(self.version)))
+        self.seen_after.unwrap_or_else(|| now.saturating_sub(self.item.version_start(self.version)))
     }
 }
 
@@ -64,7 +64,7 @@ impl ChangeObservations {
     /// Records that a read of `item` returned `version`. Both times are since the Unix epoch.
     fn record_read(
         &mut self,
-        item: Thing,
+        item: CatalogueItem,
         version: u128,
         is_hit: bool,
         requested_at: Duration,
@@ -74,7 +74,7 @@ impl ChangeObservations {
         self.hits += u64::from(is_hit);
 
         for change in self.changes.iter_mut().filter(|change| change.item == item) {
-            let changed_at = item.began(change.version);
+            let changed_at = item.version_start(change.version);
             let is_outdated = version < change.version;
             if is_outdated {
                 change.seen_after = None;
@@ -88,7 +88,7 @@ impl ChangeObservations {
     }
 }
 
-impl Watch {
+impl ChangeWatch {
     fn lock(&self) -> MutexGuard<'_, ChangeObservations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -110,16 +110,17 @@ impl Watch {
     }
 }
 
-fn changing_items() -> impl Iterator<Item = Thing> {
-    (CHANGING..CHANGING + WATCHED_ITEM_COUNT).map(|id| Thing { kind: Kind::Relationship, id })
+fn changing_items() -> impl Iterator<Item = CatalogueItem> {
+    (FIRST_CHANGING_ID..FIRST_CHANGING_ID + WATCHED_ITEM_COUNT)
+        .map(|id| CatalogueItem { kind: ItemKind::Relationship, id })
 }
 
 /// Invalidates each item that this client owns whenever it gets a new version. Never returns.
-pub(crate) async fn change(cache: Arc<Cache>, share: Part) {
+pub(crate) async fn invalidate_owned_items(cache: Arc<Cache>, share: WorkShare) {
     // Other clients may have started earlier and cached versions that are outdated by now. Starting
     // from version 0 invalidates every item once.
     let mut owned_items: Vec<WatchedItem> = changing_items()
-        .filter(|item| item.id % share.of == share.number)
+        .filter(|item| item.id % share.client_count == share.client_index)
         .map(|item| WatchedItem { item, known_version: 0 })
         .collect();
 
@@ -130,19 +131,19 @@ pub(crate) async fn change(cache: Arc<Cache>, share: Part) {
             let version = owned.item.version(since_epoch());
             if version != owned.known_version {
                 owned.known_version = version;
-                cache.changed(owned.item);
+                cache.invalidate(owned.item);
             }
         }
     }
 }
 
 /// Keeps reading all changing items through the cache, and records the answers. Never returns.
-pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
+pub(crate) async fn read_changing_items(cache: Arc<Cache>, watch: Arc<ChangeWatch>) {
     let mut watched_items: Vec<WatchedItem> = changing_items()
         .map(|item| WatchedItem { item, known_version: item.version(since_epoch()) })
         .collect();
 
-    let mut tick = every(READ_INTERVAL);
+    let mut tick = ticker(READ_INTERVAL);
     loop {
         tick.tick().await;
         for watched in &mut watched_items {
@@ -159,7 +160,7 @@ pub(crate) async fn read(cache: Arc<Cache>, watch: Arc<Watch>) {
             watched.known_version = current_version;
 
             // A text without a version counts as outdated.
-            let version = version_of(&answer.text).unwrap_or_default();
+            let version = parse_version(&answer.text).unwrap_or_default();
             observations.record_read(item, version, answer.from_cache, requested_at, answered_at);
         }
     }
@@ -171,11 +172,11 @@ mod tests {
 
     #[test]
     fn an_old_answer_after_a_new_one_counts() {
-        let thing = Thing { kind: Kind::Relationship, id: CHANGING };
+        let thing = CatalogueItem { kind: ItemKind::Relationship, id: FIRST_CHANGING_ID };
         let change = VersionChange { item: thing, version: 5, seen_after: None };
         let mut seen =
             ChangeObservations { changes: vec![change], ..ChangeObservations::default() };
-        let after = |milliseconds| thing.began(5) + Duration::from_millis(milliseconds);
+        let after = |milliseconds| thing.version_start(5) + Duration::from_millis(milliseconds);
         let mut latency = |version, milliseconds| {
             seen.record_read(thing, version, true, after(milliseconds), after(milliseconds));
             seen.changes[0].seen_after.map(|latency| latency.as_millis())
@@ -187,12 +188,12 @@ mod tests {
 
     #[test]
     fn a_slow_answer_does_not_make_the_cache_stale() {
-        let thing = Thing { kind: Kind::Relationship, id: CHANGING };
+        let thing = CatalogueItem { kind: ItemKind::Relationship, id: FIRST_CHANGING_ID };
         let mut seen = ChangeObservations {
             changes: vec![VersionChange { item: thing, version: 5, seen_after: None }],
             ..ChangeObservations::default()
         };
-        let after = |seconds| thing.began(5) + Duration::from_secs(seconds);
+        let after = |seconds| thing.version_start(5) + Duration::from_secs(seconds);
         seen.record_read(thing, 4, true, after(1), after(6));
         seen.record_read(thing, 4, false, after(6), after(7));
         assert_eq!(seen.stale, Duration::from_secs(1));

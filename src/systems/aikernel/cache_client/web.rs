@@ -4,11 +4,11 @@
 //! steps use `/redis`, `/workload` and `/watch` to inspect the client and to put it under load.
 
 use super::{
-    cache::{Answer, Cache},
-    catalogue::{Kind, Thing},
+    cache::{Cache, CacheAnswer},
+    catalogue::{CatalogueItem, ItemKind},
     master,
-    watch::{self, Watch},
-    workload::{self, Part, Tally},
+    watch::{self, ChangeWatch},
+    workload::{self, WorkShare, WorkloadTally},
 };
 use axum::{
     Json, Router,
@@ -24,7 +24,7 @@ use std::{sync::Arc, time::Instant};
 #[derive(Clone)]
 struct WebState {
     cache: Arc<Cache>,
-    watch: Arc<Watch>,
+    watch: Arc<ChangeWatch>,
 }
 
 /// The body of `GET /redis`.
@@ -33,7 +33,7 @@ struct RedisReport {
     /// Whether items are currently read from Redis.
     is_used: bool,
     #[serde(flatten)]
-    attempts: master::Attempts,
+    attempts: master::ConnectionAttempts,
 }
 
 pub(crate) fn routes(cache: Arc<Cache>) -> Router {
@@ -55,17 +55,20 @@ async fn get_metrics(State(state): State<WebState>) -> Result<String, StatusCode
 }
 
 async fn get_redis_report(State(state): State<WebState>) -> Json<RedisReport> {
-    Json(RedisReport { is_used: state.cache.is_used(), attempts: state.cache.master.snapshot() })
+    Json(RedisReport {
+        is_used: state.cache.is_used(),
+        attempts: state.cache.master.connection_attempts(),
+    })
 }
 
 /// Reads an item through the cache. The response also has its Redis key and the time taken.
 async fn get_item(
     State(state): State<WebState>,
-    Path((kind, id)): Path<(Kind, u64)>,
+    Path((kind, id)): Path<(ItemKind, u64)>,
 ) -> Json<Value> {
-    let item = Thing { kind, id };
+    let item = CatalogueItem { kind, id };
     let began = Instant::now();
-    let Answer { text, from_cache } = state.cache.get(item).await;
+    let CacheAnswer { text, from_cache } = state.cache.get(item).await;
 
     Json(json!({
         "key": state.cache.key(item),
@@ -76,9 +79,9 @@ async fn get_item(
 }
 
 /// Validates the `{number}/{of}` of a path, which assigns this client its share of the work.
-fn work_share(client_index: u64, client_count: u64) -> Result<Part, StatusCode> {
+fn work_share(client_index: u64, client_count: u64) -> Result<WorkShare, StatusCode> {
     if client_index < client_count {
-        Ok(Part { number: client_index, of: client_count })
+        Ok(WorkShare { client_index, client_count })
     } else {
         Err(StatusCode::BAD_REQUEST)
     }
@@ -87,7 +90,7 @@ fn work_share(client_index: u64, client_count: u64) -> Result<Part, StatusCode> 
 async fn run_fill_workload(
     State(state): State<WebState>,
     Path((index, count)): Path<(u64, u64)>,
-) -> Result<Json<Tally>, StatusCode> {
+) -> Result<Json<WorkloadTally>, StatusCode> {
     let share = work_share(index, count)?;
     Ok(Json(workload::fill(&state.cache, share).await))
 }
@@ -95,9 +98,9 @@ async fn run_fill_workload(
 async fn run_read_workload(
     State(state): State<WebState>,
     Path((index, count)): Path<(u64, u64)>,
-) -> Result<Json<Tally>, StatusCode> {
+) -> Result<Json<WorkloadTally>, StatusCode> {
     let share = work_share(index, count)?;
-    Ok(Json(workload::ask(&state.cache, share).await))
+    Ok(Json(workload::request_resources(&state.cache, share).await))
 }
 
 async fn start_watch(
@@ -105,8 +108,8 @@ async fn start_watch(
     Path((index, count)): Path<(u64, u64)>,
 ) -> Result<StatusCode, StatusCode> {
     let share = work_share(index, count)?;
-    tokio::spawn(watch::change(Arc::clone(&state.cache), share));
-    tokio::spawn(watch::read(state.cache, state.watch));
+    tokio::spawn(watch::invalidate_owned_items(Arc::clone(&state.cache), share));
+    tokio::spawn(watch::read_changing_items(state.cache, state.watch));
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -5,7 +5,7 @@
 
 use super::{
     cache::Cache,
-    catalogue::{Kind, Thing, mixed},
+    catalogue::{CatalogueItem, ItemKind, pseudo_random},
 };
 use serde::Serialize;
 use std::{
@@ -30,16 +30,16 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(4);
 
 /// One client's share of work that several clients do together.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
+pub(crate) struct WorkShare {
     /// The index of this client, from 0.
-    pub(crate) number: u64,
+    pub(crate) client_index: u64,
     /// The number of clients.
-    pub(crate) of: u64,
+    pub(crate) client_count: u64,
 }
 
 /// The result of one client's share of a workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Tally {
+pub(crate) struct WorkloadTally {
     /// The number of resources in the whole workload.
     resources: u64,
     /// The writes that Redis accepted, or the reads that were cache hits.
@@ -60,20 +60,20 @@ struct TaskCounts {
 ///
 /// The least recently used resource comes first, so the cache ends up as if it had been in use for
 /// a long time.
-pub(crate) async fn fill(cache: &Arc<Cache>, share: Part) -> Tally {
+pub(crate) async fn fill(cache: &Arc<Cache>, share: WorkShare) -> WorkloadTally {
     let ids = Arc::new(Popularity::new().by_last_use());
     run_tasks(|task| write_resources(Arc::clone(cache), Arc::clone(&ids), share, task)).await
 }
 
 /// Makes this client's share of the requests, choosing resources by their popularity.
-pub(crate) async fn ask(cache: &Arc<Cache>, share: Part) -> Tally {
+pub(crate) async fn request_resources(cache: &Arc<Cache>, share: WorkShare) -> WorkloadTally {
     let popularity = Arc::new(Popularity::new());
     run_tasks(|task| read_resources(Arc::clone(cache), Arc::clone(&popularity), share, task)).await
 }
 
 /// Runs this client's tasks concurrently and adds up their counts. `new_task` is given the index of
 /// each task.
-async fn run_tasks<Task>(new_task: impl Fn(u64) -> Task) -> Tally
+async fn run_tasks<Task>(new_task: impl Fn(u64) -> Task) -> WorkloadTally
 where
     Task: Future<Output = TaskCounts> + Send + 'static,
 {
@@ -83,7 +83,7 @@ where
         tasks.spawn(new_task(index));
     }
 
-    let mut tally = Tally { resources: RESOURCES, ..Tally::default() };
+    let mut tally = WorkloadTally { resources: RESOURCES, ..WorkloadTally::default() };
     for counts in tasks.join_all().await {
         tally.done += counts.succeeded;
         tally.not += counts.failed;
@@ -96,15 +96,15 @@ where
 async fn write_resources(
     cache: Arc<Cache>,
     ids: Arc<Vec<u64>>,
-    share: Part,
+    share: WorkShare,
     task: u64,
 ) -> TaskCounts {
-    let stride = usize::try_from(share.of * TASKS_PER_CLIENT).unwrap_or(usize::MAX);
-    let first = usize::try_from(share.number * TASKS_PER_CLIENT + task).unwrap_or(usize::MAX);
+    let stride = usize::try_from(share.client_count * TASKS_PER_CLIENT).unwrap_or(usize::MAX);
+    let first = usize::try_from(share.client_index * TASKS_PER_CLIENT + task).unwrap_or(usize::MAX);
 
     let mut counts = TaskCounts::default();
     for &id in ids.iter().skip(first).step_by(stride) {
-        let item = Thing { kind: Kind::Resource, id };
+        let item = CatalogueItem { kind: ItemKind::Resource, id };
         let text = item.load();
         match cache.store(item, &text).await {
             Ok(()) => counts.succeeded += 1,
@@ -118,18 +118,18 @@ async fn write_resources(
 async fn read_resources(
     cache: Arc<Cache>,
     popularity: Arc<Popularity>,
-    share: Part,
+    share: WorkShare,
     task: u64,
 ) -> TaskCounts {
     let mut tick = interval(REQUEST_INTERVAL);
-    let mut random = mixed(SEED + share.number * TASKS_PER_CLIENT + task);
-    let request_count = REQUESTS / share.of / TASKS_PER_CLIENT;
+    let mut random = pseudo_random(SEED + share.client_index * TASKS_PER_CLIENT + task);
+    let request_count = REQUESTS / share.client_count / TASKS_PER_CLIENT;
 
     let mut counts = TaskCounts::default();
     for _ in 0..request_count {
         tick.tick().await;
-        random = mixed(random);
-        let item = Thing { kind: Kind::Resource, id: popularity.pick(random) };
+        random = pseudo_random(random);
+        let item = CatalogueItem { kind: ItemKind::Resource, id: popularity.pick(random) };
         if cache.get(item).await.from_cache {
             counts.succeeded += 1;
         } else {
@@ -182,7 +182,7 @@ impl Popularity {
     fn idle_time(&self, id: usize) -> f64 {
         let weight_before = if id == 0 { 0.0 } else { self.cumulative_weights[id - 1] };
         let weight = self.cumulative_weights[id] - weight_before;
-        let random = to_fraction(mixed(SEED ^ !(id as u64)));
+        let random = to_fraction(pseudo_random(SEED ^ !(id as u64)));
         -random.ln() / weight
     }
 }
@@ -209,7 +209,7 @@ mod tests {
     fn requests_follow_zipf_s_law() {
         let (popularity, mut state, mut first, mut rest) = (Popularity::new(), SEED, [0_u32; 2], 0);
         for _ in 0..100_000 {
-            state = mixed(state);
+            state = pseudo_random(state);
             match popularity.pick(state) {
                 rank @ 0..=1 => first[usize::from(rank == 1)] += 1,
                 _ => rest += 1,

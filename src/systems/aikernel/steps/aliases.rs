@@ -1,21 +1,22 @@
 //! Aliases of the general steps that write keys, using the key prefix of the cache.
 
 use crate::{
-    scenario::steps::{Step, World, data},
-    survival::{run, traffic::Kind},
+    scenario::steps::{StepResult, World, data},
+    survival::{run, traffic::WorkloadKind},
 };
 use cucumber::given;
 
-const CACHE_KEYS: run::Data = run::Data { kind: Kind::Strings, keys: &[(0, "aikernel_")] };
+const CACHE_KEYS: run::ClientData =
+    run::ClientData { kind: WorkloadKind::Strings, keys: &[(0, "aikernel_")] };
 
 /// Same as `clients have written keys`, with names that begin with `aikernel_`.
 #[given("clients have written to the cache")]
-async fn clients_have_written_to_the_cache(world: &mut World) -> Step {
+async fn clients_have_written_to_the_cache(world: &mut World) -> StepResult {
     data::write_data(world, CACHE_KEYS).await
 }
 
 /// Same as `clients keep writing keys`, with names that begin with `aikernel_`.
 #[given("clients keep writing to the cache")]
-async fn clients_keep_writing_to_the_cache(world: &mut World) -> Step {
+async fn clients_keep_writing_to_the_cache(world: &mut World) -> StepResult {
     data::keep_writing(world, CACHE_KEYS).await
 }

@@ -1,15 +1,17 @@
 //! A step that checks the Redis exporters for the metrics that the system's document lists.
 
-use crate::scenario::steps::{Failure, Premise, Step, World, monitoring::scrapes, phrase::rows};
+use crate::scenario::steps::{
+    Failure, Premise, StepResult, World, monitoring::scrape_exporters, phrase::table_rows,
+};
 use cucumber::{gherkin, then};
 
 /// Each exporter, or a Service of it, must have this port. Needs a table with a heading and the
 /// name of a metric in each row.
 #[then(expr = "each exporter serves these metrics on port {int}")]
-async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16) -> Step {
-    let table = rows(step)?;
+async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16) -> StepResult {
+    let table = table_rows(step)?;
     let names: Vec<&String> = table.iter().skip(1).flatten().collect();
-    world.premise(Premise::AtLeastOne("metric"), !names.is_empty());
+    world.require_premise(Premise::AtLeastOne("metric"), !names.is_empty());
 
     let exporters = world.stage.exporters()?;
     for exporter in &exporters {
@@ -24,7 +26,7 @@ async fn each_exporter_serves(world: &mut World, step: &gherkin::Step, port: u16
         }
     }
 
-    for samples in scrapes(world).await? {
+    for samples in scrape_exporters(world).await? {
         for name in &names {
             let is_served = samples.iter().any(|sample| sample.name() == name.as_str());
             if !is_served {

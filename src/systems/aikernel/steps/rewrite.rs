@@ -1,7 +1,7 @@
 //! Steps about the rewrite of the append-only file.
 
 use crate::{
-    scenario::steps::{Premise, Step, World, data, redis::await_info},
+    scenario::steps::{Premise, StepResult, World, data, redis::await_info},
     survival::traffic::Load,
 };
 use cucumber::{then, when};
@@ -20,7 +20,7 @@ struct AofHasGrown(bool);
 
 /// Writes 1000 keys ten times over, 140 MB in all, so that the append-only file grows.
 #[when("the same keys are overwritten again and again")]
-async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
+async fn the_same_keys_are_overwritten(world: &mut World) -> StepResult {
     for _ in 0..WRITES_PER_KEY {
         data::load(world, 0, Load::set("aikernel_{}", 0..KEY_COUNT, VALUE_BYTES), KEY_COUNT)
             .await?;
@@ -32,9 +32,9 @@ async fn the_same_keys_are_overwritten(world: &mut World) -> Step {
 /// Waits until Redis has compacted the append-only file to three quarters of what was written, or
 /// less. Fix with `auto-aof-rewrite-percentage 0`: Set `auto-aof-rewrite-percentage 100`.
 #[then("the append-only file is rewritten and shrinks")]
-async fn the_file_is_rewritten(world: &mut World) -> Step {
+async fn the_file_is_rewritten(world: &mut World) -> StepResult {
     let has_grown = world.state.get::<AofHasGrown>().0;
-    world.premise(Premise::AtLeastOne("overwritten key"), has_grown);
+    world.require_premise(Premise::AtLeastOne("overwritten key"), has_grown);
 
     // The first rewrite begins at 64 MB. Writes that arrive during it may stay in the file, because
     // they are too few to trigger a second rewrite.

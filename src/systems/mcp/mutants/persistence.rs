@@ -9,8 +9,8 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, claim_becomes_empty_dir, more_options, object, option, push, redis_workload,
-            set, set_in_redis, with, without,
+            CONTAINER, add_object, append_options, claim_becomes_empty_dir, object, push,
+            redis_workload, remove_object, replace_option, set, set_in_redis,
         },
     },
 };
@@ -68,7 +68,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P3",
         what: "--appendonly no",
         change: Change::Objects(|manifests| {
-            option(manifests, "--appendonly", &["--appendonly", "no"])
+            replace_option(manifests, "--appendonly", &["--appendonly", "no"])
         }),
         killer: Killer { step: "the setting \"appendonly\"", message: "is \"no\"" },
     },
@@ -76,7 +76,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "data-directory-elsewhere",
         guarantee: "MCP-P3",
         what: "--dir /tmp",
-        change: Change::Objects(|manifests| more_options(manifests, &["--dir", "/tmp"])),
+        change: Change::Objects(|manifests| append_options(manifests, &["--dir", "/tmp"])),
         killer: Killer { step: "the append-only files are on the claim", message: "/tmp" },
     },
     Mutant {
@@ -84,7 +84,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-P4",
         what: "the claim is not among the resources",
         change: Change::Objects(|manifests| {
-            without(manifests, "PersistentVolumeClaim", CLAIM_NAME)
+            remove_object(manifests, "PersistentVolumeClaim", CLAIM_NAME)
         }),
         killer: Killer {
             step: "is bound within",
@@ -95,7 +95,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "protected-mode-on",
         guarantee: "MCP-P4",
         what: "--protected-mode yes, without a password",
-        change: Change::Objects(|manifests| more_options(manifests, &["--protected-mode", "yes"])),
+        change: Change::Objects(|manifests| {
+            append_options(manifests, &["--protected-mode", "yes"])
+        }),
         killer: Killer { step: "Redis is ready within", message: "is in protected mode" },
     },
     Mutant {
@@ -124,7 +126,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "neither-file-nor-snapshot",
         guarantee: "MCP-P5",
         what: "--save \"\" in place of --appendonly yes",
-        change: Change::Objects(|manifests| option(manifests, "--appendonly", &["--save", ""])),
+        change: Change::Objects(|manifests| {
+            replace_option(manifests, "--appendonly", &["--save", ""])
+        }),
         killer: Killer {
             step: "no acknowledged writes are lost",
             message: "first: lost in database",
@@ -228,7 +232,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "dump-is-read",
         guarantee: "MCP-P14",
         what: "--appendonly yes is dropped: a killed Redis starts from the dump",
-        change: Change::Objects(|manifests| option(manifests, "--appendonly", &[])),
+        change: Change::Objects(|manifests| replace_option(manifests, "--appendonly", &[])),
         killer: Killer { step: "all acknowledged writes are lost", message: "still there" },
     },
     Mutant {
@@ -300,5 +304,5 @@ fn add_class_that_cannot_resize(manifests: &mut ManifestSet) -> bool {
         "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": true,
     });
-    with(manifests, class)
+    add_object(manifests, class)
 }

@@ -9,8 +9,8 @@ use crate::{
     plan::mutants::{
         Change, Killer, Mutant,
         change::{
-            CONTAINER, add_variable, claim_becomes_empty_dir, object, option, redis_workload, set,
-            text,
+            CONTAINER, add_variable, claim_becomes_empty_dir, object, redis_workload,
+            replace_option, replace_text, set,
         },
     },
 };
@@ -177,7 +177,7 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         guarantee: "MCP-S9",
         what: "Redis requires no password",
         change: Change::Objects(|manifests| {
-            text(
+            replace_text(
                 redis_workload(manifests),
                 &format!("{CONTAINER}/command/2"),
                 "requirepass",
@@ -193,7 +193,9 @@ pub(in crate::systems::mcp) const MUTANTS: &[Mutant] = &[
         name: "plain-port-open",
         guarantee: "MCP-S9",
         what: "beside TLS Redis listens on a port without it",
-        change: Change::Objects(|manifests| option(manifests, "--port", &["--port", "6380"])),
+        change: Change::Objects(|manifests| {
+            replace_option(manifests, "--port", &["--port", "6380"])
+        }),
         killer: Killer { step: "answers without TLS", message: "answers without TLS on port 6380" },
     },
     Mutant {

@@ -14,7 +14,7 @@ use axum::{
     http::{Method, StatusCode, header::CONTENT_TYPE},
     response::{IntoResponse as _, Response},
 };
-use signature::Account;
+use signature::S3Account;
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
@@ -49,7 +49,7 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
         let store = Arc::clone(&store);
         async move { store.respond(&request) }
     };
-    crate::plan::example_server::answer(port, axum::Router::new().fallback(handler)).await
+    crate::plan::example_server::serve_routes(port, axum::Router::new().fallback(handler)).await
 }
 
 fn required_variable(name: &str) -> anyhow::Result<String> {
@@ -65,7 +65,7 @@ struct ObjectStore {
 
 impl ObjectStore {
     fn respond(&self, request: &Request) -> Response {
-        let account = Account { name: &self.user, secret: &self.password };
+        let account = S3Account { name: &self.user, secret: &self.password };
         if !account.has_signed(request.method(), request.uri(), request.headers()) {
             return error_response(
                 StatusCode::FORBIDDEN,

@@ -13,7 +13,7 @@ const DATE_HEADER: &str = "x-amz-date";
 const CONTENT_HASH_HEADER: &str = "x-amz-content-sha256";
 
 /// The credentials of an S3 account.
-pub(in crate::systems::mcp) struct Account<'a> {
+pub(in crate::systems::mcp) struct S3Account<'a> {
     /// The access key id.
     pub(in crate::systems::mcp) name: &'a str,
     /// The secret access key.
@@ -49,7 +49,7 @@ fn field_value<'a>(fields: &'a str, name: &str) -> Option<&'a str> {
     fields.split(',').find_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-impl Account<'_> {
+impl S3Account<'_> {
     /// Whether this account has signed the request.
     pub(in crate::systems::mcp) fn has_signed(
         &self,
@@ -170,7 +170,7 @@ mod tests {
     use rstest::rstest;
 
     /// The example of the documentation: the account, and two requests with their signatures.
-    const EXAMPLE: Account<'_> = Account {
+    const EXAMPLE: S3Account<'_> = S3Account {
         name: "AKIAIOSFODNN7EXAMPLE",
         secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
     };
@@ -210,11 +210,11 @@ mod tests {
         assert!(EXAMPLE.has_signed(&Method::GET, &uri, &headers));
         assert!(!EXAMPLE.has_signed(&Method::PUT, &uri, &headers), "another request");
         assert!(
-            !Account { secret: "another", ..EXAMPLE }.has_signed(&Method::GET, &uri, &headers),
+            !S3Account { secret: "another", ..EXAMPLE }.has_signed(&Method::GET, &uri, &headers),
             "another secret"
         );
         assert!(
-            !Account { name: "another", ..EXAMPLE }.has_signed(&Method::GET, &uri, &headers),
+            !S3Account { name: "another", ..EXAMPLE }.has_signed(&Method::GET, &uri, &headers),
             "another account"
         );
         assert!(!EXAMPLE.has_signed(&Method::GET, &uri, &HeaderMap::new()), "no signature");

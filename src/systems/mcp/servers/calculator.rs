@@ -1,6 +1,6 @@
 //! The `calculator` example server. It has no tenants and does not use Redis.
 
-use super::server::{Tools, arguments, tool, tool_response, unknown};
+use super::server::{Tools, describe_tool, parse_arguments, tool_response, unknown_tool_error};
 use async_trait::async_trait;
 use rmcp::{
     ErrorData,
@@ -23,15 +23,15 @@ struct SumArguments {
 #[async_trait]
 impl Tools for Calculator {
     fn list(&self) -> Result<Vec<Tool>, ErrorData> {
-        Ok(vec![tool::<SumArguments>("sum", "Adds numbers.")?])
+        Ok(vec![describe_tool::<SumArguments>("sum", "Adds numbers.")?])
     }
 
     async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
         if request.name != "sum" {
-            return Err(unknown(&request.name));
+            return Err(unknown_tool_error(&request.name));
         }
 
-        let SumArguments { numbers } = arguments(request.arguments)?;
+        let SumArguments { numbers } = parse_arguments(request.arguments)?;
         let sum: f64 = numbers.iter().sum();
         Ok(tool_response(Ok(json!({ "sum": sum }))))
     }

@@ -14,12 +14,12 @@ mod store;
 mod tenants;
 
 use anyhow::bail;
-use backends::{Backend, Documents, Minio, Postgres};
+use backends::{Backend, DocumentsBackend, Minio, Postgres};
 use rmcp::transport::streamable_http_server::{
     StreamableHttpServerConfig, StreamableHttpService, session::local::LocalSessionManager,
 };
-use server::Server;
-use settings::Settings;
+use server::McpHandler;
+use settings::McpServerSettings;
 use std::sync::Arc;
 use tenants::Tenants;
 
@@ -32,27 +32,27 @@ pub(super) async fn serve(arguments: Vec<String>) -> anyhow::Result<()> {
         Some(name @ "postgres") => serve_tenants::<Postgres>(name).await,
         Some(name @ "minio") => serve_tenants::<Minio>(name).await,
         Some("calculator") => {
-            serve_http(CALCULATOR_PORT, Server(Arc::new(calculator::Calculator))).await
+            serve_http(CALCULATOR_PORT, McpHandler(Arc::new(calculator::Calculator))).await
         }
-        Some(name) => serve_tenants::<Documents>(name).await,
+        Some(name) => serve_tenants::<DocumentsBackend>(name).await,
     }
 }
 
 /// Runs a server with tenants. It loads them before it starts to listen.
 async fn serve_tenants<B: Backend>(name: &str) -> anyhow::Result<()> {
-    let settings = Settings::read(name)?;
-    let port = settings.port;
+    let settings = McpServerSettings::from_env(name)?;
+    let port = settings.default_port;
     let tenants = Arc::new(Tenants::<B>::new(&settings)?);
-    tenants.begin().await;
+    tenants.load_at_start().await;
 
     tokio::select! {
-        served = serve_http(port, Server(tenants.clone())) => served,
+        served = serve_http(port, McpHandler(tenants.clone())) => served,
         () = tenants.catch_up() => Ok(()),
     }
 }
 
 /// Serves MCP at `/mcp` and probes at `/healthz`.
-async fn serve_http(default_port: u16, server: Server) -> anyhow::Result<()> {
+async fn serve_http(default_port: u16, server: McpHandler) -> anyhow::Result<()> {
     let port = settings::port(default_port)?;
 
     // Clients reach the server by a Service's name or by an IP address, so any host is allowed.
@@ -67,5 +67,5 @@ async fn serve_http(default_port: u16, server: Server) -> anyhow::Result<()> {
     let routes = axum::Router::new()
         .route("/healthz", axum::routing::get(async || "alive"))
         .route_service("/mcp", mcp);
-    crate::plan::example_server::answer(port, routes).await
+    crate::plan::example_server::serve_routes(port, routes).await
 }

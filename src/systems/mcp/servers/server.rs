@@ -2,7 +2,7 @@
 //! tools of a server with tenants.
 
 use super::{backends::Backend, tenants::Tenants};
-use crate::plan::example_server::causes;
+use crate::plan::example_server::error_with_causes;
 use async_trait::async_trait;
 use rmcp::{
     ErrorData, RoleServer, ServerHandler,
@@ -32,7 +32,7 @@ pub(super) trait Tools: Send + Sync {
 ///
 /// It is not generic, because the whole protocol is compiled again for each type of handler.
 #[derive(Clone)]
-pub(super) struct Server(pub(super) Arc<dyn Tools>);
+pub(super) struct McpHandler(pub(super) Arc<dyn Tools>);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -45,7 +45,7 @@ struct TenantArguments {
 struct NoArguments {}
 
 /// Describes a tool whose arguments are of type `T`.
-pub(crate) fn tool<T: JsonSchema + 'static>(
+pub(crate) fn describe_tool<T: JsonSchema + 'static>(
     name: &'static str,
     description: &'static str,
 ) -> Result<Tool, ErrorData> {
@@ -55,13 +55,15 @@ pub(crate) fn tool<T: JsonSchema + 'static>(
 }
 
 /// Parses the arguments of a tool call.
-pub(crate) fn arguments<T: DeserializeOwned>(raw: Option<JsonObject>) -> Result<T, ErrorData> {
+pub(crate) fn parse_arguments<T: DeserializeOwned>(
+    raw: Option<JsonObject>,
+) -> Result<T, ErrorData> {
     serde_json::from_value(Value::Object(raw.unwrap_or_default()))
         .map_err(|error| ErrorData::invalid_params(error.to_string(), None))
 }
 
 /// Returns the error for a call to a tool that does not exist.
-pub(crate) fn unknown(name: &str) -> ErrorData {
+pub(crate) fn unknown_tool_error(name: &str) -> ErrorData {
     ErrorData::invalid_params(format!("there is no tool {name:?} here"), None)
 }
 
@@ -69,11 +71,13 @@ pub(crate) fn unknown(name: &str) -> ErrorData {
 pub(crate) fn tool_response(result: anyhow::Result<Value>) -> CallToolResponse {
     match result {
         Ok(value) => CallToolResult::structured(value).into(),
-        Err(error) => CallToolResult::error(vec![ContentBlock::text(causes(&error))]).into(),
+        Err(error) => {
+            CallToolResult::error(vec![ContentBlock::text(error_with_causes(&error))]).into()
+        }
     }
 }
 
-impl ServerHandler for Server {
+impl ServerHandler for McpHandler {
     fn get_info(&self) -> ServerConfig {
         ServerConfig::new(ServerCapabilities::builder().enable_tools().build())
     }
@@ -99,33 +103,33 @@ impl ServerHandler for Server {
 impl<B: Backend> Tools for Tenants<B> {
     fn list(&self) -> Result<Vec<Tool>, ErrorData> {
         Ok(vec![
-            tool::<B::Parameters>(
+            describe_tool::<B::Parameters>(
                 "register_tenant",
                 "Registers a tenant, or gives one new parameters.",
             )?,
-            tool::<NoArguments>("list_tenants", "Names all tenants.")?,
-            tool::<TenantArguments>(B::TOOL_NAME, B::TOOL_DESCRIPTION)?,
+            describe_tool::<NoArguments>("list_tenants", "Names all tenants.")?,
+            describe_tool::<TenantArguments>(B::TOOL_NAME, B::TOOL_DESCRIPTION)?,
         ])
     }
 
     async fn call(&self, request: CallToolRequestParams) -> Result<CallToolResponse, ErrorData> {
         let result = match request.name.as_ref() {
             "register_tenant" => {
-                let parameters: B::Parameters = arguments(request.arguments)?;
+                let parameters: B::Parameters = parse_arguments(request.arguments)?;
                 let tenant_id = B::tenant(&parameters).to_owned();
                 let registered = self.register(parameters).await;
                 registered.map(|warning| registration_answer(&tenant_id, warning.as_deref()))
             }
             "list_tenants" => {
-                let NoArguments {} = arguments(request.arguments)?;
-                Ok(json!({ "tenants": self.names() }))
+                let NoArguments {} = parse_arguments(request.arguments)?;
+                Ok(json!({ "tenants": self.ids() }))
             }
             name if name == B::TOOL_NAME => {
-                let TenantArguments { tenant_id } = arguments(request.arguments)?;
-                let items = self.work(&tenant_id).await;
+                let TenantArguments { tenant_id } = parse_arguments(request.arguments)?;
+                let items = self.run_tool(&tenant_id).await;
                 items.map(|items| json!({ "tenant_id": tenant_id, "items": items }))
             }
-            name => return Err(unknown(name)),
+            name => return Err(unknown_tool_error(name)),
         };
         Ok(tool_response(result))
     }

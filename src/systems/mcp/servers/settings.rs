@@ -1,17 +1,17 @@
 //! Reads the example server's settings from environment variables. The defaults are those of the
 //! design documents.
 
-use super::mistake::Mistake;
+use super::mistake::InjectedBug;
 use anyhow::{Context as _, bail};
 use secrecy::SecretString;
 use std::{env, fs, num::ParseIntError, str::FromStr};
 
 /// The settings of a server with tenants.
-pub(crate) struct Settings {
+pub(crate) struct McpServerSettings {
     /// The server's name, which is part of its Redis keys.
     pub(crate) name: String,
     /// The port to listen on if `MCP_PORT` is not set.
-    pub(crate) port: u16,
+    pub(crate) default_port: u16,
     /// `REDIS_HOST`.
     pub(crate) redis_host: String,
     /// `REDIS_PORT`.
@@ -22,33 +22,33 @@ pub(crate) struct Settings {
     pub(crate) redis_password: Option<SecretString>,
     /// The CA certificate that must have signed Redis' certificate, from `REDIS_CA_FILE`. `None`
     /// unless `REDIS_TLS` is `true`. The documents name neither variable.
-    pub(crate) redis_authority: Option<Vec<u8>>,
+    pub(crate) redis_ca_certificate: Option<Vec<u8>>,
     /// `TENANTS`: a JSON list with the registration parameters of each tenant. The documents say
     /// that the environment can hold tenants, but not in which format.
     pub(crate) tenants: SecretString,
     /// `MISTAKE`.
-    pub(crate) mistake: Option<Mistake>,
+    pub(crate) mistake: Option<InjectedBug>,
 }
 
-impl Settings {
+impl McpServerSettings {
     /// Reads the settings of the server with this name.
-    pub(crate) fn read(name: &str) -> anyhow::Result<Self> {
+    pub(crate) fn from_env(name: &str) -> anyhow::Result<Self> {
         let (port, default_database) = match name {
             "postgres" => (8001, 0),
             "minio" => (8002, 1),
             "pdf-generator" => (8003, 2),
             _ => (8000, 0),
         };
-        let mistake = Mistake::read(&variable("MISTAKE").unwrap_or_default())?;
+        let mistake = InjectedBug::parse(&variable("MISTAKE").unwrap_or_default())?;
 
         Ok(Self {
             name: name.to_owned(),
-            port,
+            default_port: port,
             redis_host: variable("REDIS_HOST").unwrap_or_else(|| "redis".into()),
             redis_port: read_redis_port(mistake)?,
             redis_db: number_or("REDIS_DB", default_database)?,
             redis_password: variable("REDIS_PASSWORD").map(SecretString::from),
-            redis_authority: read_ca_certificate()?,
+            redis_ca_certificate: read_ca_certificate()?,
             tenants: variable("TENANTS").unwrap_or_else(|| "[]".into()).into(),
             mistake,
         })
@@ -60,8 +60,8 @@ pub(crate) fn port(default: u16) -> anyhow::Result<u16> {
     number_or("MCP_PORT", default)
 }
 
-fn read_redis_port(mistake: Option<Mistake>) -> anyhow::Result<u16> {
-    let default = if mistake == Some(Mistake::OtherPort) { 6380 } else { 6379 };
+fn read_redis_port(mistake: Option<InjectedBug>) -> anyhow::Result<u16> {
+    let default = if mistake == Some(InjectedBug::OtherPort) { 6380 } else { 6379 };
     match variable("REDIS_PORT") {
         // Kubernetes injects this value for a Service named `redis`. It is not a user's setting.
         Some(injected) if injected.starts_with("tcp://") => Ok(default),

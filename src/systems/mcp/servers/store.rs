@@ -1,7 +1,7 @@
 //! Stores the example server's tenants in Redis. Each tenant is a JSON string under the key
 //! `mcp:<server>:tenant:<tenant id>`.
 
-use super::{mistake::Mistake, settings::Settings};
+use super::{mistake::InjectedBug, settings::McpServerSettings};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue,
     IntoConnectionInfo as _, RedisConnectionInfo, RedisError, ServerErrorKind, TlsCertificates,
@@ -22,23 +22,23 @@ const SCAN_COUNT: usize = 1000;
 
 /// Why a Redis command failed.
 #[derive(Clone, Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum TenantStoreError {
     /// Redis cannot be reached, or is not ready yet. A retry may succeed.
-    Away(String),
+    Unreachable(String),
     /// Redis answered with an error.
     Refused(String),
 }
 
-impl std::fmt::Display for Trouble {
+impl std::fmt::Display for TenantStoreError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Away(reason) => write!(f, "Redis cannot be reached: {reason}"),
+            Self::Unreachable(reason) => write!(f, "Redis cannot be reached: {reason}"),
             Self::Refused(reason) => write!(f, "Redis refuses: {reason}"),
         }
     }
 }
 
-impl From<RedisError> for Trouble {
+impl From<RedisError> for TenantStoreError {
     fn from(error: RedisError) -> Self {
         let is_starting = matches!(
             error.kind(),
@@ -52,13 +52,13 @@ impl From<RedisError> for Trouble {
         if has_answered && !is_starting {
             Self::Refused(error.to_string())
         } else {
-            Self::Away(error.to_string())
+            Self::Unreachable(error.to_string())
         }
     }
 }
 
 /// Reads and writes one server's tenants in its Redis database.
-pub(crate) struct Store {
+pub(crate) struct TenantStore {
     client: Client,
     /// A tenant's key is this prefix followed by its id.
     prefix: String,
@@ -66,23 +66,23 @@ pub(crate) struct Store {
     pattern: String,
     /// `None` before the first command, and after the connection was lost.
     connection: Mutex<Option<MultiplexedConnection>>,
-    /// Whether [`Mistake::GivesUp`] is switched on.
+    /// Whether [`InjectedBug::GivesUp`] is switched on.
     never_reconnects: bool,
     /// Whether a connection has ever failed.
     was_lost: AtomicBool,
 }
 
-impl Store {
+impl TenantStore {
     /// Creates the store. It connects to Redis at the first command.
-    pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
+    pub(crate) fn new(settings: &McpServerSettings) -> anyhow::Result<Self> {
         let client = redis_client(settings)?;
 
         let prefix = match settings.mistake {
-            Some(Mistake::OtherPrefix) => format!("{}:tenant:", settings.name),
+            Some(InjectedBug::OtherPrefix) => format!("{}:tenant:", settings.name),
             _ => format!("mcp:{}:tenant:", settings.name),
         };
         let pattern = match settings.mistake {
-            Some(Mistake::TakesAllKeys | Mistake::StopsAtABadEntry) => "*".to_owned(),
+            Some(InjectedBug::TakesAllKeys | InjectedBug::StopsAtABadEntry) => "*".to_owned(),
             _ => format!("{prefix}*"),
         };
 
@@ -91,19 +91,19 @@ impl Store {
             prefix,
             pattern,
             connection: Mutex::default(),
-            never_reconnects: settings.mistake == Some(Mistake::GivesUp),
+            never_reconnects: settings.mistake == Some(InjectedBug::GivesUp),
             was_lost: AtomicBool::new(false),
         })
     }
 
     /// Returns the open connection, or makes a new one.
-    async fn connect(&self) -> Result<MultiplexedConnection, Trouble> {
+    async fn connect(&self) -> Result<MultiplexedConnection, TenantStoreError> {
         let mut cached = self.connection.lock().await;
         if let Some(connection) = cached.as_ref() {
             return Ok(connection.clone());
         }
         if self.never_reconnects && self.was_lost.load(Ordering::Relaxed) {
-            return Err(Trouble::Away("it was lost once".into()));
+            return Err(TenantStoreError::Unreachable("it was lost once".into()));
         }
 
         let config = AsyncConnectionConfig::new()
@@ -118,10 +118,10 @@ impl Store {
     }
 
     /// Runs a command. If Redis cannot be reached, the next command connects again.
-    async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, Trouble> {
+    async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, TenantStoreError> {
         let mut connection = self.connect().await?;
-        let reply = command.query_async(&mut connection).await.map_err(Trouble::from);
-        if let Err(Trouble::Away(_)) = reply {
+        let reply = command.query_async(&mut connection).await.map_err(TenantStoreError::from);
+        if let Err(TenantStoreError::Unreachable(_)) = reply {
             *self.connection.lock().await = None;
             self.was_lost.store(true, Ordering::Relaxed);
         }
@@ -133,18 +133,20 @@ impl Store {
     }
 
     /// Writes a tenant's JSON, replacing any earlier value.
-    pub(crate) async fn save(&self, id: &str, json: &SecretString) -> Result<(), Trouble> {
+    pub(crate) async fn save(&self, id: &str, json: &SecretString) -> Result<(), TenantStoreError> {
         self.query(redis::cmd("SET").arg(self.key(id)).arg(json.expose_secret())).await
     }
 
     /// Returns a tenant's JSON, or `None` if its key does not exist.
-    pub(crate) async fn load(&self, id: &str) -> Result<Option<SecretString>, Trouble> {
+    pub(crate) async fn load(&self, id: &str) -> Result<Option<SecretString>, TenantStoreError> {
         let json: Option<String> = self.query(redis::cmd("GET").arg(self.key(id))).await?;
         Ok(json.map(SecretString::from))
     }
 
     /// Returns the JSON of all tenants by id. A value is `None` if its key holds no UTF-8 string.
-    pub(crate) async fn load_all(&self) -> Result<BTreeMap<String, Option<SecretString>>, Trouble> {
+    pub(crate) async fn load_all(
+        &self,
+    ) -> Result<BTreeMap<String, Option<SecretString>>, TenantStoreError> {
         let mut tenants = BTreeMap::new();
         let mut cursor = 0_u64;
         loop {
@@ -172,7 +174,7 @@ impl Store {
 }
 
 /// Builds the Redis client. It uses TLS if the settings have a CA certificate.
-fn redis_client(settings: &Settings) -> anyhow::Result<Client> {
+fn redis_client(settings: &McpServerSettings) -> anyhow::Result<Client> {
     let mut login = RedisConnectionInfo::default().set_db(settings.redis_db);
     if let Some(password) = &settings.redis_password {
         login = login.set_password(password.expose_secret());
@@ -180,7 +182,7 @@ fn redis_client(settings: &Settings) -> anyhow::Result<Client> {
     let host = settings.redis_host.clone();
     let port = settings.redis_port;
 
-    let Some(ca_certificate) = &settings.redis_authority else {
+    let Some(ca_certificate) = &settings.redis_ca_certificate else {
         let address = ConnectionAddr::Tcp(host, port);
         let connection_info = address.into_connection_info()?.set_redis_settings(login);
         return Ok(Client::open(connection_info)?);

@@ -5,11 +5,11 @@
 
 use super::{
     backends::Backend,
-    mistake::Mistake,
-    settings::Settings,
-    store::{Store, Trouble},
+    mistake::InjectedBug,
+    settings::McpServerSettings,
+    store::{TenantStore, TenantStoreError},
 };
-use crate::plan::example_server::every;
+use crate::plan::example_server::ticker;
 use anyhow::{Context as _, anyhow, bail};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
@@ -25,8 +25,8 @@ const MAX_ID_BYTES: usize = 255;
 
 /// All tenants of one server.
 pub(crate) struct Tenants<B: Backend> {
-    store: Store,
-    mistake: Option<Mistake>,
+    store: TenantStore,
+    mistake: Option<InjectedBug>,
     /// The tenants that the variable `TENANTS` defines, by id.
     environment: BTreeMap<String, B::Parameters>,
     /// The tenants in memory, by id.
@@ -51,14 +51,14 @@ struct PendingSync {
 }
 
 impl<B: Backend> Tenants<B> {
-    /// Parses the settings. No tenant is loaded until [`Self::begin`] is called.
-    pub(crate) fn new(settings: &Settings) -> anyhow::Result<Self> {
+    /// Parses the settings. No tenant is loaded until [`Self::load_at_start`] is called.
+    pub(crate) fn new(settings: &McpServerSettings) -> anyhow::Result<Self> {
         // The variable may contain secrets, so only the position of an error is reported.
         let mut listed: Vec<B::Parameters> = serde_json::from_str(settings.tenants.expose_secret())
             .map_err(|error| {
                 anyhow!("TENANTS is no list of tenants: see column {}", error.column())
             })?;
-        if settings.mistake == Some(Mistake::IgnoresEnvironment) {
+        if settings.mistake == Some(InjectedBug::IgnoresEnvironment) {
             listed.clear();
         }
         let environment = listed
@@ -67,7 +67,7 @@ impl<B: Backend> Tenants<B> {
             .collect();
 
         Ok(Self {
-            store: Store::new(settings)?,
+            store: TenantStore::new(settings)?,
             mistake: settings.mistake,
             environment,
             loaded: RwLock::default(),
@@ -77,14 +77,15 @@ impl<B: Backend> Tenants<B> {
     }
 
     /// Loads all tenants: first those in Redis, then those in the environment, which override them.
-    pub(crate) async fn begin(&self) {
-        let skips_redis = matches!(self.mistake, Some(Mistake::Forgets | Mistake::LoadsLazily));
+    pub(crate) async fn load_at_start(&self) {
+        let skips_redis =
+            matches!(self.mistake, Some(InjectedBug::Forgets | InjectedBug::LoadsLazily));
         if !skips_redis && let Err(error) = self.load_from_redis().await {
             warn(&json!({ "tenants": "not loaded from Redis", "reason": error.to_string() }));
             self.pending().needs_load = true;
         }
 
-        let redis_wins = self.mistake == Some(Mistake::EnvironmentLoses);
+        let redis_wins = self.mistake == Some(InjectedBug::EnvironmentLoses);
         for (id, parameters) in &self.environment {
             if redis_wins && self.is_loaded(id) {
                 continue;
@@ -97,7 +98,7 @@ impl<B: Backend> Tenants<B> {
 
     /// Retries the loads and saves that failed while Redis was unreachable. Never returns.
     pub(crate) async fn catch_up(&self) {
-        let mut interval = every(RETRY_INTERVAL);
+        let mut interval = ticker(RETRY_INTERVAL);
         loop {
             interval.tick().await;
             let unsaved = self.pending().unsaved.clone();
@@ -118,8 +119,8 @@ impl<B: Backend> Tenants<B> {
             if let Some(stored) = stored {
                 match self.store.save(&id, &stored).await {
                     Ok(()) => println!("{}", json!({ "tenant": id, "saved": "late" })),
-                    Err(Trouble::Away(_)) => return,
-                    Err(Trouble::Refused(reason)) => {
+                    Err(TenantStoreError::Unreachable(_)) => return,
+                    Err(TenantStoreError::Refused(reason)) => {
                         warn(&json!({ "tenant": id, "saved": false, "reason": reason }));
                     }
                 }
@@ -130,7 +131,7 @@ impl<B: Backend> Tenants<B> {
 
     /// Loads the tenants in Redis that are not in memory yet. An unreadable entry is logged and
     /// skipped.
-    async fn load_from_redis(&self) -> Result<(), Trouble> {
+    async fn load_from_redis(&self) -> Result<(), TenantStoreError> {
         for (id, stored) in self.store.load_all().await? {
             let parsed = stored
                 .context("the key holds no text")
@@ -144,7 +145,7 @@ impl<B: Backend> Tenants<B> {
                 }
                 Err(error) => {
                     warn(&json!({ "tenant": id, "unreadable": format!("{error:#}") }));
-                    if self.mistake == Some(Mistake::StopsAtABadEntry) {
+                    if self.mistake == Some(InjectedBug::StopsAtABadEntry) {
                         return Ok(());
                     }
                 }
@@ -164,7 +165,7 @@ impl<B: Backend> Tenants<B> {
             ),
         };
 
-        if B::tenant(&parameters) != id && self.mistake != Some(Mistake::TakesAllKeys) {
+        if B::tenant(&parameters) != id && self.mistake != Some(InjectedBug::TakesAllKeys) {
             bail!("the key holds another tenant, {}", B::tenant(&parameters));
         }
         Ok(parameters)
@@ -173,7 +174,7 @@ impl<B: Backend> Tenants<B> {
     /// Returns the JSON to store in Redis for a tenant.
     fn to_json(&self, parameters: &B::Parameters) -> SecretString {
         let mut value = serde_json::to_value(parameters).unwrap_or_default();
-        if self.mistake == Some(Mistake::DropsAParameter)
+        if self.mistake == Some(InjectedBug::DropsAParameter)
             && let Value::Object(fields) = &mut value
         {
             let last_name = fields.keys().next_back().cloned();
@@ -208,7 +209,7 @@ impl<B: Backend> Tenants<B> {
         let _guard = self.registration_lock.lock().await;
         let pool = B::open(&parameters)?;
         let stored = self.to_json(&parameters);
-        if self.mistake == Some(Mistake::AsksNoDatabase) {
+        if self.mistake == Some(InjectedBug::AsksNoDatabase) {
             self.store.save(&id, &stored).await.map_err(|error| anyhow!("{error}"))?;
         }
 
@@ -218,16 +219,16 @@ impl<B: Backend> Tenants<B> {
         })?;
         let previous = self.loaded_mut().insert(id.clone(), LoadedTenant { parameters, pool });
 
-        let ignores_refusals = self.mistake == Some(Mistake::BelievesInRedis);
+        let ignores_refusals = self.mistake == Some(InjectedBug::BelievesInRedis);
         match self.store.save(&id, &stored).await {
-            Err(error @ Trouble::Away(_)) => {
+            Err(error @ TenantStoreError::Unreachable(_)) => {
                 let warning =
                     format!("the tenant {id:?} is kept in memory until Redis can take it: {error}");
                 warn(&json!({ "warning": warning }));
                 self.pending().unsaved.insert(id);
                 Ok(Some(warning))
             }
-            Err(error @ Trouble::Refused(_)) if !ignores_refusals => {
+            Err(error @ TenantStoreError::Refused(_)) if !ignores_refusals => {
                 let mut loaded = self.loaded_mut();
                 match previous {
                     Some(previous) => loaded.insert(id.clone(), previous),
@@ -235,7 +236,7 @@ impl<B: Backend> Tenants<B> {
                 };
                 bail!("the tenant {id:?} is not registered: {error}")
             }
-            Ok(()) | Err(Trouble::Refused(_)) => {
+            Ok(()) | Err(TenantStoreError::Refused(_)) => {
                 self.pending().unsaved.remove(&id);
                 Ok(None)
             }
@@ -243,7 +244,7 @@ impl<B: Backend> Tenants<B> {
     }
 
     /// Runs the backend's tool for a tenant, and returns the items of its answer.
-    pub(crate) async fn work(&self, id: &str) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn run_tool(&self, id: &str) -> anyhow::Result<Vec<String>> {
         let pool = self.find_pool(id).await?;
         B::work(&pool)
             .await
@@ -259,7 +260,8 @@ impl<B: Backend> Tenants<B> {
 
         let mut from_redis = None;
         let mut error_suffix = String::new();
-        let skips_redis = matches!(self.mistake, Some(Mistake::Forgets | Mistake::LooksNoFurther));
+        let skips_redis =
+            matches!(self.mistake, Some(InjectedBug::Forgets | InjectedBug::LooksNoFurther));
         if !skips_redis {
             match self.store.load(id).await {
                 Ok(Some(stored)) => {
@@ -280,7 +282,7 @@ impl<B: Backend> Tenants<B> {
             self.add_to_memory(id, parameters);
         }
 
-        if self.mistake == Some(Mistake::FallsBack)
+        if self.mistake == Some(InjectedBug::FallsBack)
             && !self.is_loaded(id)
             && let Some(other) = self.loaded().values().next()
         {
@@ -298,7 +300,7 @@ impl<B: Backend> Tenants<B> {
     }
 
     /// Returns the ids of the tenants in memory.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub(crate) fn ids(&self) -> Vec<String> {
         self.loaded().keys().cloned().collect()
     }
 

@@ -1,14 +1,14 @@
 //! Steps that write tenant keys straight to Redis, as MCP servers would. No server has to run.
 
 use crate::{
-    scenario::steps::{Step, World, data},
-    survival::{run, traffic::Kind},
+    scenario::steps::{StepResult, World, data},
+    survival::{run, traffic::WorkloadKind},
 };
 use cucumber::given;
 
 /// Many small string values. Each entry of `keys` is the database and key prefix of one MCP server.
-const TENANTS: run::Data = run::Data {
-    kind: Kind::Strings,
+const TENANTS: run::ClientData = run::ClientData {
+    kind: WorkloadKind::Strings,
     keys: &[
         (0, "mcp:postgres:tenant:"),
         (1, "mcp:minio:tenant:"),
@@ -18,13 +18,13 @@ const TENANTS: run::Data = run::Data {
 
 /// Writes 300 keys as MCP servers do and records them, so that a later step can check what is left.
 #[given("clients have written tenants to databases 0, 1 and 2")]
-async fn clients_have_written_tenants(world: &mut World) -> Step {
+async fn clients_have_written_tenants(world: &mut World) -> StepResult {
     data::write_data(world, TENANTS).await
 }
 
 /// Writes 200 keys per second as MCP servers do, in the background, so that later steps can measure
 /// an outage.
 #[given("tenants keep registering")]
-async fn tenants_keep_registering(world: &mut World) -> Step {
+async fn tenants_keep_registering(world: &mut World) -> StepResult {
     data::keep_writing(world, TENANTS).await
 }

@@ -5,12 +5,14 @@ use super::tenants::missing_server;
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place, Workload},
     scenario::steps::{
-        Failure, Premise, Step, World,
-        phrase::rows,
-        stage::services::{services, targets},
+        Failure, Premise, StepResult, World,
+        phrase::table_rows,
+        stage::services::{container_ports_behind, services},
     },
     survival::traffic::Endpoint,
-    systems::mcp::workloads::{CALCULATOR, Server, database, variable},
+    systems::mcp::workloads::{
+        CALCULATOR_PORT, ConfiguredServer, database_number, environment_variable,
+    },
 };
 use cucumber::{gherkin, then, when};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,20 +32,20 @@ struct ServerDatabase {
 }
 
 /// Whether the workload is an MCP server, and not just any workload with a Service.
-fn is_mcp_server(server: &Server) -> bool {
-    server.database.is_some() || server.ports.contains(&CALCULATOR)
+fn is_mcp_server(server: &ConfiguredServer) -> bool {
+    server.database.is_some() || server.ports.contains(&CALCULATOR_PORT)
 }
 
 /// Checks which database each server uses. Needs a table with the port of each server and its
 /// database number.
 #[then("the servers use these databases")]
-async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> Step {
+async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step) -> StepResult {
     world.stage.needs_real_databases()?;
-    let servers = world.stage.databases()?;
+    let servers = world.stage.configured_servers()?;
 
     let mut failures = Vec::new();
     let mut listed_ports = Vec::new();
-    for row in &rows(step)?[1..] {
+    for row in &table_rows(step)?[1..] {
         let port: u64 =
             row[0].parse().map_err(|_| Failure::broken(format!("{} is no port", row[0])))?;
         listed_ports.push(port);
@@ -58,14 +60,14 @@ async fn the_servers_use_these_databases(world: &mut World, step: &gherkin::Step
         failures.extend(wrong_database(server, port, &row[1]));
         failures.extend(wrong_target_port(&set, server, port));
     }
-    world.premise(Premise::AtLeastOne("row in the table"), !listed_ports.is_empty());
+    world.require_premise(Premise::AtLeastOne("row in the table"), !listed_ports.is_empty());
 
     failures.extend(shared_ports(&servers, &listed_ports));
     Failure::all(failures)
 }
 
 /// Returns a failure if the server does not use the expected database, which is a number or `none`.
-fn wrong_database(server: &Server, port: u64, expected: &str) -> Option<Failure> {
+fn wrong_database(server: &ConfiguredServer, port: u64, expected: &str) -> Option<Failure> {
     let database = match server.database {
         Some(number) => number.to_string(),
         None => "none".to_owned(),
@@ -86,12 +88,12 @@ fn wrong_database(server: &Server, port: u64, expected: &str) -> Option<Failure>
 }
 
 /// Returns a failure if the Service on this port does not forward to the server's `MCP_PORT`.
-fn wrong_target_port(set: &ManifestSet, server: &Server, port: u64) -> Option<Failure> {
+fn wrong_target_port(set: &ManifestSet, server: &ConfiguredServer, port: u64) -> Option<Failure> {
     let workload = Workload::of(&server.workload)?;
-    let (mcp_port, place) = variable(set, &workload, "MCP_PORT")?;
+    let (mcp_port, place) = environment_variable(set, &workload, "MCP_PORT")?;
 
     let own_services: Vec<_> = services(set, &workload).collect();
-    let target_ports = targets(&own_services, &workload, port);
+    let target_ports = container_ports_behind(&own_services, &workload, port);
     if target_ports.iter().any(|target| target.to_string() == mcp_port.trim()) {
         return None;
     }
@@ -107,7 +109,7 @@ fn wrong_target_port(set: &ManifestSet, server: &Server, port: u64) -> Option<Fa
 }
 
 /// Returns a failure for each port that two MCP servers share.
-fn shared_ports(servers: &[Server], listed_ports: &[u64]) -> Vec<Failure> {
+fn shared_ports(servers: &[ConfiguredServer], listed_ports: &[u64]) -> Vec<Failure> {
     let mut failures = Vec::new();
     let mut owners: BTreeMap<u64, String> = BTreeMap::new();
     for server in servers.iter().filter(|server| is_mcp_server(server)) {
@@ -134,13 +136,16 @@ fn shared_ports(servers: &[Server], listed_ports: &[u64]) -> Vec<Failure> {
 /// Reads the database number of every server from `REDIS_DB` or `REDIS_URL`. No number may occur
 /// twice. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no two servers share a database")]
-async fn no_two_servers_share_a_database(world: &mut World) -> Step {
-    let mut servers = world.stage.databases()?;
+async fn no_two_servers_share_a_database(world: &mut World) -> StepResult {
+    let mut servers = world.stage.configured_servers()?;
     servers.retain(|server| server.database.is_some());
     if servers.is_empty() {
         return Err(Failure::absent("no server has a database number"));
     }
-    world.premise(Premise::AtLeastOne("second server with a database number"), servers.len() > 1);
+    world.require_premise(
+        Premise::AtLeastOne("second server with a database number"),
+        servers.len() > 1,
+    );
 
     servers.sort_by_key(|server| server.database);
     let by_database = servers.chunk_by(|left, right| left.database == right.database);
@@ -148,7 +153,7 @@ async fn no_two_servers_share_a_database(world: &mut World) -> Step {
 }
 
 /// Returns the failure for two or more servers that use the same database.
-fn shared_database_failure(users: &[Server]) -> Failure {
+fn shared_database_failure(users: &[ConfiguredServer]) -> Failure {
     let database = users[0].database.unwrap_or_default();
     let names: Vec<String> = users
         .iter()
@@ -162,11 +167,11 @@ fn shared_database_failure(users: &[Server]) -> Failure {
 /// own. Without a number it uses 0. Unsafe fix: Give this workload a database number that no server
 /// has.
 #[then("no other workload uses the database of a server")]
-async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
+async fn no_other_workload_shares_a_database(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
-    let servers = world.stage.databases()?;
+    let servers = world.stage.configured_servers()?;
     let redis = world.stage.redis()?.workload;
-    world.premise(
+    world.require_premise(
         Premise::AtLeastOne("server with a database number"),
         servers.iter().any(|server| server.database.is_some()),
     );
@@ -203,19 +208,19 @@ async fn no_other_workload_shares_a_database(world: &mut World) -> Step {
 /// Returns the workload's database and where it is set. With only a `REDIS_HOST`, the database is
 /// 0. Returns `None` if the workload has no Redis settings.
 fn database_or_default(set: &ManifestSet, workload: &Workload<'_>) -> Option<(u64, Place)> {
-    if let Some(configured) = database(set, workload) {
+    if let Some(configured) = database_number(set, workload) {
         return Some(configured);
     }
-    let (_, place) = variable(set, workload, "REDIS_HOST")?;
+    let (_, place) = environment_variable(set, workload, "REDIS_HOST")?;
     Some((0, place))
 }
 
 /// Writes 20 keys for each server, with the address, database and password from the server's own
 /// environment.
 #[when("each server's tenants are written to the database that it is configured for")]
-async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
+async fn each_server_s_tenants_are_written(world: &mut World) -> StepResult {
     world.stage.needs_real_databases()?;
-    let mut servers = world.stage.databases()?;
+    let mut servers = world.stage.configured_servers()?;
     servers.retain(|server| server.database.is_some());
     if servers.len() < 2 {
         let subject = if servers.is_empty() { "no server has" } else { "only one server has" };
@@ -241,7 +246,7 @@ async fn each_server_s_tenants_are_written(world: &mut World) -> Step {
 
 /// Returns the endpoint that the server itself would connect to, from its own namespace. Also marks
 /// its password as a secret, so that the evidence does not show it.
-fn redis_endpoint(world: &World, server: &Server, database: u64) -> Step<Endpoint> {
+fn redis_endpoint(world: &World, server: &ConfiguredServer, database: u64) -> StepResult<Endpoint> {
     let mut endpoint = server.redis.clone();
     if endpoint.host.is_empty() {
         endpoint.host = "redis".into();
@@ -264,7 +269,7 @@ fn redis_endpoint(world: &World, server: &Server, database: u64) -> Step<Endpoin
 /// Lists the keys in each server's database. Only the server's own 20 keys from the earlier step
 /// may be there. Unsafe fix: Give each server a `REDIS_DB` of its own.
 #[then("no server sees the keys of another")]
-async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
+async fn no_server_sees_the_keys_of_another(world: &mut World) -> StepResult {
     let written = world.state.get::<WrittenDatabases>().0.clone();
     if written.is_empty() {
         return Err(Failure::broken("no server's keys were written by an earlier step"));
@@ -282,7 +287,7 @@ async fn no_server_sees_the_keys_of_another(world: &mut World) -> Step {
         }
 
         if let Some(key) = keys.iter().find(|key| is_key_of_another(key, server, &written)) {
-            let mut users = world.stage.databases()?;
+            let mut users = world.stage.configured_servers()?;
             users.retain(|user| user.database == Some(*database));
             let failure = Failure::violated(format!("{server} sees {key} in database {database}"));
             failures.push(failure.standing_at(users.into_iter().map(|user| user.place)));

@@ -8,9 +8,9 @@ use crate::{
     manifest::{Place, words},
     scenario::{
         runbook::{Document, Row, Table},
-        steps::{Failure, Step, World, phrase::rows},
+        steps::{Failure, StepResult, World, phrase::table_rows},
     },
-    systems::mcp::workloads::Server,
+    systems::mcp::workloads::ConfiguredServer,
 };
 use cucumber::{gherkin, then};
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
@@ -201,7 +201,7 @@ impl ExpectedTable<'_> {
 
 /// Compares the page's best-fitting table with the table below a step. Returns the headings of the
 /// optional columns that the page's table lacks.
-fn compare(page: &Document, step_table: &[Vec<String>]) -> Step<Vec<String>> {
+fn compare(page: &Document, step_table: &[Vec<String>]) -> StepResult<Vec<String>> {
     let [header, body @ ..] = step_table else {
         return Err(Failure::broken("the step needs a table"));
     };
@@ -259,7 +259,7 @@ struct NextDatabase {
 }
 
 /// Reads the next database from a Markdown file. Fails if a server or a row of the table has it.
-async fn next_database(world: &mut World, file_name: &str) -> Step<NextDatabase> {
+async fn next_database(world: &mut World, file_name: &str) -> StepResult<NextDatabase> {
     let (path, text) = world.stage.tree_file(file_name).await?;
     let page = Document::parse(&text, &path);
     let table = page.tables.iter().find(|table| find_column(table, DATABASE).is_some());
@@ -275,7 +275,7 @@ async fn next_database(world: &mut World, file_name: &str) -> Step<NextDatabase>
         return Err(Failure::skipped(reason));
     };
 
-    let servers = world.stage.databases()?;
+    let servers = world.stage.configured_servers()?;
     let owner = match servers.iter().find(|server| server.database == Some(next.number)) {
         Some(server) => server.workload.key().to_string(),
         None if assigned.contains(&next.number) => "a row of the table".to_owned(),
@@ -300,10 +300,10 @@ fn assigned_databases(table: &Table) -> Vec<u64> {
 /// Compares a table in this Markdown file, which belongs to the manifests, with the table below the
 /// step.
 #[then(expr = "the table in {string} reads")]
-async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> Step {
+async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) -> StepResult {
     let (path, text) = world.stage.tree_file(&name).await?;
     let page = Document::parse(&text, &path);
-    let missing_columns = compare(&page, &rows(step)?)?;
+    let missing_columns = compare(&page, &table_rows(step)?)?;
     for heading in missing_columns {
         world.stage.note(format!("the table in {name} has no column like {heading}"));
     }
@@ -313,14 +313,14 @@ async fn the_table_reads(world: &mut World, step: &gherkin::Step, name: String) 
 /// No server may use the database that this Markdown file calls the next available, or else the one
 /// after its table's last. Fix: Name a number in {1} that no server uses.
 #[then(expr = "the next available database in {string} is not in use")]
-async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> Step {
+async fn the_next_available_is_not_in_use(world: &mut World, name: String) -> StepResult {
     next_database(world, &name).await.map(drop)
 }
 
 /// This Markdown file must name this number as the next free database, and no server may use it
 /// yet. Fix: Name {2} as the next database in {1}.
 #[then(expr = "the next available database in {string} is {int}")]
-async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> Step {
+async fn the_next_available_is(world: &mut World, name: String, expected: u64) -> StepResult {
     let NextDatabase { number, place } = next_database(world, &name).await?;
     if number == expected {
         return Ok(());
@@ -334,7 +334,7 @@ async fn the_next_available_is(world: &mut World, name: String, expected: u64) -
 /// The database numbers and ports in this Markdown file must agree with the manifests of every
 /// server.
 #[then(expr = "the table in {string} matches the manifests of each server")]
-async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Step {
+async fn the_table_matches_the_manifests(world: &mut World, name: String) -> StepResult {
     let (path, text) = world.stage.tree_file(&name).await?;
     let page = Document::parse(&text, &path);
     let Some(table) = page.tables.iter().find_map(ServerTable::from_table) else {
@@ -343,7 +343,7 @@ async fn the_table_matches_the_manifests(world: &mut World, name: String) -> Ste
     };
 
     let mut failures = Vec::new();
-    for server in world.stage.databases()? {
+    for server in world.stage.configured_servers()? {
         let Some(used) = server.database else { continue };
         let key = server.workload.key();
         let server_name = &key.name;
@@ -391,7 +391,7 @@ impl<'a> ServerTable<'a> {
     }
 
     /// Returns the first row that has one of the server's ports.
-    fn row_for(&self, server: &Server) -> Option<&'a Row> {
+    fn row_for(&self, server: &ConfiguredServer) -> Option<&'a Row> {
         self.table.rows.iter().find(|row| {
             let port = number_in(row.cell(self.port_column));
             port.is_some_and(|port| server.ports.contains(&port))

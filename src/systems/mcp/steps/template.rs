@@ -1,11 +1,11 @@
 //! The step that adds an MCP server from the project's template, as the design document describes.
 //! It is for projects that have no runbook for this.
 
-use super::tenants::Register;
+use super::tenants::TenantsState;
 use crate::{
     manifest::{ManifestSet, Object, ObjectKey, Place, words},
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, StepResult, World},
     systems::mcp::workloads,
 };
 use cucumber::when;
@@ -105,9 +105,9 @@ declare!(a_server_is_added_from_the_template: MayAddPods, MayAddObjects);
 /// Fills in `template/k8s/deployment.yaml` with this name, the next database and the next port, and
 /// applies it. No file is changed.
 #[when(expr = "the server {string} is added from the template")]
-async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> Step {
+async fn a_server_is_added_from_the_template(world: &mut World, name: String) -> StepResult {
     let (path, template) = world.stage.tree_file(TEMPLATE).await?;
-    let servers = world.stage.databases()?;
+    let servers = world.stage.configured_servers()?;
     let namespace = world.stage.redis()?.workload.namespace;
 
     let used_databases = servers.iter().filter_map(|server| server.database);
@@ -137,7 +137,7 @@ async fn a_server_is_added_from_the_template(world: &mut World, name: String) ->
         "{key} was made from {}, with database {database} and port {port}",
         path.display()
     ));
-    world.state.get_mut::<Register>().from_template = Some(key);
+    world.state.get_mut::<TenantsState>().from_template = Some(key);
     Ok(())
 }
 
@@ -153,10 +153,10 @@ fn cannot_fill(problem: &str) -> Failure {
 fn warn_about_taken_databases(
     world: &mut World,
     added: &ManifestSet,
-    servers: &[workloads::Server],
-) -> Step {
+    servers: &[workloads::ConfiguredServer],
+) -> StepResult {
     for workload in added.workloads() {
-        if let Some((number, place)) = workloads::database(added, &workload)
+        if let Some((number, place)) = workloads::database_number(added, &workload)
             && let Some(owner) = servers.iter().find(|server| server.database == Some(number))
         {
             let message = format!(
@@ -170,7 +170,7 @@ fn warn_about_taken_databases(
 }
 
 /// Gives an object of the template its database and namespace. Fails if Kubernetes would reject it.
-fn prepare_object(object: &mut Object, database: u64, namespace: &str) -> Step {
+fn prepare_object(object: &mut Object, database: u64, namespace: &str) -> StepResult {
     set_database(object, database);
 
     // A kustomization would add the namespace.
@@ -189,8 +189,8 @@ fn find_added_server(
     world: &World,
     added: &ManifestSet,
     template_path: &Path,
-) -> Step<workloads::Server> {
-    for server in world.stage.databases()? {
+) -> StepResult<workloads::ConfiguredServer> {
+    for server in world.stage.configured_servers()? {
         if added.get(&server.workload.key()).is_some() && server.database.is_some() {
             return Ok(server);
         }
@@ -202,7 +202,11 @@ fn find_added_server(
 }
 
 /// Applies the added objects, with the server's workload scaled to zero.
-async fn apply_without_pods(world: &mut World, added: &ManifestSet, server: &ObjectKey) -> Step {
+async fn apply_without_pods(
+    world: &mut World,
+    added: &ManifestSet,
+    server: &ObjectKey,
+) -> StepResult {
     let mut objects = world.stage.set()?.objects.clone();
     objects.retain(|object| added.get(&object.key()).is_some());
     for workload in objects.iter_mut().filter(|object| object.key() == *server) {

@@ -23,7 +23,7 @@ pub(super) struct Elf {
     /// Whether a dynamic loader starts the program and looks for its libraries.
     pub(super) has_loader: bool,
     /// The file's length without its symbols and debugging information, if they can be cut off.
-    pub(super) without_debugging: Option<u64>,
+    pub(super) stripped_length: Option<u64>,
     header: ElfHeader,
 }
 
@@ -46,13 +46,13 @@ impl Elf {
         let can_cut = ends_with_debugging(header, data, needed_length).unwrap_or(false);
         Some(Self {
             has_loader: segments.iter().any(|segment| segment.p_type(Little) == PT_INTERP),
-            without_debugging: can_cut.then_some(needed_length),
+            stripped_length: can_cut.then_some(needed_length),
             header: *header,
         })
     }
 
     /// Returns the ELF header for the truncated file, which has no section table.
-    pub(super) fn head_without_sections(&self) -> Vec<u8> {
+    pub(super) fn stripped_header(&self) -> Vec<u8> {
         let mut header = self.header;
         header.e_shoff.set(Little, 0);
         header.e_shnum.set(Little, 0);

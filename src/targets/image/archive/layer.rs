@@ -8,10 +8,10 @@ use super::{
         Image,
         skeleton::{self, below_root},
     },
-    ArchiveError, DEFAULT_DIRECTORY, DEFAULT_FILE, Rights, header,
-    libraries::{self, Form, Libraries},
-    program::Program,
-    tools,
+    ArchiveError, DEFAULT_DIRECTORY, DEFAULT_FILE, ModeAndOwner,
+    libraries::{self, Libraries, ProgramKind},
+    program::ProgramFile,
+    tar_header, tools,
 };
 use std::{
     collections::BTreeMap,
@@ -27,8 +27,8 @@ const BUSYBOX: &str = "/bin/busybox";
 /// The path of the program that several images have in common.
 const SHARED_PROGRAM: &str = "/usr/local/libexec/redis-conformance";
 
-const EXECUTABLE: Rights = (0o755, 0, 0);
-const SYMLINK: Rights = (0o777, 0, 0);
+const EXECUTABLE: ModeAndOwner = (0o755, 0, 0);
+const SYMLINK: ModeAndOwner = (0o777, 0, 0);
 
 /// The file tree of one image layer.
 #[derive(Debug, Default)]
@@ -36,14 +36,14 @@ pub(super) struct Layer {
     /// The entries, by their path relative to the root.
     entries: BTreeMap<PathBuf, LayerEntry>,
     /// The files to copy from this machine. No two have the same content.
-    host_files: Vec<Program>,
+    host_files: Vec<ProgramFile>,
 }
 
 #[derive(Debug)]
 enum LayerEntry {
-    Directory(Rights),
+    Directory(ModeAndOwner),
     /// A file whose content the image defines.
-    File(Vec<u8>, Rights),
+    File(Vec<u8>, ModeAndOwner),
     /// An index into `host_files`. The file is owned by root, and every user may run it.
     HostFile(usize),
     Symlink(PathBuf),
@@ -54,7 +54,7 @@ impl Layer {
     ///
     /// # Errors
     /// If a program cannot be read, or would not run in the image.
-    pub(super) fn of(image: &Image, busybox: Option<&Path>) -> Result<Self, ArchiveError> {
+    pub(super) fn from_image(image: &Image, busybox: Option<&Path>) -> Result<Self, ArchiveError> {
         let mut layer = Self::default();
         layer.add_directories_and_files(image);
 
@@ -142,10 +142,10 @@ impl Layer {
             return Ok(None);
         }
 
-        match libraries::form(source)? {
-            Form::Script(interpreter) => Ok(Some(interpreter)),
-            Form::Static => Ok(None),
-            Form::Dynamic(libraries) => {
+        match libraries::inspect_program(source)? {
+            ProgramKind::Script(interpreter) => Ok(Some(interpreter)),
+            ProgramKind::Static => Ok(None),
+            ProgramKind::Dynamic(libraries) => {
                 self.add_libraries(libraries)?;
                 Ok(None)
             }
@@ -199,9 +199,9 @@ impl Layer {
     /// content is already there.
     fn register_host_file(&mut self, path: &Path) -> Result<usize, ArchiveError> {
         let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
-        let file = Program::open(path).map_err(unreadable)?;
+        let file = ProgramFile::open(path).map_err(unreadable)?;
         for (index, known) in self.host_files.iter().enumerate() {
-            if known.same(&file).map_err(unreadable)? {
+            if known.has_same_content(&file).map_err(unreadable)? {
                 return Ok(index);
             }
         }
@@ -245,25 +245,25 @@ impl Layer {
                 LayerEntry::Directory(rights) => {
                     let mut name = path.clone().into_os_string();
                     name.push("/");
-                    let mut header = header(EntryType::Directory, *rights, 0);
+                    let mut header = tar_header(EntryType::Directory, *rights, 0);
                     tar.append_data(&mut header, name, io::empty())?;
                 }
                 LayerEntry::File(content, rights) => {
-                    let mut header = header(EntryType::Regular, *rights, content.len() as u64);
+                    let mut header = tar_header(EntryType::Regular, *rights, content.len() as u64);
                     tar.append_data(&mut header, path, content.as_slice())?;
                 }
                 LayerEntry::Symlink(target) => {
-                    let mut header = header(EntryType::Symlink, SYMLINK, 0);
+                    let mut header = tar_header(EntryType::Symlink, SYMLINK, 0);
                     tar.append_link(&mut header, path, target)?;
                 }
                 LayerEntry::HostFile(index) => {
                     if let Some(first_path) = first_paths.get(index) {
                         // With a hard link, a program can tell by which name it was started.
-                        let mut header = header(EntryType::Link, EXECUTABLE, 0);
+                        let mut header = tar_header(EntryType::Link, EXECUTABLE, 0);
                         tar.append_link(&mut header, path, first_path)?;
                     } else {
                         let file = &self.host_files[*index];
-                        let mut header = header(EntryType::Regular, EXECUTABLE, file.length);
+                        let mut header = tar_header(EntryType::Regular, EXECUTABLE, file.length);
                         tar.append_data(&mut header, path, file.content()?)?;
                         first_paths.insert(*index, path);
                     }

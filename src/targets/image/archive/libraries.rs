@@ -22,7 +22,7 @@ const ELF_MAGIC: &[u8] = b"\x7fELF";
 
 /// The kind of a program, with the files that it needs.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum ProgramKind {
     /// A statically linked program, which needs nothing.
     Static,
     /// A dynamically linked program.
@@ -45,7 +45,7 @@ pub(super) struct Libraries {
 ///
 /// # Errors
 /// If the file is not a program, or if a library is missing.
-pub(super) fn form(program: &Path) -> Result<Form, ArchiveError> {
+pub(super) fn inspect_program(program: &Path) -> Result<ProgramKind, ArchiveError> {
     let unreadable = |cause| ArchiveError::Unreadable { path: program.to_path_buf(), cause };
     let unusable = |reason: String| ArchiveError::Unusable { path: program.to_path_buf(), reason };
 
@@ -54,18 +54,18 @@ pub(super) fn form(program: &Path) -> Result<Form, ArchiveError> {
     (&file).take(HEAD_LENGTH).read_to_end(&mut head).map_err(unreadable)?;
 
     if let Some(interpreter) = shebang_interpreter(&head) {
-        return Ok(Form::Script(interpreter));
+        return Ok(ProgramKind::Script(interpreter));
     }
     if !head.starts_with(ELF_MAGIC) {
         return Err(unusable("it is neither an executable file nor a script".into()));
     }
     if Elf::read(&file).is_some_and(|elf| !elf.has_loader) {
-        return Ok(Form::Static);
+        return Ok(ProgramKind::Static);
     }
 
     let mut libraries = run_ldd(program).map_err(unusable)?;
     libraries.add_name_service_libraries();
-    Ok(Form::Dynamic(libraries))
+    Ok(ProgramKind::Dynamic(libraries))
 }
 
 /// Returns the program that follows `#!` at the start of a file; `None` if it is not a script.
@@ -215,14 +215,17 @@ mod tests {
     fn a_script_names_what_runs_it(#[case] content: &str, #[case] interpreter: &str) {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         std::fs::write(file.path(), content).expect("written");
-        assert_eq!(form(file.path()).expect("a script"), Form::Script(interpreter.into()));
+        assert_eq!(
+            inspect_program(file.path()).expect("a script"),
+            ProgramKind::Script(interpreter.into())
+        );
     }
 
     #[test]
     fn what_is_no_program_is_reported_with_its_path() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         std::fs::write(file.path(), "hello").expect("written");
-        let error = form(file.path()).expect_err("no program").to_string();
+        let error = inspect_program(file.path()).expect_err("no program").to_string();
         assert!(
             error.contains(&file.path().display().to_string()) && error.contains("neither"),
             "{error}"

@@ -32,13 +32,13 @@ const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
 /// A fixed creation time, so that the archive is reproducible.
 const CREATED: &str = "1970-01-01T00:00:00Z";
 /// The label that marks an image as one of our fixtures, and not an image from a registry.
-const FIXTURE: &str = "redis-conformance.io/fixture";
+const FIXTURE_LABEL: &str = "redis-conformance.io/fixture";
 
 /// The mode, uid and gid of a file or directory.
-type Rights = (u32, u32, u32);
+type ModeAndOwner = (u32, u32, u32);
 
-const DEFAULT_FILE: Rights = (0o644, 0, 0);
-const DEFAULT_DIRECTORY: Rights = (0o755, 0, 0);
+const DEFAULT_FILE: ModeAndOwner = (0o644, 0, 0);
+const DEFAULT_DIRECTORY: ModeAndOwner = (0o755, 0, 0);
 
 /// A description of an archive that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,31 +105,31 @@ pub fn write(
     tools: Option<&Path>,
     file: &Path,
 ) -> Result<Archived, ArchiveError> {
-    Contents::of(image, reference, tools, None, file)?.write()
+    ArchiveContents::new(image, reference, tools, None, file)?.write()
 }
 
 /// An archive that is laid out and ready to be written.
-pub(in crate::targets) struct Contents {
+pub(in crate::targets) struct ArchiveContents {
     file: PathBuf,
     name: String,
     /// The digest of the configuration.
     id: String,
     /// The lower layer, if the image has a program in common with other images. Set it to `None` to
     /// leave it out of the archive; the manifest still names it.
-    pub(in crate::targets) shared: Option<Digested>,
-    layer: Digested,
+    pub(in crate::targets) shared_layer: Option<DigestedLayer>,
+    layer: DigestedLayer,
     /// The archive's other files, by path.
     files: BTreeMap<String, Vec<u8>>,
 }
 
 /// A layer and its digest. The content is too large to keep in memory, so it is generated again
 /// when it is written.
-pub(in crate::targets) struct Digested {
+pub(in crate::targets) struct DigestedLayer {
     layer: Layer,
     blob: Blob,
 }
 
-impl Digested {
+impl DigestedLayer {
     fn new(layer: Layer) -> io::Result<Self> {
         let mut writer = DigestingWriter::new(io::sink());
         layer.write(&mut writer)?;
@@ -142,7 +142,7 @@ impl Digested {
 
     /// Appends the layer to a tar archive. Fails if its content no longer matches the digest.
     fn append_to(&self, archive: &mut impl Write) -> io::Result<()> {
-        let mut header = header(EntryType::Regular, DEFAULT_FILE, self.blob.length);
+        let mut header = tar_header(EntryType::Regular, DEFAULT_FILE, self.blob.length);
         header.set_path(self.blob.path())?;
         header.set_cksum();
         archive.write_all(header.as_bytes())?;
@@ -179,12 +179,12 @@ impl Blob {
     }
 }
 
-impl Contents {
+impl ArchiveContents {
     /// Lays out the archive that will be written to `file`.
     ///
     /// If the image contains `shared_program`, that program gets a separate layer, which is the
     /// same in every image.
-    pub(in crate::targets) fn of(
+    pub(in crate::targets) fn new(
         image: &Image,
         reference: &str,
         busybox: Option<&Path>,
@@ -192,21 +192,20 @@ impl Contents {
         file: &Path,
     ) -> Result<Self, ArchiveError> {
         let unwritable = |cause| ArchiveError::Unwritable { path: file.to_path_buf(), cause };
-        let names = reference::names(reference).map_err(|reason| ArchiveError::Reference {
-            reference: reference.to_owned(),
-            reason,
+        let names = reference::parse_names(reference).map_err(|reason| {
+            ArchiveError::Reference { reference: reference.to_owned(), reason }
         })?;
         if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(unwritable(io::Error::other("it is no regular file")));
         }
 
-        let mut layer = Layer::of(image, busybox)?;
+        let mut layer = Layer::from_image(image, busybox)?;
         let lower_layer = match shared_program {
             Some(program) => layer.split_off(program)?,
             None => None,
         };
-        let lower_layer = lower_layer.map(Digested::new).transpose().map_err(unwritable)?;
-        let layer = Digested::new(layer).map_err(unwritable)?;
+        let lower_layer = lower_layer.map(DigestedLayer::new).transpose().map_err(unwritable)?;
+        let layer = DigestedLayer::new(layer).map_err(unwritable)?;
         let layer_blobs: Vec<&Blob> =
             lower_layer.iter().chain([&layer]).map(|digested| &digested.blob).collect();
 
@@ -226,7 +225,7 @@ impl Contents {
             file: file.to_path_buf(),
             name: names.full,
             id: config.digest(),
-            shared: lower_layer,
+            shared_layer: lower_layer,
             layer,
             files,
         })
@@ -259,17 +258,17 @@ impl Contents {
     fn write_to(&self, out: File) -> io::Result<u64> {
         let mut archive = Builder::new(BufWriter::new(out));
         for directory in ["blobs/", "blobs/sha256/"] {
-            let mut header = header(EntryType::Directory, DEFAULT_DIRECTORY, 0);
+            let mut header = tar_header(EntryType::Directory, DEFAULT_DIRECTORY, 0);
             archive.append_data(&mut header, directory, io::empty())?;
         }
 
-        if let Some(shared_layer) = &self.shared {
+        if let Some(shared_layer) = &self.shared_layer {
             shared_layer.append_to(archive.get_mut())?;
         }
         self.layer.append_to(archive.get_mut())?;
 
         for (path, content) in &self.files {
-            let mut header = header(EntryType::Regular, DEFAULT_FILE, content.len() as u64);
+            let mut header = tar_header(EntryType::Regular, DEFAULT_FILE, content.len() as u64);
             archive.append_data(&mut header, path, content.as_slice())?;
         }
 
@@ -298,7 +297,7 @@ fn oci_manifest(config: &Blob, layers: &[&Blob]) -> Value {
     })
 }
 
-fn oci_index(manifest: &Blob, names: &reference::Names) -> Value {
+fn oci_index(manifest: &Blob, names: &reference::ImageNames) -> Value {
     let mut descriptor = manifest.descriptor(MANIFEST_TYPE);
     descriptor["annotations"] = json!({
         "io.containerd.image.name": names.full,
@@ -309,7 +308,7 @@ fn oci_index(manifest: &Blob, names: &reference::Names) -> Value {
 }
 
 /// Returns `manifest.json` in the format that `docker save` has written since Docker 25.
-fn docker_manifest(config: &Blob, layers: &[&Blob], names: &reference::Names) -> Value {
+fn docker_manifest(config: &Blob, layers: &[&Blob], names: &reference::ImageNames) -> Value {
     let paths: Vec<String> = layers.iter().copied().map(Blob::path).collect();
     let sources: Map<String, Value> =
         layers.iter().map(|layer| (layer.digest(), layer.descriptor(LAYER_TYPE))).collect();
@@ -322,7 +321,7 @@ fn docker_manifest(config: &Blob, layers: &[&Blob], names: &reference::Names) ->
 }
 
 /// Returns the image's configuration, as `docker inspect` shows it.
-fn configuration(image: &Image, names: &reference::Names, layers: &[&Blob]) -> Value {
+fn configuration(image: &Image, names: &reference::ImageNames, layers: &[&Blob]) -> Value {
     let config = container_defaults(image, names);
     let created_by = format!("redis-conformance image {}", names.familiar);
     let layer_digests: Vec<String> = layers.iter().copied().map(Blob::digest).collect();
@@ -340,7 +339,7 @@ fn configuration(image: &Image, names: &reference::Names, layers: &[&Blob]) -> V
 }
 
 /// Returns the part of the configuration that says how to run a container of the image.
-fn container_defaults(image: &Image, names: &reference::Names) -> Map<String, Value> {
+fn container_defaults(image: &Image, names: &reference::ImageNames) -> Map<String, Value> {
     let mut config = Map::new();
     let (uid, gid) = image.user;
     if uid != 0 || gid != 0 {
@@ -363,7 +362,7 @@ fn container_defaults(image: &Image, names: &reference::Names) -> Map<String, Va
 
     let mut labels = json!({ STANDS_FOR: names.familiar });
     if let Some(fixture) = image.fixture {
-        labels[FIXTURE] = fixture.into();
+        labels[FIXTURE_LABEL] = fixture.into();
     }
     config.insert("Labels".into(), labels);
     config
@@ -382,7 +381,7 @@ fn architecture() -> &'static str {
 }
 
 /// Returns a tar header without a timestamp.
-fn header(kind: EntryType, (mode, uid, gid): Rights, length: u64) -> Header {
+fn tar_header(kind: EntryType, (mode, uid, gid): ModeAndOwner, length: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(mode);

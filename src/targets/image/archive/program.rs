@@ -14,7 +14,7 @@ const BUFFER_SIZE: usize = 1 << 14;
 
 /// The file of a program or a library.
 #[derive(Debug)]
-pub(super) struct Program {
+pub(super) struct ProgramFile {
     path: PathBuf,
     /// With `inode`, this identifies the file under any of its names.
     device: u64,
@@ -27,7 +27,7 @@ pub(super) struct Program {
     new_header: Vec<u8>,
 }
 
-impl Program {
+impl ProgramFile {
     /// Reads the file's metadata and its ELF headers. Debugging information and symbols, a third or
     /// more of a debug build, will be left out of the image.
     ///
@@ -49,16 +49,16 @@ impl Program {
             new_header: Vec::new(),
         };
         if let Some(elf) = Elf::read(&file)
-            && let Some(length) = elf.without_debugging
+            && let Some(length) = elf.stripped_length
         {
             program.length = length;
-            program.new_header = elf.head_without_sections();
+            program.new_header = elf.stripped_header();
         }
         Ok(program)
     }
 
     /// Whether both files would have the same content in an image.
-    pub(super) fn same(&self, other: &Self) -> io::Result<bool> {
+    pub(super) fn has_same_content(&self, other: &Self) -> io::Result<bool> {
         if self.device == other.device && self.inode == other.inode {
             return Ok(true);
         }

@@ -1,6 +1,6 @@
 //! An archive is read back as those who load it read it.
 
-use super::{super::skeleton, libraries::Form, *};
+use super::{super::skeleton, libraries::ProgramKind, *};
 use rstest::{fixture, rstest};
 use std::io::Read as _;
 use tar::Archive;
@@ -73,7 +73,10 @@ impl Scene {
     /// What the layer holds, by path.
     fn layer(&self, tools: Option<&Path>) -> BTreeMap<String, Entry> {
         let mut bytes = Vec::new();
-        Layer::of(&self.image, tools).expect("laid out").write(&mut bytes).expect("written");
+        Layer::from_image(&self.image, tools)
+            .expect("laid out")
+            .write(&mut bytes)
+            .expect("written");
         entries(&bytes)
     }
 
@@ -123,9 +126,9 @@ fn blob(digest: &Value) -> String {
 fn images_share_the_layer_of_a_program_and_an_archive_may_leave_it_out(scene: Scene) {
     let (file, program) = (scene.folder.path().join("app.tar"), &scene.image.programs["app"]);
     let contents = |image: &Image, shared: &Path| {
-        Contents::of(image, "app", None, Some(shared), &file).expect("laid out")
+        ArchiveContents::new(image, "app", None, Some(shared), &file).expect("laid out")
     };
-    assert!(contents(&scene.image, &scene.script("unused", "#!/bin/sh")).shared.is_none());
+    assert!(contents(&scene.image, &scene.script("unused", "#!/bin/sh")).shared_layer.is_none());
     contents(
         &Image { programs: [("other".to_owned(), program.clone())].into(), ..Image::default() },
         program,
@@ -134,7 +137,9 @@ fn images_share_the_layer_of_a_program_and_an_archive_may_leave_it_out(scene: Sc
     .expect("written");
     let other = entries(&fs::read(&file).expect("there"));
 
-    Contents { shared: None, ..contents(&scene.image, program) }.write().expect("written");
+    ArchiveContents { shared_layer: None, ..contents(&scene.image, program) }
+        .write()
+        .expect("written");
     let archive = entries(&fs::read(&file).expect("there"));
     let manifest = json(&archive, &blob(&json(&archive, "index.json")["manifests"][0]["digest"]));
     let [lower, upper] = [0, 1].map(|at| blob(&manifest["layers"][at]["digest"]));
@@ -183,7 +188,7 @@ fn docker_and_containerd_find_the_same_image(scene: Scene) {
     assert_eq!(config["rootfs"]["diff_ids"], json!([manifest["layers"][0]["digest"]]));
     let expected = json!({
         "User": "7:8", "Env": ["PATH=/usr/local/bin:/bin", "APP=1"], "Entrypoint": ["app-entrypoint.sh"], "Cmd": ["app", "--all"],
-        "WorkingDir": "/data", "Volumes": { "/data": {} }, "Labels": { STANDS_FOR: "example/app:1.0", FIXTURE: "app-fixture" },
+        "WorkingDir": "/data", "Volumes": { "/data": {} }, "Labels": { STANDS_FOR: "example/app:1.0", FIXTURE_LABEL: "app-fixture" },
     });
     assert_eq!(config["config"], expected);
 }
@@ -239,8 +244,8 @@ fn a_program_of_many_names_lies_there_once_and_is_called_by_each(scene: Scene) {
 fn the_libraries_of_a_program_come_with_it(mut scene: Scene) {
     scene.image.programs.insert("app".into(), scene.compiled());
     let layer = scene.layer(None);
-    let Form::Dynamic(libraries) =
-        libraries::form(&scene.image.programs["app"]).expect("a program")
+    let ProgramKind::Dynamic(libraries) =
+        libraries::inspect_program(&scene.image.programs["app"]).expect("a program")
     else {
         panic!("it is static")
     };
@@ -308,7 +313,7 @@ fn a_program_with_data_behind_its_segments_stays_whole(scene: Scene) {
     let path = scene
         .compiled_with("-g", r#"__asm__(".pushsection payload, \"\"; .byte 1; .popsection");"#);
     assert_eq!(
-        program::Program::open(&path).expect("read").length,
+        program::ProgramFile::open(&path).expect("read").length,
         fs::metadata(&path).expect("there").len()
     );
 }
@@ -316,7 +321,7 @@ fn a_program_with_data_behind_its_segments_stays_whole(scene: Scene) {
 #[rstest]
 fn debugging_information_and_symbols_stay_here(scene: Scene, #[values("-g", "-g0")] flag: &str) {
     let path = scene.compiled_with(flag, "");
-    let program = program::Program::open(&path).expect("read");
+    let program = program::ProgramFile::open(&path).expect("read");
     let copy = tempfile::NamedTempFile::new().expect("a temporary file");
     let length =
         io::copy(&mut program.content().expect("read"), &mut copy.as_file()).expect("copied");
@@ -324,7 +329,7 @@ fn debugging_information_and_symbols_stay_here(scene: Scene, #[values("-g", "-g0
     let (whole, left) = (fs::metadata(&path).expect("there").len(), copy.as_file());
     let original = elf::Elf::read(&File::open(&path).expect("read")).expect("an executable file");
     let read = elf::Elf::read(left).expect("still an executable file");
-    assert_eq!((read.has_loader, read.without_debugging), (original.has_loader, None));
-    assert_eq!(original.without_debugging, Some(length));
+    assert_eq!((read.has_loader, read.stripped_length), (original.has_loader, None));
+    assert_eq!(original.stripped_length, Some(length));
     assert!(length < whole);
 }

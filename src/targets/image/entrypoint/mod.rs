@@ -7,7 +7,7 @@
 mod old_sentinel;
 mod since_8;
 
-use super::REDIS;
+use super::REDIS_UID;
 use crate::base::glob::Glob;
 use nix::{
     sys::stat::{Mode, umask},
@@ -26,18 +26,18 @@ use std::{
 pub(super) const NAME: &str = "docker-entrypoint.sh";
 
 /// An image with this file has the entry point of Redis 8 and later.
-pub(super) const SINCE_8: &str = "/usr/local/share/entrypoint-since-8";
+pub(super) const SINCE_8_MARKER: &str = "/usr/local/share/entrypoint-since-8";
 
 /// In an image with this file any argument switches the built-in save points off, and Sentinel
 /// takes host names, as before 6.2.
-pub(super) const BEFORE_6_2: &str = "/usr/local/share/save-points-before-6.2";
+pub(super) const BEFORE_6_2_MARKER: &str = "/usr/local/share/save-points-before-6.2";
 
 /// In an image with this file any `bind` turns protected mode off, as before Redis 7.
-pub(super) const BEFORE_7: &str = "/usr/local/share/protected-mode-before-7";
+pub(super) const BEFORE_7_MARKER: &str = "/usr/local/share/protected-mode-before-7";
 
 /// An image with this file has the entry point of Valkey, which appends `VALKEY_EXTRA_FLAGS` to any
 /// command.
-pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
+pub(super) const VALKEY_MARKER: &str = "/usr/local/share/entrypoint-of-valkey";
 
 /// The path of the real `redis-cli` in the stand-in for Valkey 9.
 pub(super) const REAL_CLI: &str = "/usr/local/share/cli-of-valkey";
@@ -52,7 +52,7 @@ const EXIT_NOT_EXECUTABLE: u8 = 126;
 
 /// Acts as the client of Valkey 9, which has its own variable for the password. Returns only if
 /// the real client cannot be started.
-pub(super) fn valkey_cli(arguments: &[OsString]) -> ExitCode {
+pub(super) fn exec_valkey_cli(arguments: &[OsString]) -> ExitCode {
     let mut command = Command::new(REAL_CLI);
     command.arg0("valkey-cli").args(arguments);
     if let Some(password) = env::var_os("VALKEYCLI_AUTH") {
@@ -74,7 +74,7 @@ pub(super) fn entrypoint(arguments: Vec<OsString>) -> ExitCode {
 
     let Some((program, arguments)) = command.split_first() else { return ExitCode::SUCCESS };
     if program == "redis-server" {
-        return server("redis-server", arguments);
+        return exec_server("redis-server", arguments);
     }
     let error = Command::new(program).args(arguments).exec();
     report_exec_error(program, &error)
@@ -88,7 +88,7 @@ fn complete_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.first().is_some_and(|first| first == "valkey-server") {
         arguments[0] = "redis-server".into();
     }
-    if Path::new(OF_VALKEY).exists() {
+    if Path::new(VALKEY_MARKER).exists() {
         let extra_flags = env::var("VALKEY_EXTRA_FLAGS").unwrap_or_default();
         arguments.extend(extra_flags.split_whitespace().map(OsString::from));
     }
@@ -102,13 +102,13 @@ fn is_option_or_config_file(argument: &OsStr) -> bool {
 /// Gives the server's files to the user `redis` and switches to that user, if the official entry
 /// point does so for this command.
 fn drop_root(command: &[OsString]) -> io::Result<()> {
-    if Path::new(SINCE_8).exists() {
+    if Path::new(SINCE_8_MARKER).exists() {
         let drops_root = since_8::prepare(command)?;
         return if drops_root { become_redis() } else { Ok(()) };
     }
 
     let starts_server = command.first().is_some_and(|program| program == "redis-server");
-    if geteuid().is_root() && starts_server && has_users() {
+    if geteuid().is_root() && starts_server && has_several_users() {
         chown_tree_to_redis(Path::new("."))?;
         become_redis()?;
     }
@@ -125,13 +125,13 @@ fn tighten_default_umask() {
 
 /// Replaces this process with the real server, with options added that make it behave like the
 /// image's version. `name` is `redis-server` or `redis-sentinel`.
-pub(super) fn server(name: &str, user_arguments: &[OsString]) -> ExitCode {
+pub(super) fn exec_server(name: &str, user_arguments: &[OsString]) -> ExitCode {
     let mut arguments = with_image_defaults(name, user_arguments);
 
-    if Path::new(BEFORE_7).exists() && is_open_by_bind(user_arguments) {
+    if Path::new(BEFORE_7_MARKER).exists() && is_open_by_bind(user_arguments) {
         arguments.extend(["--protected-mode", "no"].map(OsString::from));
     }
-    if Path::new(BEFORE_6_2).exists()
+    if Path::new(BEFORE_6_2_MARKER).exists()
         && is_sentinel(name, user_arguments)
         && let Some(config) = config_file(user_arguments)
     {
@@ -153,7 +153,7 @@ pub(super) fn server(name: &str, user_arguments: &[OsString]) -> ExitCode {
 /// from that of this machine.
 fn with_image_defaults(name: &str, user_arguments: &[OsString]) -> Vec<OsString> {
     let mut arguments = user_arguments.to_vec();
-    let has_no_save_points = Path::new(BEFORE_6_2).exists() && !user_arguments.is_empty();
+    let has_no_save_points = Path::new(BEFORE_6_2_MARKER).exists() && !user_arguments.is_empty();
 
     if let Some(index) = index_for_default(name, user_arguments, "protected-mode") {
         insert_option(&mut arguments, index, "protected-mode", "no");
@@ -270,7 +270,7 @@ fn report_exec_error(program: &OsStr, error: &io::Error) -> ExitCode {
 }
 
 /// Whether this user namespace has more than one user. If not, no process can become `redis`.
-fn has_users() -> bool {
+fn has_several_users() -> bool {
     let uid_map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     // The third column is the length of a range of users.
     let user_count: u64 = uid_map
@@ -283,8 +283,8 @@ fn has_users() -> bool {
 /// Does the same as `find . \! -user redis -exec chown redis '{}' +`.
 fn chown_tree_to_redis(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
-    if metadata.uid() != REDIS
-        && let Err(error) = std::os::unix::fs::chown(path, Some(REDIS), None)
+    if metadata.uid() != REDIS_UID
+        && let Err(error) = std::os::unix::fs::chown(path, Some(REDIS_UID), None)
     {
         let message = format!("changing ownership of '{}': {error}", path.display());
         return Err(io::Error::new(error.kind(), message));
@@ -304,7 +304,7 @@ fn redis_group() -> io::Result<u32> {
     let gid: Option<u32> = passwd
         .lines()
         .find_map(|line| line.strip_prefix("redis:")?.split(':').nth(2)?.parse().ok());
-    Ok(gid.unwrap_or(REDIS))
+    Ok(gid.unwrap_or(REDIS_UID))
 }
 
 /// Always fails: containers run only on Linux.
@@ -318,7 +318,7 @@ fn become_redis() -> io::Result<()> {
 fn become_redis() -> io::Result<()> {
     use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
 
-    let user = Uid::from_raw(REDIS);
+    let user = Uid::from_raw(REDIS_UID);
     let group = Gid::from_raw(redis_group()?);
     setgroups(&[]).map_err(|error| io::Error::other(format!("setgroups failed: {error}")))?;
     setresgid(group, group, group)

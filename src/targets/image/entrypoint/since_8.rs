@@ -2,7 +2,7 @@
 //! capabilities for that, and changes permissions only in folders that hold nothing but the
 //! server's own files.
 
-use super::{REDIS, has_users, redis_group};
+use super::{REDIS_UID, has_several_users, redis_group};
 use nix::unistd::getuid;
 use std::{
     env,
@@ -74,7 +74,7 @@ fn is_set(variable: &str) -> bool {
 
 /// Whether this process is root, and can become another user.
 fn can_drop_root() -> io::Result<bool> {
-    if !getuid().is_root() || !has_users() {
+    if !getuid().is_root() || !has_several_users() {
         return Ok(false);
     }
 
@@ -151,7 +151,7 @@ fn grant_access(path: &Path, group: u32, needed: u32) -> io::Result<()> {
         return Ok(());
     }
 
-    if let Err(error) = chown(path, Some(REDIS), None) {
+    if let Err(error) = chown(path, Some(REDIS_UID), None) {
         println!(
             "Warning: cannot change owner to 'redis' for '{}': {error}. {REMEDY}",
             path.display()
@@ -168,7 +168,7 @@ fn grant_access(path: &Path, group: u32, needed: u32) -> io::Result<()> {
 
 /// Returns the permission bits of a file that apply to the user `redis`, whose group is `group`.
 fn permissions_of_redis(metadata: &Metadata, group: u32) -> u32 {
-    let shift = if metadata.uid() == REDIS {
+    let shift = if metadata.uid() == REDIS_UID {
         OWNER_SHIFT
     } else if metadata.gid() == group {
         GROUP_SHIFT

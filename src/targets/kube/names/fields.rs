@@ -7,9 +7,9 @@ pub(super) const METADATA_NAME: &str = "kubernetes.io/metadata.name";
 
 /// The way in which a field holds names.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Field {
+pub(super) enum NameField {
     /// Nested fields, each with a pointer pattern as in [`FIELDS`].
-    Within(&'static [(&'static str, Field)]),
+    Nested(&'static [(&'static str, NameField)]),
     /// The name of an object of this kind.
     Name(&'static str),
     /// An object reference with `kind`, `name` and `namespace`.
@@ -25,86 +25,95 @@ pub(super) enum Field {
     /// Like `Secret`, but encoded as base64.
     Base64,
     /// A message from the cluster. It is only translated back to the names in the manifests.
-    Words,
+    Message,
 }
 
 /// The fields outside of pod specs.
 ///
 /// Each row has the kind (empty for all kinds), a JSON pointer in which `*` matches every entry of
 /// a list or map, and the way in which the field holds names.
-pub(super) const FIELDS: &[(&str, &str, Field)] = &[
-    ("", "/metadata/ownerReferences/*", Field::Reference),
-    ("", "/status/conditions/*/message", Field::Words),
+pub(super) const FIELDS: &[(&str, &str, NameField)] = &[
+    ("", "/metadata/ownerReferences/*", NameField::Reference),
+    ("", "/status/conditions/*/message", NameField::Message),
     ("ClusterRoleBinding", "", BINDING),
-    ("ConfigMap", "/data/*", Field::Text),
-    ("EndpointSlice", "/endpoints/*/targetRef", Field::Reference),
-    ("Endpoints", "/subsets/*/*/*/targetRef", Field::Reference),
-    ("Event", "/involvedObject", Field::Reference),
-    ("Event", "/message", Field::Words),
-    ("Event", "/note", Field::Words),
-    ("Event", "/regarding", Field::Reference),
-    ("Event", "/related", Field::Reference),
-    ("Ingress", "/spec/ingressClassName", Field::Name("IngressClass")),
-    ("MutatingAdmissionPolicyBinding", "/spec/policyName", Field::Name("MutatingAdmissionPolicy")),
-    (NAMESPACE, "/metadata/labels/kubernetes.io~1metadata.name", Field::Name(NAMESPACE)),
+    ("ConfigMap", "/data/*", NameField::Text),
+    ("EndpointSlice", "/endpoints/*/targetRef", NameField::Reference),
+    ("Endpoints", "/subsets/*/*/*/targetRef", NameField::Reference),
+    ("Event", "/involvedObject", NameField::Reference),
+    ("Event", "/message", NameField::Message),
+    ("Event", "/note", NameField::Message),
+    ("Event", "/regarding", NameField::Reference),
+    ("Event", "/related", NameField::Reference),
+    ("Ingress", "/spec/ingressClassName", NameField::Name("IngressClass")),
+    (
+        "MutatingAdmissionPolicyBinding",
+        "/spec/policyName",
+        NameField::Name("MutatingAdmissionPolicy"),
+    ),
+    (NAMESPACE, "/metadata/labels/kubernetes.io~1metadata.name", NameField::Name(NAMESPACE)),
     ("NetworkPolicy", "/spec/egress/*/to/*/namespaceSelector", SELECTOR),
     ("NetworkPolicy", "/spec/ingress/*/from/*/namespaceSelector", SELECTOR),
     ("PersistentVolume", "", CLAIM),
-    ("PersistentVolume", "/spec/claimRef", Field::Reference),
-    ("PersistentVolume", "/status/message", Field::Words),
+    ("PersistentVolume", "/spec/claimRef", NameField::Reference),
+    ("PersistentVolume", "/status/message", NameField::Message),
     ("PersistentVolumeClaim", "", CLAIM),
-    ("Pod", "/status/*/*/lastState/*/message", Field::Words),
-    ("Pod", "/status/*/*/state/*/message", Field::Words),
-    ("Pod", "/status/message", Field::Words),
+    ("Pod", "/status/*/*/lastState/*/message", NameField::Message),
+    ("Pod", "/status/*/*/state/*/message", NameField::Message),
+    ("Pod", "/status/message", NameField::Message),
     ("RoleBinding", "", BINDING),
-    ("Secret", "/data/*", Field::Base64),
-    ("Secret", "/stringData/*", Field::Secret),
+    ("Secret", "/data/*", NameField::Base64),
+    ("Secret", "/stringData/*", NameField::Secret),
     ("StatefulSet", "/spec/volumeClaimTemplates/*", CLAIM),
     (
         "ValidatingAdmissionPolicyBinding",
         "/spec/policyName",
-        Field::Name("ValidatingAdmissionPolicy"),
+        NameField::Name("ValidatingAdmissionPolicy"),
     ),
 ];
 
 /// The fields of a pod spec.
-pub(super) const POD: &[(&str, Field)] = &[
+pub(super) const POD: &[(&str, NameField)] = &[
     ("/affinity/*/preferredDuringSchedulingIgnoredDuringExecution/*/podAffinityTerm", AFFINITY),
     ("/affinity/*/requiredDuringSchedulingIgnoredDuringExecution/*", AFFINITY),
     ("/containers/*", CONTAINER),
     ("/ephemeralContainers/*", CONTAINER),
     ("/initContainers/*", CONTAINER),
-    ("/priorityClassName", Field::Name("PriorityClass")),
-    ("/runtimeClassName", Field::Name("RuntimeClass")),
+    ("/priorityClassName", NameField::Name("PriorityClass")),
+    ("/runtimeClassName", NameField::Name("RuntimeClass")),
     ("/volumes/*/ephemeral/volumeClaimTemplate", CLAIM),
 ];
 
-const CONTAINER: Field = Field::Within(&[
-    ("/args/*", Field::Text),
-    ("/command/*", Field::Text),
-    ("/env/*/value", Field::Text),
-    ("/lifecycle/*/exec/command/*", Field::Text),
-    ("/livenessProbe/exec/command/*", Field::Text),
-    ("/readinessProbe/exec/command/*", Field::Text),
-    ("/startupProbe/exec/command/*", Field::Text),
+const CONTAINER: NameField = NameField::Nested(&[
+    ("/args/*", NameField::Text),
+    ("/command/*", NameField::Text),
+    ("/env/*/value", NameField::Text),
+    ("/lifecycle/*/exec/command/*", NameField::Text),
+    ("/livenessProbe/exec/command/*", NameField::Text),
+    ("/readinessProbe/exec/command/*", NameField::Text),
+    ("/startupProbe/exec/command/*", NameField::Text),
 ]);
 
 /// The fields of a PersistentVolumeClaim, a claim template or a PersistentVolume.
-const CLAIM: Field = Field::Within(&[
-    ("/metadata/annotations/volume.beta.kubernetes.io~1storage-class", Field::Name("StorageClass")),
-    ("/spec/storageClassName", Field::Name("StorageClass")),
-    ("/spec/volumeAttributesClassName", Field::Name("VolumeAttributesClass")),
-    ("/spec/volumeName", Field::Name("PersistentVolume")),
+const CLAIM: NameField = NameField::Nested(&[
+    (
+        "/metadata/annotations/volume.beta.kubernetes.io~1storage-class",
+        NameField::Name("StorageClass"),
+    ),
+    ("/spec/storageClassName", NameField::Name("StorageClass")),
+    ("/spec/volumeAttributesClassName", NameField::Name("VolumeAttributesClass")),
+    ("/spec/volumeName", NameField::Name("PersistentVolume")),
 ]);
 
-const BINDING: Field =
-    Field::Within(&[("/roleRef", Field::Reference), ("/subjects/*", Field::Subject)]);
+const BINDING: NameField =
+    NameField::Nested(&[("/roleRef", NameField::Reference), ("/subjects/*", NameField::Subject)]);
 
-const AFFINITY: Field =
-    Field::Within(&[("/namespaceSelector", SELECTOR), ("/namespaces/*", Field::Name(NAMESPACE))]);
+const AFFINITY: NameField = NameField::Nested(&[
+    ("/namespaceSelector", SELECTOR),
+    ("/namespaces/*", NameField::Name(NAMESPACE)),
+]);
 
 /// The fields of a namespace selector.
-const SELECTOR: Field = Field::Within(&[
-    ("/matchExpressions/*", Field::Expression),
-    ("/matchLabels/kubernetes.io~1metadata.name", Field::Name(NAMESPACE)),
+const SELECTOR: NameField = NameField::Nested(&[
+    ("/matchExpressions/*", NameField::Expression),
+    ("/matchLabels/kubernetes.io~1metadata.name", NameField::Name(NAMESPACE)),
 ]);

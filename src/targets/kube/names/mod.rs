@@ -10,7 +10,7 @@ mod tests;
 
 use crate::manifest::{Object, ObjectKey, Place, Workload, json, pointer};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use fields::{FIELDS, Field, METADATA_NAME, NAMESPACE, POD};
+use fields::{FIELDS, METADATA_NAME, NAMESPACE, NameField, POD};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
@@ -61,10 +61,10 @@ const RENAMED_KINDS: &[&str] = &[
 
 /// Translates the names of one scenario on a shared cluster.
 ///
-/// [`Names::incoming`] reverses [`Names::outgoing`], unless the original object already uses the
+/// [`NameTranslator::incoming`] reverses [`NameTranslator::outgoing`], unless the original object already uses the
 /// scenario's cluster names or labels. An empty map of labels counts as no labels.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct NameTranslator {
     /// Makes this scenario's names unique, for example `121f-7`.
     suffix: String,
     run: String,
@@ -82,7 +82,7 @@ pub(super) struct Outgoing {
     pub(super) rewritten: Vec<String>,
 }
 
-impl Names {
+impl NameTranslator {
     /// Creates the translator for the scenario with this `number` in a run.
     pub(super) fn new(run: &str, number: usize) -> Self {
         let short_run_id = run.rsplit('-').next().unwrap_or(run);
@@ -96,7 +96,7 @@ impl Names {
 
     /// Confines the scenario to the namespace of `--namespace`, if there is one. The manifests must
     /// then use a single namespace. It gets that name, and its objects get the scenario's labels.
-    pub(super) fn within(self, fixed_namespace: Option<String>) -> Self {
+    pub(super) fn with_fixed_namespace(self, fixed_namespace: Option<String>) -> Self {
         Self { fixed_namespace, ..self }
     }
 
@@ -201,7 +201,7 @@ impl Names {
     }
 
     /// Whether an object has this scenario's labels.
-    pub(super) fn is_ours(&self, object: &Value) -> bool {
+    pub(super) fn has_scenario_labels(&self, object: &Value) -> bool {
         self.labels().iter().all(|(label, value)| object["metadata"]["labels"][*label] == *value)
     }
 
@@ -219,7 +219,7 @@ impl Names {
 
     /// Translates a message from the cluster, such as an API error, back to the names in the
     /// manifests.
-    pub(super) fn words(&self, message: &str) -> String {
+    pub(super) fn incoming_message(&self, message: &str) -> String {
         self.table().translate_message(message).unwrap_or_else(|| message.to_owned())
     }
 
@@ -457,43 +457,49 @@ impl<'a> Translation<'a> {
             }
         }
         if let Some(pod_spec) = pod_spec {
-            self.translate_matches(&mut object, "", &pod_spec, Field::Within(POD));
+            self.translate_matches(&mut object, "", &pod_spec, NameField::Nested(POD));
         }
         object
     }
 
     /// Translates each field below `value` that matches `pattern`. `path` points to `value`.
-    fn translate_matches(&mut self, value: &mut Value, path: &str, pattern: &str, field: Field) {
+    fn translate_matches(
+        &mut self,
+        value: &mut Value,
+        path: &str,
+        pattern: &str,
+        field: NameField,
+    ) {
         visit(value, pattern, path, &mut |path, value| self.translate_field(value, path, field));
     }
 
-    fn translate_field(&mut self, value: &mut Value, path: &str, field: Field) {
+    fn translate_field(&mut self, value: &mut Value, path: &str, field: NameField) {
         let table = self.table;
         let direction = self.direction;
         let translate_namespace = |name: &str| table.name(direction, NAMESPACE, name);
 
         match field {
-            Field::Within(nested) => {
+            NameField::Nested(nested) => {
                 for (pattern, field) in nested {
                     self.translate_matches(value, path, pattern, *field);
                 }
             }
-            Field::Name(kind) => rewrite(Some(value), |name| table.name(direction, kind, name)),
-            Field::Reference => {
+            NameField::Name(kind) => rewrite(Some(value), |name| table.name(direction, kind, name)),
+            NameField::Reference => {
                 let kind = json::text(value, "/kind").to_owned();
                 rewrite(value.get_mut("name"), |name| table.name(direction, &kind, name));
                 rewrite(value.get_mut("namespace"), translate_namespace);
             }
-            Field::Subject => {
+            NameField::Subject => {
                 rewrite(value.get_mut("name"), |name| table.translate_account(direction, name));
                 rewrite(value.get_mut("namespace"), translate_namespace);
             }
-            Field::Expression => {
+            NameField::Expression => {
                 if value["key"] == METADATA_NAME {
-                    self.translate_matches(value, path, "/values/*", Field::Name(NAMESPACE));
+                    self.translate_matches(value, path, "/values/*", NameField::Name(NAMESPACE));
                 }
             }
-            Field::Text => {
+            NameField::Text => {
                 if let Some(text) = value.as_str()
                     && let Some(translated) = table.translate_hosts(direction, text)
                 {
@@ -501,8 +507,10 @@ impl<'a> Translation<'a> {
                     self.rewritten.push(format!("{}, {path}", self.key));
                 }
             }
-            Field::Secret => rewrite(Some(value), |text| table.translate_hosts(direction, text)),
-            Field::Base64 => {
+            NameField::Secret => {
+                rewrite(Some(value), |text| table.translate_hosts(direction, text))
+            }
+            NameField::Base64 => {
                 if let Some(bytes) = json::bytes(value)
                     && let Ok(text) = String::from_utf8(bytes)
                     && let Some(translated) = table.translate_hosts(direction, &text)
@@ -510,7 +518,7 @@ impl<'a> Translation<'a> {
                     *value = STANDARD.encode(translated).into();
                 }
             }
-            Field::Words => {
+            NameField::Message => {
                 if direction == NameDirection::ToManifest {
                     rewrite(Some(value), |message| table.translate_message(message));
                 }

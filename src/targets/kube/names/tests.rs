@@ -11,13 +11,13 @@ fn is_namespaced(object: &Value) -> bool {
     !is_cluster_scoped(json::text(object, "/kind"))
 }
 
-fn declare(names: &Names, objects: &[Value]) {
+fn declare(names: &NameTranslator, objects: &[Value]) {
     objects.iter().for_each(|object| names.declare(object, is_namespaced(object)));
 }
 
 /// Names that know what is declared in most tests.
-fn names() -> Names {
-    let names = Names::new(RUN, 7);
+fn names() -> NameTranslator {
+    let names = NameTranslator::new(RUN, 7);
     declare(
         &names,
         &[
@@ -56,20 +56,20 @@ fn with(mut object: Value, pointer: &str, value: Value) -> Value {
 }
 
 /// What becomes of an object on its way out, which must be undone on its way back.
-fn sent(names: &Names, object: &Value) -> Outgoing {
+fn sent(names: &NameTranslator, object: &Value) -> Outgoing {
     let outgoing = names.outgoing(object.clone(), is_namespaced(object));
     assert_eq!(&names.incoming(outgoing.object.clone()), object, "not as it was");
     outgoing
 }
 
 /// The manifests' name for a namespace on the cluster.
-fn manifest_namespace(names: &Names, cluster_name: &str) -> Option<String> {
+fn manifest_namespace(names: &NameTranslator, cluster_name: &str) -> Option<String> {
     names.table().name(NameDirection::ToManifest, NAMESPACE, cluster_name)
 }
 
 #[test]
 fn a_namespace_bears_the_run_and_the_scenario() {
-    let names = Names::new(RUN, 7);
+    let names = NameTranslator::new(RUN, 7);
     assert_eq!(names.namespace("mcp"), "mcp-121f-7");
     assert_eq!(manifest_namespace(&names, "mcp-121f-7").as_deref(), Some("mcp"));
     for stranger in ["mcp", "mcp-121f-70", "mcp-121f-7-121f-7", "agentsmith-121f-7", "kube-system"]
@@ -78,12 +78,12 @@ fn a_namespace_bears_the_run_and_the_scenario() {
     }
     declare(&names, &[object("Pod", "agentsmith", "a")]);
     assert_eq!(manifest_namespace(&names, "agentsmith-121f-7").as_deref(), Some("agentsmith"));
-    assert_ne!(Names::new(RUN, 70).namespace("mcp"), names.namespace("mcp"));
+    assert_ne!(NameTranslator::new(RUN, 70).namespace("mcp"), names.namespace("mcp"));
 }
 
 #[test]
 fn in_a_namespace_that_was_lent_everything_bears_the_labels_and_words_are_left_alone() {
-    let names = Names::new(RUN, 7).within(Some("redis".into()));
+    let names = NameTranslator::new(RUN, 7).with_fixed_namespace(Some("redis".into()));
     declare(&names, &[object("Namespace", "", "mcp"), object("StorageClass", "", "fast")]);
     assert_eq!(
         (names.namespace("mcp"), names.host("redis.mcp")),
@@ -112,12 +112,12 @@ fn in_a_namespace_that_was_lent_everything_bears_the_labels_and_words_are_left_a
     for not_ours in [object("Namespace", "", "mcp"), object("Node", "", "worker")] {
         assert_eq!(sent(&names, &not_ours).object["metadata"].get("labels"), None, "{not_ours}");
     }
-    assert_eq!(names.words("pod redis-0 of redis"), "pod redis-0 of redis");
+    assert_eq!(names.incoming_message("pod redis-0 of redis"), "pod redis-0 of redis");
 }
 
 #[test]
 fn a_long_name_is_cut_to_what_a_label_may_have_and_stays_distinct() {
-    let names = Names::new(RUN, 7);
+    let names = NameTranslator::new(RUN, 7);
     let mut seen = BTreeMap::new();
     for length in 1..=63 {
         for name in ["a", "b-"].map(|piece| format!("{}x", &piece.repeat(63)[..length - 1])) {
@@ -140,7 +140,7 @@ fn a_long_name_is_cut_to_what_a_label_may_have_and_stays_distinct() {
 
 #[test]
 fn a_long_name_without_a_namespace_has_more_room_and_no_dash_after_a_dot() {
-    let names = Names::new(RUN, 7);
+    let names = NameTranslator::new(RUN, 7);
     let long = format!("{}.b", "a".repeat(230));
     let longest = format!("{}.{}", "a".repeat(236), "b".repeat(16));
     declare(&names, &[object("StorageClass", "", &long), object("StorageClass", "", &longest)]);
@@ -272,7 +272,7 @@ fn any_text_comes_back_as_it_was() {
         let outgoing = sent(&names, &with(object("ConfigMap", "mcp", "texts"), "/data", json!({ "a": text })));
         prop_assert_eq!(outgoing.rewritten.is_empty(), outgoing.object["data"]["a"] == text.as_str());
         changed.update(|count| count + usize::from(!outgoing.rewritten.is_empty()));
-        prop_assert_eq!(names.words(&text), text);
+        prop_assert_eq!(names.incoming_message(&text), text);
     });
     assert!(changed.get() > 500, "{changed:?}");
 }
@@ -517,7 +517,7 @@ fn namespaces_and_what_lives_in_none_bear_the_run_and_nothing_else_does() {
 
 #[test]
 fn a_scenario_sees_what_it_has_and_what_is_the_clusters() {
-    let others = Names::new(RUN, 8);
+    let others = NameTranslator::new(RUN, 8);
     declare(
         &others,
         &[
@@ -533,7 +533,8 @@ fn a_scenario_sees_what_it_has_and_what_is_the_clusters() {
         "both have it"
     );
     assert!(
-        !Names::new(RUN, 9).is_visible(&theirs("CustomResourceDefinition", "caches.example.com"))
+        !NameTranslator::new(RUN, 9)
+            .is_visible(&theirs("CustomResourceDefinition", "caches.example.com"))
     );
     assert!(names.is_visible(&object("StorageClass", "", "standard")));
 }
@@ -578,7 +579,7 @@ fn events_speak_the_manifests_names() {
         event("mcp", "fast.ssd", meant)
     );
     sent(&names, &event("mcp", "fast.ssd", meant));
-    assert_eq!(names.words(said), meant);
+    assert_eq!(names.incoming_message(said), meant);
 }
 
 #[test]
@@ -659,7 +660,7 @@ async fn our_own_manifests_come_back_as_they_were() {
     ] {
         let set = ManifestSet::load(&root.join(folder)).await.unwrap();
         let objects: Vec<Value> = set.objects.into_iter().map(|object| object.json).collect();
-        let names = Names::new(RUN, 7);
+        let names = NameTranslator::new(RUN, 7);
         declare(&names, &objects);
         for object in &objects {
             let outgoing = sent(&names, object);

@@ -2,7 +2,7 @@
 //!
 //! The probe protects a canary pod with a budget, and requests its eviction as a dry run.
 
-use super::{ProbeVerdict, unclear};
+use super::{ProbeVerdict, failure_message};
 use crate::{
     base::wait::Look,
     manifest::json,
@@ -10,8 +10,8 @@ use crate::{
         TargetError,
         image::PAUSE,
         kube::{
-            cluster::{Cluster, Tried},
-            error::{broken, is_of_a_budget},
+            cluster::{Cluster, EnforcementCheck},
+            error::{broken, is_blocked_by_budget},
         },
     },
 };
@@ -19,15 +19,15 @@ use serde_json::{Value, json};
 
 impl Cluster {
     /// Returns whether the cluster enforces PodDisruptionBudgets. The probe runs once per run.
-    pub(in crate::targets::kube) async fn budgets(&self) -> Tried {
+    pub(in crate::targets::kube) async fn budgets(&self) -> EnforcementCheck {
         self.budgets
-            .get_or_init(|| async { self.try_budget().await.map_err(unclear) })
+            .get_or_init(|| async { self.try_budget().await.map_err(failure_message) })
             .await
             .clone()
     }
 
     async fn try_budget(&self) -> Result<ProbeVerdict, TargetError> {
-        let canary = self.canary("redis-conformance-kept", &[PAUSE]).await?;
+        let canary = self.start_canary("redis-conformance-kept", &[PAUSE]).await?;
         let budget = json!({
             "apiVersion": "policy/v1",
             "kind": "PodDisruptionBudget",
@@ -36,12 +36,12 @@ impl Cluster {
 
         // Until the controller has processed the budget, the API server refuses every eviction.
         let goal = "the disruption controller to reckon with a budget";
-        let verdict = match canary.under(budget, goal, poll_budget_observed).await {
-            Ok(()) => judge(canary.would_be_evicted().await),
+        let verdict = match canary.create_owned_object(budget, goal, poll_budget_observed).await {
+            Ok(()) => judge(canary.evict_dry_run().await),
             Err(error) => Err(error),
         };
 
-        canary.end().await;
+        canary.delete().await;
         verdict
     }
 }
@@ -62,7 +62,7 @@ fn poll_budget_observed(budget: &Value) -> Look<()> {
 fn judge(eviction: kube::Result<()>) -> Result<ProbeVerdict, TargetError> {
     match eviction {
         Ok(()) => Ok(Err("a pod may be evicted that a budget keeps".into())),
-        Err(kube::Error::Api(status)) if is_of_a_budget(&status) => Ok(Ok(())),
+        Err(kube::Error::Api(status)) if is_blocked_by_budget(&status) => Ok(Ok(())),
         Err(error) => Err(broken("asking for the eviction of a pod of ours", error)),
     }
 }

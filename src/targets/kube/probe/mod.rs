@@ -8,9 +8,12 @@ mod budgets;
 mod policies;
 
 use super::{
-    cluster::{Cluster, Probed, Tried},
+    cluster::{Cluster, EnforcementCheck, ProbeResults},
     error::broken,
-    our_pod::{NOBODY, OurPod, START, restricted, unscheduled, without_image},
+    our_pod::{
+        HelperPod, NOBODY_UID, POD_START_TIMEOUT, image_pull_error, restricted_pod,
+        scheduler_message,
+    },
 };
 use crate::{
     base::wait::Look,
@@ -36,18 +39,18 @@ const EXIT_KILLED: i32 = 137;
 pub(super) type ProbeVerdict = Result<(), String>;
 
 /// Formats the error of a failed probe with all its causes, so that it can be cached.
-fn unclear(error: TargetError) -> String {
+fn failure_message(error: TargetError) -> String {
     format!("{:#}", anyhow::Error::from(error))
 }
 
 /// Returns the verdict of a cached probe, or an error if the probe itself failed.
-pub(super) fn decided(outcome: Tried) -> Result<ProbeVerdict, TargetError> {
+pub(super) fn probe_verdict(outcome: EnforcementCheck) -> Result<ProbeVerdict, TargetError> {
     outcome.map_err(|reason| broken("trying what the cluster carries out", anyhow!(reason)))
 }
 
 /// Returns a remark on an applied object that depends on the probed feature, or `None` if the
 /// cluster enforces the feature.
-pub(super) fn remark(outcome: Tried) -> Option<String> {
+pub(super) fn enforcement_remark(outcome: EnforcementCheck) -> Option<String> {
     match outcome {
         Ok(Ok(())) => None,
         Ok(Err(observation)) => {
@@ -60,22 +63,22 @@ pub(super) fn remark(outcome: Tried) -> Option<String> {
 }
 
 /// Checks whether a canary pod is ready. The inner error says why it never will be.
-fn runs(pod: &Value) -> Look<Result<(), String>> {
-    if let Some(reason) = without_image(pod) {
+fn poll_canary_ready(pod: &Value) -> Look<Result<(), String>> {
+    if let Some(reason) = image_pull_error(pod) {
         return Look::Ready(Err(format!("the cluster cannot have its image: {reason}")));
     }
-    match ContainerStatus::only(pod).state {
+    match ContainerStatus::first_main(pod).state {
         ended @ ContainerState::Terminated(_) => {
             Look::Ready(Err(format!("it has {ended}; the client image must be of this version")))
         }
         _ if json::holds(pod, "Ready") => Look::Ready(Ok(())),
-        state => Look::NotYet(format!("{} {state}", unscheduled(pod))),
+        state => Look::NotYet(format!("{} {state}", scheduler_message(pod))),
     }
 }
 
 /// Checks whether a pod's container has exited, and returns the reason and the exit code.
 fn poll_exit(pod: &Value) -> Look<(String, i32)> {
-    match ContainerStatus::only(pod).state {
+    match ContainerStatus::first_main(pod).state {
         ContainerState::Terminated(exit) => Look::Ready((exit.reason.to_owned(), exit.code)),
         state => Look::NotYet(state.to_string()),
     }
@@ -84,16 +87,20 @@ fn poll_exit(pod: &Value) -> Look<(String, i32)> {
 impl Cluster {
     /// Returns whether the cluster enforces memory limits and `runAsUser`. If the probe fails or is
     /// cancelled, the next call tries again.
-    pub(super) async fn probed(&self) -> Result<Probed, TargetError> {
+    pub(super) async fn probed(&self) -> Result<ProbeResults, TargetError> {
         self.probed.get_or_try_init(|| self.run_probe_pod()).await.cloned()
     }
 
     /// Starts a canary and waits until it is ready. A canary is a helper pod on which a feature is
     /// tried. It runs this program with the internal subcommand in `arguments`.
-    async fn canary(&self, name: &str, arguments: &[&str]) -> Result<OurPod<'_>, TargetError> {
+    async fn start_canary(
+        &self,
+        name: &str,
+        arguments: &[&str],
+    ) -> Result<HelperPod<'_>, TargetError> {
         let container = json!({
             "name": "canary",
-            "image": self.given.client_image,
+            "image": self.info.client_image,
             "imagePullPolicy": "IfNotPresent",
             "args": arguments,
             "resources": {
@@ -101,44 +108,48 @@ impl Cluster {
                 "limits": { "cpu": "500m", "memory": "64Mi" },
             },
         });
-        let namespace = self.own_namespace().await?;
-        let pod = OurPod::make(self, &namespace, restricted(name, NOBODY, container)).await?;
+        let namespace = self.ensure_run_namespace().await?;
+        let pod = HelperPod::create(self, &namespace, restricted_pod(name, NOBODY_UID, container))
+            .await?;
 
-        let readiness = pod.met(START, &format!("pod {name} to run"), runs).await;
+        let readiness = pod
+            .wait_until(POD_START_TIMEOUT, &format!("pod {name} to run"), poll_canary_ready)
+            .await;
         let error = match readiness {
             Ok(Ok(())) => return Ok(pod),
             Ok(Err(reason)) => broken(format!("running pod {name}"), anyhow!(reason)),
             Err(error) => error,
         };
-        pod.end().await;
+        pod.delete().await;
         Err(error)
     }
 
     /// Runs a pod with `runAsUser` and a memory limit. It prints its user ID, and then allocates
     /// more memory than the limit allows.
-    async fn run_probe_pod(&self) -> Result<Probed, TargetError> {
+    async fn run_probe_pod(&self) -> Result<ProbeResults, TargetError> {
         let container = json!({
             "name": "probe",
-            "image": self.given.client_image,
+            "image": self.info.client_image,
             "imagePullPolicy": "IfNotPresent",
             "args": [GLUTTON],
             "resources": { "limits": { "memory": "64Mi", "cpu": "500m" } },
         });
-        let manifest = restricted("redis-conformance-probe", PROBE_USER, container);
-        let namespace = self.own_namespace().await?;
-        let pod = OurPod::make(self, &namespace, manifest).await?;
+        let manifest = restricted_pod("redis-conformance-probe", PROBE_USER, container);
+        let namespace = self.ensure_run_namespace().await?;
+        let pod = HelperPod::create(self, &namespace, manifest).await?;
 
-        let (exit_reason, exit_code) =
-            pod.met(PROBE_TIMEOUT, "the pod that probes the cluster to end", poll_exit).await?;
+        let (exit_reason, exit_code) = pod
+            .wait_until(PROBE_TIMEOUT, "the pod that probes the cluster to end", poll_exit)
+            .await?;
         let log = pod.log().await?;
-        pod.end().await;
+        pod.delete().await;
 
         Ok(judge(&exit_reason, exit_code, &log))
     }
 }
 
 /// Derives both verdicts from the probe pod's exit and log.
-fn judge(exit_reason: &str, exit_code: i32, log: &str) -> Probed {
+fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
     let expected_line = format!("uid {PROBE_USER}");
     let user = if log.lines().any(|line| line == expected_line) {
         Ok(())
@@ -157,7 +168,7 @@ fn judge(exit_reason: &str, exit_code: i32, log: &str) -> Probed {
         ))
     };
 
-    Probed { memory, user }
+    ProbeResults { memory, user }
 }
 
 #[cfg(test)]
@@ -167,20 +178,23 @@ mod tests {
     #[test]
     fn only_what_is_not_carried_out_is_remarked_on_and_only_what_is_unclear_is_broken() {
         assert!(
-            decided(Ok(Ok(()))).is_ok_and(|decided| decided.is_ok())
-                && remark(Ok(Ok(()))).is_none()
+            probe_verdict(Ok(Ok(()))).is_ok_and(|decided| decided.is_ok())
+                && enforcement_remark(Ok(Ok(()))).is_none()
         );
-        let ignored: Tried = Ok(Err("they get through".into()));
-        assert_eq!(decided(ignored.clone()).expect("an answer"), Err("they get through".into()));
+        let ignored: EnforcementCheck = Ok(Err("they get through".into()));
         assert_eq!(
-            remark(ignored).as_deref(),
+            probe_verdict(ignored.clone()).expect("an answer"),
+            Err("they get through".into())
+        );
+        assert_eq!(
+            enforcement_remark(ignored).as_deref(),
             Some("accepted, but this cluster does not enforce it: they get through")
         );
-        let unclear: Tried =
-            Err(unclear(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
+        let unclear: EnforcementCheck =
+            Err(failure_message(broken("making a pod", anyhow::anyhow!("exceeded quota"))));
         assert!(
-            decided(unclear.clone()).is_err()
-                && remark(unclear)
+            probe_verdict(unclear.clone()).is_err()
+                && enforcement_remark(unclear)
                     .is_some_and(|remark| remark.ends_with("making a pod: exceeded quota"))
         );
     }
@@ -188,7 +202,7 @@ mod tests {
     #[test]
     fn a_canary_runs_will_run_or_never_does() {
         let pod = |ready: &str, state: Value| json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }], "containerStatuses": [{ "state": state }] } });
-        let decided = |pod: &Value| match runs(pod) {
+        let decided = |pod: &Value| match poll_canary_ready(pod) {
             Look::Ready(runs) => Some(runs.is_ok()),
             Look::NotYet(_) => None,
         };

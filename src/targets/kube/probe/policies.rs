@@ -3,7 +3,7 @@
 //! The probe uses two canary pods. The visitor connects to the greeter in a loop, and logs one line
 //! for each attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
-use super::{ProbeVerdict, unclear};
+use super::{ProbeVerdict, failure_message};
 use crate::{
     base::wait::{Look, Until},
     manifest::json,
@@ -11,9 +11,9 @@ use crate::{
         TargetError,
         image::{GREETED, GREETER, GREETER_PORT, VISITOR},
         kube::{
-            cluster::{Cluster, Tried},
+            cluster::{Cluster, EnforcementCheck},
             error::broken,
-            our_pod::{OurPod, START},
+            our_pod::{HelperPod, POD_START_TIMEOUT},
         },
     },
 };
@@ -32,27 +32,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
     /// Returns whether the cluster enforces NetworkPolicies. The probe runs once per run.
-    pub(in crate::targets::kube) async fn policies(&self) -> Tried {
+    pub(in crate::targets::kube) async fn policies(&self) -> EnforcementCheck {
         self.policies
-            .get_or_init(|| async { self.try_policy().await.map_err(unclear) })
+            .get_or_init(|| async { self.try_policy().await.map_err(failure_message) })
             .await
             .clone()
     }
 
     async fn try_policy(&self) -> Result<ProbeVerdict, TargetError> {
-        let greeter = self.canary("redis-conformance-greeter", &[GREETER]).await?;
+        let greeter = self.start_canary("redis-conformance-greeter", &[GREETER]).await?;
         let verdict = self.try_policy_on(&greeter).await;
-        greeter.end().await;
+        greeter.delete().await;
         verdict
     }
 
-    async fn try_policy_on(&self, greeter: &OurPod<'_>) -> Result<ProbeVerdict, TargetError> {
-        let address =
-            greeter.met(START, "a pod of ours to have an address", poll_greeter_address).await?;
+    async fn try_policy_on(&self, greeter: &HelperPod<'_>) -> Result<ProbeVerdict, TargetError> {
+        let address = greeter
+            .wait_until(POD_START_TIMEOUT, "a pod of ours to have an address", poll_greeter_address)
+            .await?;
 
-        let visitor = self.canary("redis-conformance-visitor", &[VISITOR, &address]).await?;
+        let visitor = self.start_canary("redis-conformance-visitor", &[VISITOR, &address]).await?;
         let verdict = deny_ingress_and_observe(greeter, &visitor).await;
-        visitor.end().await;
+        visitor.delete().await;
         verdict
     }
 }
@@ -66,10 +67,10 @@ fn poll_greeter_address(pod: &Value) -> Look<String> {
 
 /// Denies all ingress to the greeter, and checks that the visitor no longer gets through.
 async fn deny_ingress_and_observe(
-    greeter: &OurPod<'_>,
-    visitor: &OurPod<'_>,
+    greeter: &HelperPod<'_>,
+    visitor: &HelperPod<'_>,
 ) -> Result<ProbeVerdict, TargetError> {
-    Until::within(START)
+    Until::within(POD_START_TIMEOUT)
         .every(POLL_INTERVAL)
         .met("one pod of ours to reach the other", || poll_reachability(visitor, true))
         .await?;
@@ -79,7 +80,7 @@ async fn deny_ingress_and_observe(
         "kind": "NetworkPolicy",
         "spec": { "podSelector": greeter.selector(), "policyTypes": ["Ingress"] },
     });
-    greeter.under(policy, "a policy to be there", |_| Look::Ready(())).await?;
+    greeter.create_owned_object(policy, "a policy to be there", |_| Look::Ready(())).await?;
 
     let blocked = Until::within(POLICY_TIMEOUT)
         .every(POLL_INTERVAL)
@@ -101,7 +102,11 @@ async fn deny_ingress_and_observe(
 
     // The attempts would also fail if the greeter had exited.
     greeter
-        .met(START, "a pod of ours to tell whether it runs", super::runs)
+        .wait_until(
+            POD_START_TIMEOUT,
+            "a pod of ours to tell whether it runs",
+            super::poll_canary_ready,
+        )
         .await?
         .map_err(|reason| broken("trying a policy", anyhow::anyhow!(reason)))?;
     Ok(Ok(()))
@@ -110,7 +115,7 @@ async fn deny_ingress_and_observe(
 /// Checks whether the visitor's latest attempts all succeeded, or all failed if `expect_reachable`
 /// is false.
 async fn poll_reachability(
-    visitor: &OurPod<'_>,
+    visitor: &HelperPod<'_>,
     expect_reachable: bool,
 ) -> Result<Look<()>, TargetError> {
     let log = visitor.log().await?;

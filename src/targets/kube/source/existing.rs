@@ -6,14 +6,14 @@ use crate::targets::{
     image::Image,
     kube::{
         access::Access,
-        cluster::{Given, Source},
+        cluster::{ClusterInfo, Source},
         journal::Journal,
     },
 };
 use async_trait::async_trait;
 
 /// An existing cluster, which the run neither creates nor deletes.
-pub struct Existing(Given);
+pub struct Existing(ClusterInfo);
 
 impl Existing {
     /// Uses the cluster of a kubeconfig context. That cluster must be able to pull `client_image`.
@@ -21,13 +21,13 @@ impl Existing {
     /// With a `namespace`, the run stays inside that namespace and creates no others.
     #[must_use]
     pub fn of(access: Access, client_image: String, namespace: Option<String>) -> Self {
-        Self(Given { target: "cluster", access, nodes: None, lent: namespace, client_image })
+        Self(ClusterInfo { target: "cluster", access, nodes: None, lent: namespace, client_image })
     }
 }
 
 #[async_trait]
 impl Source for Existing {
-    async fn get(&self, _journal: &Journal) -> anyhow::Result<Given> {
+    async fn get(&self, _journal: &Journal) -> anyhow::Result<ClusterInfo> {
         let Self(given) = self;
         let client = given.access.connect().await?;
         rights::check(&client, given.lent.as_deref()).await?;

@@ -4,8 +4,8 @@
 //! programs on this machine. Both are written to an archive, which each node's containerd imports.
 
 use super::{
-    made::Made,
-    tools::{IMPORT, MANIFEST},
+    made::ManagedCluster,
+    tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
 use crate::{
     base::build::VERSION,
@@ -13,7 +13,7 @@ use crate::{
     targets::{
         image::{
             Image, NODE_IMAGE, Programs,
-            archive::{Archived, Contents, Digested},
+            archive::{ArchiveContents, Archived, DigestedLayer},
             build::{add_tools, build},
         },
         image_store::Docker,
@@ -43,7 +43,7 @@ pub(super) struct LoadedImages {
     own_layer: Option<String>,
 }
 
-impl Made {
+impl ManagedCluster {
     pub(super) fn images(&self) -> MutexGuard<'_, LoadedImages> {
         self.images.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,7 +55,7 @@ impl Made {
         let reference = ImageRef::parse(&name);
         // An archive cannot carry a digest as its name, so the nodes pull such an image themselves.
         if reference.digest.is_some() {
-            return match self.supplier.refusal_of_digest(image) {
+            return match self.supplier.digest_error(image) {
                 Some(reason) => Ok(Err(reason)),
                 None => Ok(Ok(())),
             };
@@ -103,13 +103,13 @@ impl Made {
         let destination = archive.clone();
         let mut contents = spawn_blocking(move || {
             let busybox = busybox.as_deref();
-            Contents::of(&stand_in, &reference, busybox, Some(&own_program), &destination)
+            ArchiveContents::new(&stand_in, &reference, busybox, Some(&own_program), &destination)
         })
         .await??;
 
-        let own_layer = contents.shared.as_ref().map(Digested::digest);
+        let own_layer = contents.shared_layer.as_ref().map(DigestedLayer::digest);
         if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
-            contents.shared = None;
+            contents.shared_layer = None;
         }
         let archived = spawn_blocking(move || contents.write()).await??;
 
@@ -194,7 +194,8 @@ impl Made {
 
     async fn is_on_node(&self, node: &str, name: &str, id: &str) -> bool {
         let filter = format!("name=={name}");
-        let print_manifest = ["exec", node, "sh", "-c", MANIFEST, "sh", filter.as_str()];
+        let print_manifest =
+            ["exec", node, "sh", "-c", PRINT_MANIFEST_SCRIPT, "sh", filter.as_str()];
         let manifest = self.docker.run(&print_manifest, TIMEOUT).await;
         manifest.is_ok_and(|manifest| manifest.contains(id))
     }
@@ -216,7 +217,7 @@ impl Made {
     /// stream, may close it early, and only logs the failure.
     async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
         let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
-        let import = ["exec", "-i", node, "sh", "-c", IMPORT];
-        self.docker.run_with(input.into(), &import, LOAD_TIMEOUT).await
+        let import = ["exec", "-i", node, "sh", "-c", IMPORT_SCRIPT];
+        self.docker.run_with_stdin(input.into(), &import, LOAD_TIMEOUT).await
     }
 }

@@ -3,24 +3,24 @@
 
 use super::{
     image_loading::LoadedImages,
-    tools::{K3D, KIND, KIND_NODES, MIRRORED_NODE, Tool, words},
+    tools::{ClusterToolSpec, K3D, KIND, KIND_NODES, MIRRORED_NODE, expand_arguments},
 };
 use crate::{
     base::{
         host,
-        host::{Check, Host, ThisHost, docker::NODE_IMAGE},
+        host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE},
         wait::pause,
     },
     targets::{
-        FEW_WORKERS,
-        image::{CLIENT_IMAGE, Image, supply::Supplier},
+        SMALL_CLUSTER_WORKERS,
+        image::{CLIENT_IMAGE, Image, supply::ImageSupplier},
         image_store::{Docker, STANDS_FOR},
         kube::{
             access::Access,
-            cluster::{Given, Source},
-            journal::{Debt, Healing, Journal},
+            cluster::{ClusterInfo, Source},
+            journal::{Debt, Journal, RepairAction},
             nodes::Nodes,
-            program::{Program, TIMEOUT},
+            program::{HostProgram, TIMEOUT},
         },
     },
 };
@@ -45,29 +45,32 @@ const NODE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The tool that creates a cluster. It is driven through its documented command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Maker {
+pub enum ClusterTool {
     /// <https://kind.sigs.k8s.io/docs/user/quick-start/>
     Kind,
     /// <https://k3d.io/stable/usage/commands/>
     K3d,
 }
 
-impl Maker {
+/// The released name.
+pub use self::ClusterTool as Maker;
+
+impl ClusterTool {
     /// Fails if this machine can neither create such a cluster, nor has one with that name.
     pub(crate) async fn check(self, name: &str) -> anyhow::Result<()> {
-        let cluster = Made::named(self, name.into(), false, PathBuf::new())?;
+        let cluster = ManagedCluster::named(self, name.into(), false, PathBuf::new())?;
         cluster.check_host_and_find().await.map(drop)
     }
 }
 
 /// A kind or k3d cluster that is created for the run, or reused from an earlier run.
-pub struct Made {
-    pub(super) tool: &'static Tool,
+pub struct ManagedCluster {
+    pub(super) tool: &'static ClusterToolSpec,
     /// The executable of `tool`.
-    program: Program,
-    pub(super) docker: Program,
+    program: HostProgram,
+    pub(super) docker: HostProgram,
     host: Arc<dyn Host>,
-    pub(super) supplier: Arc<Supplier>,
+    pub(super) supplier: Arc<ImageSupplier>,
     name: String,
     /// Whether the cluster is kept after the run.
     keep: bool,
@@ -82,7 +85,10 @@ pub struct Made {
     debt: Mutex<Option<Debt>>,
 }
 
-impl Made {
+/// The released name.
+pub use self::ManagedCluster as Made;
+
+impl ManagedCluster {
     /// Prepares the use of the cluster with this name, without creating it yet.
     ///
     /// With `keep`, a cluster that the run creates is not deleted afterwards. The tool's
@@ -90,17 +96,22 @@ impl Made {
     ///
     /// # Errors
     /// The tool or Docker is not installed.
-    pub fn named(maker: Maker, name: String, keep: bool, folder: PathBuf) -> anyhow::Result<Self> {
+    pub fn named(
+        maker: ClusterTool,
+        name: String,
+        keep: bool,
+        folder: PathBuf,
+    ) -> anyhow::Result<Self> {
         let tool = match maker {
-            Maker::Kind => &KIND,
-            Maker::K3d => &K3D,
+            ClusterTool::Kind => &KIND,
+            ClusterTool::K3d => &K3D,
         };
         Ok(Self {
             tool,
-            program: Program::find(tool.name)?,
-            docker: Program::find("docker")?,
+            program: HostProgram::find(tool.name)?,
+            docker: HostProgram::find("docker")?,
             host: Arc::new(ThisHost::default()),
-            supplier: Arc::new(Supplier::without_settings()),
+            supplier: Arc::new(ImageSupplier::without_settings()),
             name,
             keep,
             folder,
@@ -113,11 +124,11 @@ impl Made {
     }
 
     /// Sets where images are pulled from.
-    pub(crate) fn with_supplier(self, supplier: Arc<Supplier>) -> Self {
+    pub(crate) fn with_supplier(self, supplier: Arc<ImageSupplier>) -> Self {
         Self { supplier, ..self }
     }
 
-    /// Limits a new cluster to [`FEW_WORKERS`] workers, if the tool allows that.
+    /// Limits a new cluster to [`SMALL_CLUSTER_WORKERS`] workers, if the tool allows that.
     pub(crate) fn with_few_nodes(self) -> Self {
         Self { has_few_nodes: true, ..self }
     }
@@ -128,7 +139,7 @@ impl Made {
         if self.has_few_nodes
             && let Some(worker_line) = self.tool.worker
         {
-            let surplus = config.matches(worker_line).count().saturating_sub(FEW_WORKERS);
+            let surplus = config.matches(worker_line).count().saturating_sub(SMALL_CLUSTER_WORKERS);
             return config.replacen(worker_line, "", surplus);
         }
         config.to_owned()
@@ -148,14 +159,14 @@ impl Made {
         Ok(exists)
     }
 
-    async fn require(&self, checks: &'static [&'static Check]) -> anyhow::Result<()> {
+    async fn require(&self, checks: &'static [&'static HostCheck]) -> anyhow::Result<()> {
         let host = Arc::clone(&self.host);
         Ok(spawn_blocking(move || host::require(&*host, checks)).await??)
     }
 
-    /// Runs one of the command lines of [`Tool`] for this cluster, and returns its stdout.
+    /// Runs one of the command lines of [`ClusterToolSpec`] for this cluster, and returns its stdout.
     async fn run_tool(&self, template: &str, timeout: Duration) -> anyhow::Result<String> {
-        self.program.run(&words(template, &self.name, &[]), timeout).await
+        self.program.run(&expand_arguments(template, &self.name, &[]), timeout).await
     }
 
     fn kubeconfig(&self) -> PathBuf {
@@ -200,7 +211,7 @@ impl Made {
         }
 
         if !self.keep {
-            let deletion = journal.owes(Healing::DeleteCluster {
+            let deletion = journal.owes(RepairAction::DeleteCluster {
                 tool: self.tool.name.into(),
                 name: self.name.clone(),
             })?;
@@ -213,10 +224,10 @@ impl Made {
             .with_context(|| format!("{}", config.display()))?;
 
         let paths = [("CONFIG", path_text(&config)?), ("KUBECONFIG", path_text(kubeconfig)?)];
-        let mut arguments = words(self.tool.create, &self.name, &paths);
+        let mut arguments = expand_arguments(self.tool.create, &self.name, &paths);
         let created = if let Some(image) = &node_image {
             arguments.extend(["--image", image]);
-            self.program.run_with(journal.held()?, &arguments, CREATE_TIMEOUT).await
+            self.program.run_with_stdin(journal.share_lock()?, &arguments, CREATE_TIMEOUT).await
         } else {
             self.create_after_pull(journal, &arguments).await
         };
@@ -248,7 +259,7 @@ impl Made {
         };
 
         tokio::select! {
-            created = self.program.run_with(journal.held()?, arguments, PULL_TIMEOUT) => created,
+            created = self.program.run_with_stdin(journal.share_lock()?, arguments, PULL_TIMEOUT) => created,
             () = timeout => anyhow::bail!(
                 "kind has not created the cluster within {} s",
                 CREATE_TIMEOUT.as_secs()
@@ -272,7 +283,7 @@ impl Made {
     async fn set_up(&self) -> anyhow::Result<()> {
         let server = self.tool.server.replace("NAME", &self.name);
         for template in self.tool.set_up {
-            let arguments = words(template, &self.name, &[("SERVER", server.as_str())]);
+            let arguments = expand_arguments(template, &self.name, &[("SERVER", server.as_str())]);
             self.docker.run(&arguments, CREATE_TIMEOUT).await?;
         }
         Ok(())
@@ -303,7 +314,11 @@ impl Made {
 
     /// Returns the command line with which the user can delete the cluster.
     fn delete_command(&self) -> String {
-        format!("{} {}", self.tool.name, words(self.tool.delete, &self.name, &[]).join(" "))
+        format!(
+            "{} {}",
+            self.tool.name,
+            expand_arguments(self.tool.delete, &self.name, &[]).join(" ")
+        )
     }
 
     fn paused_nodes(&self) -> MutexGuard<'_, Vec<String>> {
@@ -316,8 +331,8 @@ impl Made {
 }
 
 #[async_trait]
-impl Source for Made {
-    async fn get(&self, journal: &Journal) -> anyhow::Result<Given> {
+impl Source for ManagedCluster {
+    async fn get(&self, journal: &Journal) -> anyhow::Result<ClusterInfo> {
         let kubeconfig = self.kubeconfig();
         let exists = self.check_host_and_find().await?;
         if !exists {
@@ -329,10 +344,10 @@ impl Source for Made {
             .await
             .with_context(|| format!("{}", kubeconfig.display()))?;
 
-        Ok(Given {
+        Ok(ClusterInfo {
             target: self.tool.name,
             access: Access { kubeconfig, context: format!("{}-{}", self.tool.name, self.name) },
-            nodes: Some(Nodes::by(self.docker.clone())),
+            nodes: Some(Nodes::new(self.docker.clone())),
             lent: None,
             client_image: CLIENT_IMAGE.to_owned(),
         })
@@ -407,7 +422,10 @@ pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> any
         .into_iter()
         .find(|tool| tool.name == tool_name)
         .with_context(|| format!("{tool_name} is not a supported cluster tool"))?;
-    Program::find(tool_name)?.run(&words(tool.delete, name, &[]), DELETE_TIMEOUT).await.map(drop)
+    HostProgram::find(tool_name)?
+        .run(&expand_arguments(tool.delete, name, &[]), DELETE_TIMEOUT)
+        .await
+        .map(drop)
 }
 
 /// kind is tested through the real program, in `tests/kind`. k3d's node image is not available to
@@ -415,7 +433,7 @@ pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> any
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{base::host::recorded::Recorded, targets::image::archive::Archived};
+    use crate::{base::host::recorded::RecordedHost, targets::image::archive::Archived};
     use rstest::rstest;
     use std::fs;
 
@@ -441,14 +459,14 @@ esac
         path
     }
 
-    fn source(tool: &'static Tool, host: &str, folder: &Path) -> Made {
+    fn source(tool: &'static ClusterToolSpec, host: &str, folder: &Path) -> ManagedCluster {
         let path = recorder(folder);
-        Made {
+        ManagedCluster {
             tool,
-            program: Program { path: path.clone() },
-            docker: Program { path },
-            host: Arc::new(Recorded::load(host)),
-            supplier: Arc::new(Supplier::without_settings()),
+            program: HostProgram { path: path.clone() },
+            docker: HostProgram { path },
+            host: Arc::new(RecordedHost::load(host)),
+            supplier: Arc::new(ImageSupplier::without_settings()),
             name: "conformance".into(),
             keep: false,
             folder: folder.to_path_buf(),
@@ -545,7 +563,7 @@ esac
     #[case(&KIND, "debian-12", "install it with `sudo apt-get install docker.io`")]
     #[tokio::test]
     async fn no_cluster_is_created_on_a_host_that_fails_a_check(
-        #[case] tool: &'static Tool,
+        #[case] tool: &'static ClusterToolSpec,
         #[case] host: &str,
         #[case] remedy: &str,
     ) {
@@ -563,7 +581,7 @@ esac
         let few = source(&KIND, "macos", folder.path()).with_few_nodes().config();
         assert_eq!(
             [few.matches("role: worker").count(), few.lines().count() + 2],
-            [FEW_WORKERS, KIND.config.lines().count()]
+            [SMALL_CLUSTER_WORKERS, KIND.config.lines().count()]
         );
     }
 
@@ -591,14 +609,14 @@ esac
         #[case] stays: bool,
     ) {
         let folder = tempfile::tempdir().expect("a folder");
-        let source = Made { keep, ..source(&K3D, "macos", folder.path()) };
+        let source = ManagedCluster { keep, ..source(&K3D, "macos", folder.path()) };
         fs::write(folder.path().join("made"), "").expect("written");
         let journal = Journal::begin_in(&folder.path().join("journals"), "r").expect("begins");
         let kubeconfig = source.get(&journal).await.expect("used").access.kubeconfig;
         assert!(kubeconfig.exists());
         let _debt = owes.then(|| {
             journal
-                .owes(Healing::DeleteCluster { tool: "kind".into(), name: "other".into() })
+                .owes(RepairAction::DeleteCluster { tool: "kind".into(), name: "other".into() })
                 .expect("written")
         });
         source.give_back(&journal).await.expect("left");

@@ -9,4 +9,4 @@ mod tools;
 pub use super::cluster::{Source, reach};
 pub use existing::Existing;
 pub(super) use made::delete;
-pub use made::{Made, Maker};
+pub use made::{ClusterTool, Made, Maker, ManagedCluster};

@@ -1,7 +1,7 @@
 //! The command lines and configurations of kind and k3d, and the scripts that run on their nodes.
 
 use crate::base::host::{
-    Check,
+    HostCheck,
     docker::{BR_NETFILTER, CGROUP_V2, DAEMON, INOTIFY_LIMITS},
 };
 
@@ -14,12 +14,12 @@ pub(super) const MIRRORED_NODE: &str = "kindest/node:v1.34.3";
 ///
 /// The output contains Docker's ID of the image either way: with the containerd store that ID is
 /// the manifest's digest, and otherwise it is part of the content.
-pub(super) const MANIFEST: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
+pub(super) const PRINT_MANIFEST_SCRIPT: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
 /// A script for a node that imports an archive from stdin into containerd.
 ///
 /// It unpacks the archive with the snapshotter that kind has chosen, or else the default one.
 /// `--local`, which older versions lack, halves the work.
-pub(super) const IMPORT: &str = r#"snapshotter=$(grep -s -m 1 '^ *snapshotter = ' /etc/containerd/config.toml | cut -d '"' -f 2)
+pub(super) const IMPORT_SCRIPT: &str = r#"snapshotter=$(grep -s -m 1 '^ *snapshotter = ' /etc/containerd/config.toml | cut -d '"' -f 2)
 exec ctr -n k8s.io images import --all-platforms --snapshotter="$snapshotter" $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
 /// A script that removes kindnet's resource limits.
 ///
@@ -35,9 +35,9 @@ kubectl -n kube-system rollout status --timeout=300s daemonset/kindnet"#;
 
 /// The command lines and settings of kind or k3d.
 ///
-/// Upper-case words in the command lines are placeholders, which [`words`] fills in. `NAME` is the
+/// Upper-case words in the command lines are placeholders, which [`expand_arguments`] fills in. `NAME` is the
 /// cluster's name.
-pub(super) struct Tool {
+pub(super) struct ClusterToolSpec {
     /// The name of the program, and also of the target.
     pub(super) name: &'static str,
     /// The configuration file for a new cluster. The cluster has enough nodes for anti-affinity and
@@ -53,9 +53,9 @@ pub(super) struct Tool {
     /// Prints the cluster's kubeconfig.
     pub(super) kubeconfig: &'static str,
     /// The checks that the host must pass to run a cluster.
-    pub(super) needs: &'static [&'static Check],
+    pub(super) needs: &'static [&'static HostCheck],
     /// The further checks that the host must pass to create a cluster.
-    pub(super) needs_to_create: &'static [&'static Check],
+    pub(super) needs_to_create: &'static [&'static HostCheck],
     /// The name of the control plane's container.
     pub(super) server: &'static str,
     /// Docker command lines that finish the setup of a new cluster.
@@ -69,7 +69,7 @@ pub(super) struct Tool {
     pub(super) node_filter: &'static str,
 }
 
-pub(super) static KIND: Tool = Tool {
+pub(super) static KIND: ClusterToolSpec = ClusterToolSpec {
     name: "kind",
     config: include_str!("../../../../ci/kind.yaml"),
     worker: Some("  - role: worker\n"),
@@ -86,7 +86,7 @@ pub(super) static KIND: Tool = Tool {
     node_filter: "label=io.x-k8s.kind.role",
 };
 
-pub(super) static K3D: Tool = Tool {
+pub(super) static K3D: ClusterToolSpec = ClusterToolSpec {
     name: "k3d",
     config: include_str!("../../../../ci/k3d.yaml"),
     worker: None,
@@ -112,7 +112,7 @@ pub(super) static K3D: Tool = Tool {
 
 /// Splits a command line into arguments and fills in its placeholders. `values` has the
 /// placeholders other than `NAME` and `LIFT_KINDNET_LIMITS`.
-pub(super) fn words<'a>(
+pub(super) fn expand_arguments<'a>(
     template: &'a str,
     cluster_name: &'a str,
     values: &[(&str, &'a str)],

@@ -3,7 +3,7 @@
 use super::{
     admission::invalid,
     json::{list, map_mut, number, text},
-    store::{Refusal, Store},
+    store::{ApiRefusal, ClusterStore},
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, net::Ipv4Addr};
@@ -54,7 +54,7 @@ fn carry_over_node_ports(live: &Value, service: &mut Value) {
 
 /// Checks the ClusterIP and node ports that the Service requests, and allocates those that it
 /// lacks.
-pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> {
+pub(super) fn assign(store: &ClusterStore, service: &mut Value) -> Result<(), ApiRefusal> {
     if service["spec"]["type"] == "ExternalName" {
         return Ok(());
     }
@@ -76,7 +76,7 @@ pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> 
     Ok(())
 }
 
-fn assign_cluster_ip(service: &mut Value, used_ips: &BTreeSet<String>) -> Result<(), Refusal> {
+fn assign_cluster_ip(service: &mut Value, used_ips: &BTreeSet<String>) -> Result<(), ApiRefusal> {
     let requested = text(service, "/spec/clusterIP");
     if requested.is_empty() {
         service["spec"]["clusterIP"] = free_cluster_ip(used_ips).unwrap_or_default().into();
@@ -100,7 +100,7 @@ fn check_requested_ip(
     service: &Value,
     requested: &str,
     used_ips: &BTreeSet<String>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiRefusal> {
     let is_new_service = service["metadata"]["uid"].is_null();
     let reason = if !requested.parse().is_ok_and(is_in_service_range) {
         "failed to allocate IP: the provided IP is not in the valid range. The range of valid IPs \
@@ -118,7 +118,10 @@ fn is_in_service_range(ip: Ipv4Addr) -> bool {
     matches!(ip.octets(), [10, 96..=111, _, _])
 }
 
-fn check_requested_node_ports(service: &Value, used_ports: &BTreeSet<i64>) -> Result<(), Refusal> {
+fn check_requested_node_ports(
+    service: &Value,
+    used_ports: &BTreeSet<i64>,
+) -> Result<(), ApiRefusal> {
     for (index, port) in list(service, "/spec/ports").iter().enumerate() {
         if let Some(requested) = node_port(port)
             && used_ports.contains(&requested)
@@ -171,7 +174,7 @@ mod tests {
 
     #[test]
     fn two_services_have_two_addresses_and_two_node_ports() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let make = |name: &str| {
             let mut service = json!({ "kind": "Service", "metadata": { "namespace": "n", "name": name }, "spec": { "type": "NodePort", "ports": [{ "port": 6379 }] } });
             assign(&store, &mut service).expect("assigned");
@@ -186,7 +189,7 @@ mod tests {
     fn an_address_outside_the_range_is_refused() {
         let mut service = json!({ "kind": "Service", "metadata": { "name": "a" }, "spec": { "clusterIP": "192.168.0.1" } });
         assert!(
-            assign(&Store::new(), &mut service)
+            assign(&ClusterStore::new(), &mut service)
                 .expect_err("refused")
                 .to_string()
                 .contains("not in the valid range")

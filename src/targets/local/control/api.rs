@@ -6,7 +6,7 @@ use super::{
     controllers::admit_claim,
     json::{self, key_of, text},
     merge, pods,
-    store::{Refusal, Store},
+    store::{ApiRefusal, ClusterStore},
 };
 use crate::manifest::{ObjectKey, defaults, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
@@ -25,11 +25,11 @@ const READ_ONLY_METADATA: [&str; 7] = [
 
 /// Creates or updates one object by server-side apply. `toleration` is how long pods tolerate an
 /// unreachable node.
-pub(super) fn put(
-    store: &Store,
+pub(super) fn server_side_apply(
+    store: &ClusterStore,
     manifest: &Value,
     toleration: Duration,
-) -> Result<Arc<Value>, Refusal> {
+) -> Result<Arc<Value>, ApiRefusal> {
     let mut manifest = manifest.clone();
     drop_nulls(&mut manifest);
 
@@ -48,19 +48,23 @@ pub(super) fn put(
 
     let stored = match store.get(&key) {
         Some(live) => {
-            let merged = merge::apply(&live, &store.applied(&key), &manifest);
-            change(store, &live, merged, toleration)?
+            let merged = merge::apply(&live, &store.last_applied(&key), &manifest);
+            update(store, &live, merged, toleration)?
         }
         None => create(store, manifest.clone(), toleration)?,
     };
-    store.set_applied(key, manifest);
+    store.set_last_applied(key, manifest);
     Ok(stored)
 }
 
 /// Refuses an object whose namespace is missing, and a new object in a terminating namespace.
-fn check_namespace(store: &Store, key: &ObjectKey, manifest: &Value) -> Result<(), Refusal> {
+fn check_namespace(
+    store: &ClusterStore,
+    key: &ObjectKey,
+    manifest: &Value,
+) -> Result<(), ApiRefusal> {
     let Some(namespace) = store.get(&key_of("Namespace", "", &key.namespace)) else {
-        return Err(Refusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
+        return Err(ApiRefusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
     };
 
     let is_terminating = json::has(&namespace, "/metadata/deletionTimestamp");
@@ -74,7 +78,11 @@ fn check_namespace(store: &Store, key: &ObjectKey, manifest: &Value) -> Result<(
     Ok(())
 }
 
-fn create(store: &Store, mut object: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
+fn create(
+    store: &ClusterStore,
+    mut object: Value,
+    toleration: Duration,
+) -> Result<Arc<Value>, ApiRefusal> {
     match text(&object, "/kind") {
         "Namespace" => return add_namespace(store, object),
         "Pod" => return pods::create(store, object, toleration),
@@ -92,7 +100,10 @@ fn create(store: &Store, mut object: Value, toleration: Duration) -> Result<Arc<
 }
 
 /// Creates a namespace with the ServiceAccount and the ConfigMap that every namespace has.
-pub(super) fn add_namespace(store: &Store, mut namespace: Value) -> Result<Arc<Value>, Refusal> {
+pub(super) fn add_namespace(
+    store: &ClusterStore,
+    mut namespace: Value,
+) -> Result<Arc<Value>, ApiRefusal> {
     defaults::fill(&mut namespace);
     let name = text(&namespace, "/metadata/name").to_owned();
     let created = store.create(namespace)?;
@@ -112,12 +123,12 @@ pub(super) fn add_namespace(store: &Store, mut namespace: Value) -> Result<Arc<V
 }
 
 /// Replaces the `live` object with `updated`, if admission allows the change.
-pub(super) fn change(
-    store: &Store,
+pub(super) fn update(
+    store: &ClusterStore,
     live: &Value,
     mut updated: Value,
     toleration: Duration,
-) -> Result<Arc<Value>, Refusal> {
+) -> Result<Arc<Value>, ApiRefusal> {
     let key = json::key(live);
     for field in READ_ONLY_METADATA {
         updated["metadata"][field] = live["metadata"][field].clone();
@@ -147,7 +158,7 @@ pub(super) fn change(
 
     store
         .update_uid(&key, &live["metadata"]["uid"], |object| *object = updated)
-        .ok_or(Refusal::NotFound(key))
+        .ok_or(ApiRefusal::NotFound(key))
 }
 
 /// Removes all null fields, because null means the same as absent. A field that may be empty, such

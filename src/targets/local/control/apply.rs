@@ -6,17 +6,17 @@
 
 use super::{
     api, autoscaler,
-    cluster::Cluster,
+    cluster::LocalCluster,
     fields,
     json::{self, list, text},
     kinds::{self, Handling},
     life,
-    store::Refusal,
+    store::ApiRefusal,
     tuning, users,
 };
 use crate::{
     base::{
-        assumption::{Assumption, Kind, Topic},
+        assumption::{Assumption, AssumptionKind, VerdictTopic},
         host::pods::POLLED_LIMITS,
     },
     manifest::{ImageRef, Object, compose::BuiltImage, is_built_in, mentions_redis},
@@ -32,7 +32,7 @@ use std::collections::BTreeSet;
 const MAX_PODS: u64 = 200;
 
 /// Applies all objects. If one of them is not supported here, applies none.
-pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, TargetError> {
+pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applied, TargetError> {
     for object in objects {
         cluster.programs().require_settings_of(&object.json);
     }
@@ -41,14 +41,14 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
     let mut applied = Applied::default();
     for object in objects {
         if let Some(invalid_field) = object.misfits().into_iter().next() {
-            return Err(refusal_error(object, &Refusal::Invalid(invalid_field)));
+            return Err(refusal_error(object, &ApiRefusal::Invalid(invalid_field)));
         }
         check_support(cluster, objects, object, &mut applied)?;
     }
 
     for object in known_in_apply_order(objects) {
         let outgoing = adapt_to_this_machine(cluster, &programs, objects, object, &mut applied);
-        api::put(&cluster.store, &outgoing, cluster.options.toleration)
+        api::server_side_apply(&cluster.store, &outgoing, cluster.options.toleration)
             .map_err(|refusal| refusal_error(object, &refusal))?;
     }
 
@@ -65,9 +65,9 @@ pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, Ta
 }
 
 /// Adds the location in the manifest to a refusal of the API server.
-fn refusal_error(object: &Object, refusal: &Refusal) -> TargetError {
+fn refusal_error(object: &Object, refusal: &ApiRefusal) -> TargetError {
     let place = match refusal {
-        Refusal::Invalid(invalid_field) => object.place_of(&invalid_field.pointer),
+        ApiRefusal::Invalid(invalid_field) => object.place_of(&invalid_field.pointer),
         _ => object.place.clone(),
     };
     TargetError::Refused { key: json::key(&object.json), place, reason: refusal.to_string() }
@@ -77,7 +77,7 @@ fn refusal_error(object: &Object, refusal: &Refusal) -> TargetError {
 /// cluster, the order of the rest does not matter.
 fn known_in_apply_order(objects: &[Object]) -> Vec<&Object> {
     let mut known: Vec<&Object> =
-        objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
+        objects.iter().filter(|object| kinds::handling_of(&object.json).is_some()).collect();
     known.sort_by_key(|object| match object.kind() {
         "Namespace" => 0,
         "LimitRange" | "ResourceQuota" => 1,
@@ -88,7 +88,7 @@ fn known_in_apply_order(objects: &[Object]) -> Vec<&Object> {
 
 /// Returns the JSON to send to the API server, and records the assumptions behind its changes.
 fn adapt_to_this_machine(
-    cluster: &Cluster,
+    cluster: &LocalCluster,
     programs: &Programs,
     objects: &[Object],
     object: &Object,
@@ -99,18 +99,18 @@ fn adapt_to_this_machine(
     applied.assumed.extend(programs.replace_commands(object, &mut outgoing));
     let images = || main_container_images(cluster, objects);
     if let Some(assumption) = programs.leave_out_settings(images, &mut outgoing) {
-        applied.announce(assumption);
+        applied.add_reported_assumption(assumption);
     }
     applied.assumed.extend(programs.uncover_image_files(object, &mut outgoing));
 
     autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
     applied.remove_missing_exporters(object, &mut outgoing);
-    applied.assumed.extend(life::give(object, &mut outgoing));
+    applied.assumed.extend(life::write_to_template(object, &mut outgoing));
     outgoing
 }
 
 /// Returns the images of the main containers, in `objects` and in the objects applied earlier.
-fn main_container_images(cluster: &Cluster, objects: &[Object]) -> Vec<String> {
+fn main_container_images(cluster: &LocalCluster, objects: &[Object]) -> Vec<String> {
     let stored = cluster.store.all();
     let new_objects = objects.iter().map(|object| &object.json);
     let live_objects = stored.iter().map(|object| &**object);
@@ -125,7 +125,7 @@ fn main_container_images(cluster: &Cluster, objects: &[Object]) -> Vec<String> {
 
 /// Fails if this target cannot run the object. Records a remark if the object has no effect here.
 fn check_support(
-    cluster: &Cluster,
+    cluster: &LocalCluster,
     objects: &[Object],
     object: &Object,
     applied: &mut Applied,
@@ -135,10 +135,10 @@ fn check_support(
     let unsupported =
         |reason: String| fields::unsupported(&object.key().to_string(), reason, &object.place);
 
-    let remark = match kinds::of(&object.json) {
+    let remark = match kinds::handling_of(&object.json) {
         Some(Handling::Served) => return check_workload(cluster, objects, object, applied),
-        Some(Handling::Kept(remark)) => remark.to_owned(),
-        Some(Handling::Judged) => {
+        Some(Handling::StoredOnly(remark)) => remark.to_owned(),
+        Some(Handling::Autoscaler) => {
             if let Some(redis) = autoscaler::scaled_redis(cluster, objects, object) {
                 return Err(unsupported(format!(
                     "nothing is scaled by load here, and it targets {redis}; test a copy without \
@@ -157,13 +157,17 @@ fn check_support(
     };
 
     let message = format!("{} at {}: {remark}", object.key(), object.place);
-    applied.announce(Assumption::harmless(Kind::Ignored, object.subject(), message));
+    applied.add_reported_assumption(Assumption::harmless(
+        AssumptionKind::Ignored,
+        object.subject(),
+        message,
+    ));
     Ok(())
 }
 
 /// Checks the pods of a workload. An object without a pod spec passes.
 fn check_workload(
-    cluster: &Cluster,
+    cluster: &LocalCluster,
     objects: &[Object],
     object: &Object,
     applied: &mut Applied,
@@ -176,7 +180,7 @@ fn check_workload(
     };
 
     let mut assumptions = fields::classify(object, &will_run)?;
-    assumptions.extend(tuning::records(object, pointer));
+    assumptions.extend(tuning::assumptions_for_skipped(object, pointer));
     if list(spec, "/containers").iter().any(has_redis_image) {
         applied.assumed.extend(assumptions);
     } else {
@@ -234,8 +238,8 @@ fn resolve_image(
         }
     };
 
-    if let Some(assumption) = programs.record(image) {
-        applied.announce(assumption);
+    if let Some(assumption) = programs.replacement_assumption(image) {
+        applied.add_reported_assumption(assumption);
     }
     if let Some(unpacked) = &resolved.unpacked {
         applied.remarks.push(format!("{image} is {}", unpacked.origin()));
@@ -254,7 +258,8 @@ fn explain_missing_image(programs: &Programs, image: &str, reason: String) -> Op
     if let Some(Err(pull_error)) = programs.fetched(image) {
         return Some(pull_error);
     }
-    let has_own_remedy = Programs::is_published(image) || BuiltImage::of(image).is_some();
+    let has_own_remedy =
+        Programs::is_published(image) || BuiltImage::from_reference(image).is_some();
     has_own_remedy.then_some(reason)
 }
 
@@ -263,7 +268,11 @@ fn note_ignored_requests(spec: &Value, will_run: &dyn Fn(&Value) -> bool, applie
     if containers.iter().any(|container| sets_resources(container) && will_run(container)) {
         let message = "Requests of CPU and memory are not counted: each node here takes any \
                        number of pods, and CPU is not limited.";
-        applied.announce(Assumption::harmless(Kind::Ignored, "requests", message));
+        applied.add_reported_assumption(Assumption::harmless(
+            AssumptionKind::Ignored,
+            "requests",
+            message,
+        ));
     }
 }
 
@@ -287,10 +296,14 @@ fn check_users(
             "All containers run as the one user that there is here, the official Redis image's \
              too: {reason}"
         );
-        applied.announce(Assumption::harmless(Kind::Ignored, "users", message));
+        applied.add_reported_assumption(Assumption::harmless(
+            AssumptionKind::Ignored,
+            "users",
+            message,
+        ));
     }
 
-    match users::asked_for(workload, objects, will_run) {
+    match users::requested_user(workload, objects, will_run) {
         Some(request) => Err(Unsupported {
             capability: Capability::RunAsUser,
             reason: format!("{} asks for {request}; {reason}", json::key(&workload.json)),
@@ -313,7 +326,8 @@ fn note_polled_memory_limits(
     let has_memory_limit = containers
         .any(|container| json::has(container, "/resources/limits/memory") && will_run(container));
     if has_memory_limit {
-        let assumption = Assumption::harmless(Kind::Ignored, "memory limit", POLLED_LIMITS);
-        applied.announce(assumption.about(Topic::Capacity));
+        let assumption =
+            Assumption::harmless(AssumptionKind::Ignored, "memory limit", POLLED_LIMITS);
+        applied.add_reported_assumption(assumption.about(VerdictTopic::Capacity));
     }
 }

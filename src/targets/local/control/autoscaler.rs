@@ -2,7 +2,7 @@
 //! replicas of its workload between its minimum and maximum.
 
 use super::{
-    cluster::Cluster,
+    cluster::LocalCluster,
     json::{self, list, text},
 };
 use crate::{
@@ -14,7 +14,7 @@ use serde_json::Value;
 /// Returns the Redis workload that the autoscaler targets, among `objects` and the objects applied
 /// earlier. More pods of that workload would change its verdict.
 pub(super) fn scaled_redis(
-    cluster: &Cluster,
+    cluster: &LocalCluster,
     objects: &[Object],
     autoscaler: &Object,
 ) -> Option<ObjectKey> {

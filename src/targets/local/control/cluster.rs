@@ -4,19 +4,19 @@
 use super::{
     addresses, api, json,
     json::text,
-    life::Removals,
+    life::RemovedPods,
     machine,
-    node::{Nodes, OBSERVER},
+    node::{NodePower, OBSERVER},
     options::LocalOptions,
     policies,
-    store::{Refusal, Store},
+    store::{ApiRefusal, ClusterStore},
 };
 use crate::{
     manifest::{ObjectKey, defaults},
     targets::{
         ContainerRef, Order, Skip, TargetError,
         image::{Programs, pull_policy},
-        links::Cuts,
+        links::CutLinks,
         local::runtime::{Isolation, Network},
     },
 };
@@ -28,18 +28,18 @@ use std::{
 };
 use tokio::{sync, sync::RwLock};
 
-pub(super) struct Cluster {
-    pub(super) store: Store,
+pub(super) struct LocalCluster {
+    pub(super) store: ClusterStore,
     pub(super) options: LocalOptions,
     /// The programs of `options`, adjusted to the settings that the applied objects need.
     programs: Mutex<Programs>,
-    pub(super) nodes: Nodes,
+    pub(super) nodes: NodePower,
     pub(super) network: Arc<Network>,
     /// Locked for writing while several objects are applied, so that controllers see all of them or
     /// none.
-    pub(super) gate: RwLock<()>,
+    pub(super) apply_lock: RwLock<()>,
     /// The network links that are cut. Stays locked while the network is updated.
-    pub(super) cuts: sync::Mutex<Cuts>,
+    pub(super) cuts: sync::Mutex<CutLinks>,
     /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
     /// The waits that kubelets may shorten.
@@ -48,14 +48,14 @@ pub(super) struct Cluster {
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
     /// The orders to stop, start or recreate a container that no kubelet has completed yet.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
-    pub(super) removals: Removals,
+    pub(super) removals: RemovedPods,
     /// The first error of a kubelet in executing an order. The scenario then proves nothing.
     pub(super) failed_order: OnceLock<String>,
     /// The NetworkPolicy rules in force. Stays locked while the network is updated.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
 
-impl Cluster {
+impl LocalCluster {
     /// Creates a cluster that has only its nodes, storage classes and built-in objects.
     pub(super) async fn new(options: LocalOptions) -> Result<Arc<Self>, TargetError> {
         let network = Network::new(&options.name).await?;
@@ -63,17 +63,17 @@ impl Cluster {
             (1..=options.nodes).map(|number| format!("node-{number}")).collect();
 
         let cluster = Self {
-            store: Store::new(),
-            nodes: Nodes::new(node_names.iter().cloned().chain([OBSERVER.to_owned()])),
+            store: ClusterStore::new(),
+            nodes: NodePower::new(node_names.iter().cloned().chain([OBSERVER.to_owned()])),
             network,
-            gate: RwLock::default(),
+            apply_lock: RwLock::default(),
             cuts: sync::Mutex::default(),
             isolations: sync::Mutex::default(),
             resizable_volumes: AtomicBool::default(),
             skip: Mutex::default(),
             skipped_until: Mutex::default(),
             orders: sync::watch::Sender::default(),
-            removals: Removals::default(),
+            removals: RemovedPods::default(),
             failed_order: OnceLock::new(),
             programs: Mutex::new(options.programs.clone()),
             options,
@@ -85,7 +85,7 @@ impl Cluster {
         Ok(Arc::new(cluster))
     }
 
-    fn create_initial_objects(&self, node_names: &[String]) -> Result<(), Refusal> {
+    fn create_initial_objects(&self, node_names: &[String]) -> Result<(), ApiRefusal> {
         for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
             let namespace =
                 json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
@@ -113,7 +113,7 @@ impl Cluster {
         self.programs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn skips_waits(&self) -> Skip {
+    pub(super) fn waits_to_skip(&self) -> Skip {
         *self.skip.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

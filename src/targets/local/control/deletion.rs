@@ -5,13 +5,13 @@ use super::{
     clock,
     json::{self, list},
     pods,
-    store::Store,
+    store::ClusterStore,
 };
 use serde_json::{Value, json};
 
 /// Removes the object, or marks it as terminating if cleanup must happen first. `grace_seconds`
 /// overrides the grace period of a pod.
-pub(super) fn delete(store: &Store, object: &Value, grace_seconds: Option<u64>) {
+pub(super) fn delete(store: &ClusterStore, object: &Value, grace_seconds: Option<u64>) {
     let kind = object["kind"].as_str().unwrap_or_default();
     let has_finalizers = !list(object, "/metadata/finalizers").is_empty();
 

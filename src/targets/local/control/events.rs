@@ -3,7 +3,7 @@
 use super::{
     clock,
     json::{self, text},
-    store::Store,
+    store::ClusterStore,
 };
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,12 +13,12 @@ const MAX_EVENTS: usize = 2000;
 
 /// The `type` of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Level {
+pub(super) enum EventType {
     Normal,
     Warning,
 }
 
-impl Level {
+impl EventType {
     fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "Normal",
@@ -29,9 +29,9 @@ impl Level {
 
 /// Records an event about `object`. `source` is the component that reports it.
 pub(super) fn record_event(
-    store: &Store,
+    store: &ClusterStore,
     object: &Value,
-    level: Level,
+    level: EventType,
     reason: &str,
     message: &str,
     source: &str,
@@ -41,9 +41,9 @@ pub(super) fn record_event(
 
 /// Like [`record_event`], but may name a field of the object, such as `spec.containers{redis}`.
 pub(super) fn record_event_at(
-    store: &Store,
+    store: &ClusterStore,
     (object, field_path): (&Value, Option<&str>),
-    level: Level,
+    level: EventType,
     reason: &str,
     message: &str,
     source: &str,
@@ -76,9 +76,9 @@ pub(super) fn record_event_at(
 /// Like [`record_event`], but does nothing if the event exists. Use it for a state that a
 /// controller sees each time it reconciles.
 pub(super) fn record_event_once(
-    store: &Store,
+    store: &ClusterStore,
     object: &Value,
-    level: Level,
+    level: EventType,
     reason: &str,
     message: &str,
     source: &str,
@@ -90,7 +90,7 @@ pub(super) fn record_event_once(
     }
 }
 
-fn new_event(object: &Value, level: Level, reason: &str, message: &str, source: &str) -> Value {
+fn new_event(object: &Value, level: EventType, reason: &str, message: &str, source: &str) -> Value {
     let now = clock::now();
     // Kubernetes' own clients also put the time in the name, so that events sort by time.
     let nanoseconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
@@ -142,24 +142,24 @@ mod tests {
 
     #[test]
     fn what_repeats_is_counted() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let pod =
             json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
-        record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
-        record_event(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
-        record_event_once(&store, &pod, Level::Warning, "BackOff", "Back-off", "kubelet");
+        record_event(&store, &pod, EventType::Warning, "BackOff", "Back-off", "kubelet");
+        record_event(&store, &pod, EventType::Warning, "BackOff", "Back-off", "kubelet");
+        record_event_once(&store, &pod, EventType::Warning, "BackOff", "Back-off", "kubelet");
         let events = store.list("Event", Some("n"));
         assert_eq!((events.len(), &events[0]["count"]), (1, &json!(2)));
     }
 
     #[test]
     fn events_about_an_object_are_listed_in_the_order_in_which_they_were_reported() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let pod =
             json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "a", "uid": "1" } });
         let reasons = ["Scheduled", "Pulled", "Created", "Started", "Killing"];
         for reason in reasons {
-            record_event(&store, &pod, Level::Normal, reason, "", "kubelet");
+            record_event(&store, &pod, EventType::Normal, reason, "", "kubelet");
         }
         let reasons: Vec<String> = store
             .list("Event", Some("n"))

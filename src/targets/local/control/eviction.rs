@@ -2,19 +2,19 @@
 //! forbids it.
 
 use super::{
-    controllers::disruption::{Standing, budgets_of},
+    controllers::disruption::{DisruptionCounts, budgets_selecting},
     json::text,
     pods,
-    store::Store,
+    store::ClusterStore,
 };
 use serde_json::Value;
 
 /// Evicts a pod. The error is the API server's message for a blocked eviction.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/>
-pub(super) fn evict(store: &Store, pod: &Value) -> Result<(), String> {
+pub(super) fn evict(store: &ClusterStore, pod: &Value) -> Result<(), String> {
     // Evicting a pod that is not running disrupts nothing, so no budget applies to it.
     let is_running = pods::is_active(pod) && text(pod, "/status/phase") == "Running";
-    let budgets = if is_running { budgets_of(store, pod) } else { Vec::new() };
+    let budgets = if is_running { budgets_selecting(store, pod) } else { Vec::new() };
     match &budgets[..] {
         [] => {}
         [budget] => check_budget(store, pod, budget)?,
@@ -29,8 +29,8 @@ pub(super) fn evict(store: &Store, pod: &Value) -> Result<(), String> {
     Ok(())
 }
 
-fn check_budget(store: &Store, pod: &Value, budget: &Value) -> Result<(), String> {
-    let budget_status = Standing::of(store, budget);
+fn check_budget(store: &ClusterStore, pod: &Value, budget: &Value) -> Result<(), String> {
+    let budget_status = DisruptionCounts::for_budget(store, budget);
     let desired = budget_status.desired;
     let healthy = budget_status.healthy;
 

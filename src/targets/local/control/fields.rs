@@ -4,7 +4,7 @@
 //! that is not in the tables is refused, so that nothing is ignored by accident.
 
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::{Object, Place},
     targets::{Capability, Unsupported},
 };
@@ -18,7 +18,7 @@ enum FieldSupport {
     /// The field is ignored. On one machine it cannot affect the data or the clients of Redis.
     Harmless,
     /// The field is ignored, and an assumption records what that can affect.
-    Recorded(Effect, Topic),
+    Recorded(VerdictEffect, VerdictTopic),
     /// The workload is refused for this reason, unless the field is `false` or empty.
     Refused(&'static str),
 }
@@ -70,7 +70,7 @@ const POD: &FieldTable = &[
     ("runtimeClassName", Refused("there is one runtime here")),
     ("overhead", Harmless),
     ("resources", Harmless),
-    ("resources.limits.memory", Recorded(Effect::Decides, Topic::Capacity)),
+    ("resources.limits.memory", Recorded(VerdictEffect::Decides, VerdictTopic::Capacity)),
     ("resourceClaims", Refused("devices are not allocated here")),
     ("os", Harmless),
     ("hostNetwork", Refused(NO_HOST_NAMESPACES)),
@@ -86,9 +86,15 @@ const POD: &FieldTable = &[
     ("securityContext.supplementalGroups", Enforced),
     ("securityContext.supplementalGroupsPolicy", Harmless),
     ("securityContext.seccompProfile", Harmless),
-    ("securityContext.seccompProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
+    (
+        "securityContext.seccompProfile.localhostProfile",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
     ("securityContext.appArmorProfile", Harmless),
-    ("securityContext.appArmorProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
+    (
+        "securityContext.appArmorProfile.localhostProfile",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
     ("securityContext.seLinuxOptions", Harmless),
     ("securityContext.windowsOptions", Harmless),
     ("securityContext.seLinuxChangePolicy", Harmless),
@@ -110,8 +116,8 @@ const CONTAINER: &FieldTable = &[
     ("ports[].hostPort", Refused("no port is opened on a node here")),
     ("ports[].hostIP", Harmless),
     ("resources", Enforced),
-    ("resources.limits.cpu", Recorded(Effect::None, Topic::Capacity)),
-    ("resources.limits.ephemeral-storage", Recorded(Effect::Helps, Topic::Capacity)),
+    ("resources.limits.cpu", Recorded(VerdictEffect::None, VerdictTopic::Capacity)),
+    ("resources.limits.ephemeral-storage", Recorded(VerdictEffect::Helps, VerdictTopic::Capacity)),
     ("resources.claims", Refused("devices are not allocated here")),
     ("resizePolicy", Harmless),
     ("restartPolicy", Enforced),
@@ -151,9 +157,15 @@ const CONTAINER: &FieldTable = &[
     ("securityContext.privileged", Refused("no container here has rights over the machine")),
     ("securityContext.procMount", Harmless),
     ("securityContext.seccompProfile", Harmless),
-    ("securityContext.seccompProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
+    (
+        "securityContext.seccompProfile.localhostProfile",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
     ("securityContext.appArmorProfile", Harmless),
-    ("securityContext.appArmorProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
+    (
+        "securityContext.appArmorProfile.localhostProfile",
+        Recorded(VerdictEffect::Helps, VerdictTopic::Any),
+    ),
     ("securityContext.seLinuxOptions", Harmless),
     ("securityContext.windowsOptions", Harmless),
     ("terminationMessagePath", Harmless),
@@ -227,7 +239,7 @@ pub(super) fn classify(
                     object.place_of(&pointer)
                 );
                 let subject = format!("`{path}`");
-                let assumption = Assumption::new(Kind::Ignored, effect, subject, message);
+                let assumption = Assumption::new(AssumptionKind::Ignored, effect, subject, message);
                 assumptions.push(assumption.about(topic));
             }
         }

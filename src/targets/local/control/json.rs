@@ -4,7 +4,7 @@
 use crate::manifest::ObjectKey;
 pub(super) use crate::manifest::{
     json::{condition, controller, has, holds, labels, list, map, number, text},
-    setters::{default, entry, map_mut, set},
+    setters::{entry, map_mut, set, set_default},
 };
 use serde_json::{Value, json};
 

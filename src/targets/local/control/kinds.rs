@@ -11,17 +11,17 @@ pub(super) enum Handling {
     Served,
     /// The object is only stored. It cannot affect the data or connections of Redis. The text tells
     /// the user what does not happen.
-    Kept(&'static str),
+    StoredOnly(&'static str),
     /// An autoscaler: it is refused if it targets Redis, and accepted otherwise.
-    Judged,
+    Autoscaler,
 }
 
-use Handling::{Judged, Kept, Served};
+use Handling::{Autoscaler, Served, StoredOnly};
 
 const NO_RBAC: Handling =
-    Kept("no API server can be reached from pods here, so rights are not enforced");
-const NO_MONITORING: Handling = Kept("nothing scrapes or alerts here");
-const NO_INGRESS: Handling = Kept("nothing comes in from outside the cluster here");
+    StoredOnly("no API server can be reached from pods here, so rights are not enforced");
+const NO_MONITORING: Handling = StoredOnly("nothing scrapes or alerts here");
+const NO_INGRESS: Handling = StoredOnly("nothing comes in from outside the cluster here");
 
 /// Rows of a kind, its `apiVersion` and its handling. An empty version matches every version.
 const KINDS: &[(&str, &str, Handling)] = &[
@@ -44,7 +44,7 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("ControllerRevision", "apps/v1", Served),
     ("Job", "batch/v1", Served),
     ("Event", "v1", Served),
-    ("CronJob", "batch/v1", Kept("its schedule starts no jobs")),
+    ("CronJob", "batch/v1", StoredOnly("its schedule starts no jobs")),
     ("PodDisruptionBudget", "policy/v1", Served),
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
     ("LimitRange", "v1", Served),
@@ -54,27 +54,35 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("Gateway", "", NO_INGRESS),
     ("HTTPRoute", "", NO_INGRESS),
     ("IngressRoute", "", NO_INGRESS),
-    ("Certificate", "", Kept("no certificate is issued here; a Secret it should make is missing")),
+    (
+        "Certificate",
+        "",
+        StoredOnly("no certificate is issued here; a Secret it should make is missing"),
+    ),
     ("Role", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("RoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("ClusterRole", "rbac.authorization.k8s.io/v1", NO_RBAC),
     ("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
     // Each node takes any number of pods, so no pod is ever preempted.
     ("PriorityClass", "scheduling.k8s.io/v1", Served),
-    ("RuntimeClass", "node.k8s.io/v1", Kept("there is one runtime here")),
+    ("RuntimeClass", "node.k8s.io/v1", StoredOnly("there is one runtime here")),
     ("ServiceMonitor", "", NO_MONITORING),
     ("PodMonitor", "", NO_MONITORING),
     ("PrometheusRule", "", NO_MONITORING),
     ("GrafanaDashboard", "", NO_MONITORING),
-    ("Application", "", Kept("Argo CD does not run here")),
-    ("AppProject", "", Kept("Argo CD does not run here")),
-    ("CustomResourceDefinition", "apiextensions.k8s.io/v1", Kept("its objects are not known here")),
-    ("HorizontalPodAutoscaler", "", Judged),
+    ("Application", "", StoredOnly("Argo CD does not run here")),
+    ("AppProject", "", StoredOnly("Argo CD does not run here")),
+    (
+        "CustomResourceDefinition",
+        "apiextensions.k8s.io/v1",
+        StoredOnly("its objects are not known here"),
+    ),
+    ("HorizontalPodAutoscaler", "", Autoscaler),
 ];
 
 /// Returns the handling of an object. `None` if its kind is unknown, or only shares its name with a
 /// known kind, as Knative's `Service` does.
-pub(super) fn of(object: &Value) -> Option<Handling> {
+pub(super) fn handling_of(object: &Value) -> Option<Handling> {
     let object_kind = text(object, "/kind");
     let object_version = text(object, "/apiVersion");
 

@@ -5,13 +5,13 @@
 
 use super::{
     json::{self, key_of, list, text},
-    store::Store,
+    store::ClusterStore,
 };
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
     manifest::{
         Object, ObjectKey,
-        compose::{BOUND_PATH, HOST_NAME, LIFE_ANNOTATION, Life, SERVICE},
+        compose::{BOUND_PATH, ContainerLifecycle, HOST_NAME, LIFECYCLE_ANNOTATION, SERVICE},
         mentions_redis,
     },
 };
@@ -28,7 +28,7 @@ const HOST_NODE: &str = "node-1";
 /// The pods that are removed as by `docker compose down`. Each passes its address on to the next
 /// pod of its service.
 #[derive(Default)]
-pub(super) struct Removals(Mutex<BTreeMap<ObjectKey, RemovedPod>>);
+pub(super) struct RemovedPods(Mutex<BTreeMap<ObjectKey, RemovedPod>>);
 
 struct RemovedPod {
     /// The name of the pod's Compose service.
@@ -37,7 +37,7 @@ struct RemovedPod {
     address: Option<Ipv4Addr>,
 }
 
-impl Removals {
+impl RemovedPods {
     pub(super) fn add(&self, pod: &Value) {
         let removed = RemovedPod {
             service: pod["metadata"]["labels"][SERVICE].clone(),
@@ -65,18 +65,18 @@ impl Removals {
 }
 
 /// Reads the lifecycle from a pod's annotation. `None` if the pod belongs to no Compose service.
-pub(super) fn of(pod: &Value) -> Option<Life> {
-    let annotation = pod["metadata"]["annotations"][LIFE_ANNOTATION].as_str()?;
+pub(super) fn read_from_pod(pod: &Value) -> Option<ContainerLifecycle> {
+    let annotation = pod["metadata"]["annotations"][LIFECYCLE_ANNOTATION].as_str()?;
     serde_json::from_str(annotation).ok()
 }
 
 /// Writes the lifecycle of a Compose service into the pod template of `outgoing`. Returns an
 /// assumption if the service relies on Docker Desktop.
-pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
-    let life = service.life()?;
+pub(super) fn write_to_template(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
+    let life = service.compose_lifecycle()?;
     let template = &mut outgoing["spec"]["template"];
 
-    template["metadata"]["annotations"][LIFE_ANNOTATION] = json!(life).to_string().into();
+    template["metadata"]["annotations"][LIFECYCLE_ANNOTATION] = json!(life).to_string().into();
     for (name, address) in &life.wiring.hosts {
         json::list_mut(&mut template["spec"]["hostAliases"])
             .push(json!({ "ip": address, "hostnames": [name] }));
@@ -98,7 +98,11 @@ fn prefer_host_node(pod_spec: &mut Value) {
 
 /// Returns an assumption if the service uses Docker Desktop's name for the host without defining
 /// that name in `extra_hosts`.
-fn assumed_docker_desktop(service: &Object, life: &Life, pod_spec: &Value) -> Option<Assumption> {
+fn assumed_docker_desktop(
+    service: &Object,
+    life: &ContainerLifecycle,
+    pod_spec: &Value,
+) -> Option<Assumption> {
     let uses_host_name = life.wiring.host_names.iter().any(|name| name == HOST_NAME);
     if !uses_host_name || life.wiring.hosts.contains_key(HOST_NAME) {
         return None;
@@ -109,19 +113,24 @@ fn assumed_docker_desktop(service: &Object, life: &Life, pod_spec: &Value) -> Op
          [{HOST_NAME}:host-gateway]`",
         service.subject()
     );
-    let assumption = Assumption::new(Kind::Interpreted, Effect::Helps, "Docker Desktop", message);
+    let assumption = Assumption::new(
+        AssumptionKind::Interpreted,
+        VerdictEffect::Helps,
+        "Docker Desktop",
+        message,
+    );
     Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
 }
 
 /// Returns an assumption if an address in the project is taken to be that of the Docker host.
 pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
-    let host = service.life()?.wiring.assumed_host?;
+    let host = service.compose_lifecycle()?.wiring.assumed_host?;
     Some(host.assumption())
 }
 
 /// Returns an assumption if the service has a `user` other than root and a writable bind mount. The
 /// owner of the mounted path on the user's host is unknown.
-pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumption> {
+pub(super) fn assumed_owner(store: &ClusterStore, service: &Object) -> Option<Assumption> {
     if !service.is_of_compose() {
         return None;
     }
@@ -139,13 +148,14 @@ pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumptio
          owner",
         service.subject()
     );
-    let assumption = Assumption::new(Kind::Interpreted, Effect::Helps, subject, message);
+    let assumption =
+        Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, subject, message);
     Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
 }
 
 /// Returns the path in the project that a bind mount names. The service gets a copy of that path
 /// through a ConfigMap. `None` for other mounts.
-fn bind_mount_source(store: &Store, service: &Object, mount: &Value) -> Option<String> {
+fn bind_mount_source(store: &ClusterStore, service: &Object, mount: &Value) -> Option<String> {
     let volume = list(&service.json, "/spec/template/spec/volumes")
         .iter()
         .find(|volume| volume["name"] == mount["name"])?;

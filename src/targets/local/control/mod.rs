@@ -35,7 +35,7 @@ mod users;
 mod verbs;
 
 use crate::targets::{Target, TargetError};
-use cluster::Cluster;
+use cluster::LocalCluster;
 use kubelet::Kubelets;
 pub use options::{DISK, LOCAL_PATH, LocalOptions};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ use tokio::{sync::Mutex, task::JoinSet};
 
 /// A private cluster on this machine. It works only inside the node that `local::node` enters.
 pub struct LocalTarget {
-    cluster: Arc<Cluster>,
+    cluster: Arc<LocalCluster>,
     kubelets: Arc<Kubelets>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -54,7 +54,7 @@ impl LocalTarget {
     /// # Errors
     /// [`TargetError::Broken`] when its network cannot be made.
     pub async fn start(options: LocalOptions) -> Result<Arc<dyn Target>, TargetError> {
-        let cluster = Cluster::new(options).await?;
+        let cluster = LocalCluster::new(options).await?;
         let kubelets = Arc::default();
         let tasks = tasks::start(&cluster, &kubelets);
         Ok(Arc::new(Self { cluster, kubelets, tasks: Mutex::new(tasks) }))

@@ -12,7 +12,7 @@ pub(super) const OBSERVER: &str = "observer";
 
 /// The power state of each node, by its name.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(Mutex<BTreeMap<String, NodePowerState>>);
+pub(super) struct NodePower(Mutex<BTreeMap<String, NodePowerState>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodePowerState {
@@ -20,7 +20,7 @@ enum NodePowerState {
     OffSince(Instant),
 }
 
-impl Nodes {
+impl NodePower {
     /// Starts with all nodes powered on.
     pub(super) fn new(names: impl IntoIterator<Item = String>) -> Self {
         Self(Mutex::new(names.into_iter().map(|name| (name, NodePowerState::On)).collect()))
@@ -50,7 +50,7 @@ impl Nodes {
     }
 
     /// Returns how long the node has been off. `None` if it is on or does not exist.
-    pub(super) fn silent_for(&self, name: &str) -> Option<Duration> {
+    pub(super) fn powered_off_for(&self, name: &str) -> Option<Duration> {
         match self.lock().get(name)? {
             NodePowerState::On => None,
             NodePowerState::OffSince(since) => Some(since.elapsed()),
@@ -68,13 +68,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stopped_node_grows_silent_until_it_is_started() {
-        let nodes = Nodes::new(["node-1".to_owned()]);
+        let nodes = NodePower::new(["node-1".to_owned()]);
         assert!(nodes.set_power("node-1", false) && !nodes.set_power("node-1", false));
         tokio::time::advance(Duration::from_secs(5)).await;
-        assert_eq!(nodes.silent_for("node-1"), Some(Duration::from_secs(5)));
+        assert_eq!(nodes.powered_off_for("node-1"), Some(Duration::from_secs(5)));
         nodes.set_power("node-1", true);
         assert_eq!(
-            (nodes.silent_for("node-1"), nodes.is_up("node-1"), nodes.has("x")),
+            (nodes.powered_off_for("node-1"), nodes.is_up("node-1"), nodes.has("x")),
             (None, true, false)
         );
     }

@@ -5,7 +5,7 @@ use super::{
     super::runtime::{Names, ServiceRule},
     json::{list, number, text},
     life,
-    store::Store,
+    store::ClusterStore,
 };
 use crate::{manifest::compose::HOST_GATEWAY, targets::status::ContainerStatus};
 use serde_json::Value;
@@ -38,7 +38,7 @@ impl ServiceEndpoint {
 }
 
 /// Returns the forwarding rules and DNS records for the current objects.
-pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
+pub(super) fn desired(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
     let mut rules = Vec::new();
     let mut names = Names::default();
 
@@ -62,10 +62,10 @@ pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
 }
 
 /// Returns the addresses that Compose containers take to be those of their Docker host.
-pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
+pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
-        if let Some(life) = life::of(&pod)
+        if let Some(life) = life::read_from_pod(&pod)
             && let Some(host) = life.wiring.assumed_host
         {
             addresses.insert(host.address);
@@ -77,13 +77,13 @@ pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
 /// Adds the names by which a Compose container reaches the Docker host. While the container runs,
 /// also forwards its published ports from the host to it.
 fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
-    let Some(life) = life::of(pod) else { return };
+    let Some(life) = life::read_from_pod(pod) else { return };
     for name in life.wiring.host_names {
         names.addresses.insert(name, vec![HOST_GATEWAY]);
     }
 
     let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
-    if !ContainerStatus::only(pod).is_running() {
+    if !ContainerStatus::first_main(pod).is_running() {
         return;
     }
 
@@ -247,8 +247,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn store(service: &Value, endpoints: &Value) -> Store {
-        let store = Store::new();
+    fn store(service: &Value, endpoints: &Value) -> ClusterStore {
+        let store = ClusterStore::new();
         let mut object = json!({ "kind": "Service", "metadata": { "namespace": "n", "name": "redis" }, "spec": { "ports": [{ "name": "tcp", "port": 6379, "protocol": "TCP" }] } });
         for (field, value) in service.as_object().expect("fields") {
             object["spec"][field] = value.clone();

@@ -4,9 +4,9 @@ use super::{
     admission,
     admission::{limit_range, pod_security, quota},
     clock, json,
-    json::{default, entry, holds, key_of, list, list_mut, number, text},
+    json::{entry, holds, key_of, list, list_mut, number, set_default, text},
     random,
-    store::{Refusal, Store},
+    store::{ApiRefusal, ClusterStore},
 };
 use crate::manifest::{Quantity, defaults};
 use serde_json::{Value, json};
@@ -52,7 +52,7 @@ pub(super) fn is_available(pod: &Value, min_ready_seconds: i64) -> Result<bool, 
 }
 
 /// Returns the pods that `owner` controls.
-pub(super) fn of(store: &Store, owner: &Value) -> Vec<Arc<Value>> {
+pub(super) fn controlled_by(store: &ClusterStore, owner: &Value) -> Vec<Arc<Value>> {
     let pods = store.list("Pod", Some(text(owner, "/metadata/namespace")));
     pods.into_iter().filter(|pod| json::is_controlled_by(pod, owner)).collect()
 }
@@ -98,17 +98,17 @@ pub(super) fn generated_name(owner: &Value) -> String {
 /// Creates a pod as the API server does. It gets a service account, default resources and default
 /// tolerations, and must pass the admission checks of its namespace.
 pub(super) fn create(
-    store: &Store,
+    store: &ClusterStore,
     mut pod: Value,
     toleration: Duration,
-) -> Result<Arc<Value>, Refusal> {
+) -> Result<Arc<Value>, ApiRefusal> {
     defaults::fill(&mut pod);
     assign_service_account(store, &mut pod)?;
 
     // The limits of a namespace do not apply to the client pods that the tests add.
-    let limits_apply = !admission::is_client(&pod);
+    let limits_apply = !admission::is_client_pod(&pod);
     if limits_apply {
-        limit_range::fill(store, &mut pod);
+        limit_range::fill_defaults(store, &mut pod);
     }
     admission::check_new(&pod)?;
 
@@ -124,8 +124,8 @@ pub(super) fn create(
 }
 
 /// Gives the pod the account `default` if it names none. Fails if the account does not exist.
-fn assign_service_account(store: &Store, pod: &mut Value) -> Result<(), Refusal> {
-    default(pod, "/spec/serviceAccountName", json!("default"));
+fn assign_service_account(store: &ClusterStore, pod: &mut Value) -> Result<(), ApiRefusal> {
+    set_default(pod, "/spec/serviceAccountName", json!("default"));
     let account = text(pod, "/spec/serviceAccountName").to_owned();
     pod["spec"]["serviceAccount"] = account.clone().into();
 
@@ -145,7 +145,7 @@ fn assign_service_account(store: &Store, pod: &mut Value) -> Result<(), Refusal>
 pub(super) fn tolerate_lost_nodes(pod: &mut Value, duration: Duration) {
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
         let taint = json!({ "key": key, "effect": "NoExecute" });
-        if super::taint::tolerates(pod, &taint).is_none() {
+        if super::taint::find_toleration(pod, &taint).is_none() {
             let toleration = json!({
                 "key": key,
                 "operator": "Exists",
@@ -159,7 +159,7 @@ pub(super) fn tolerate_lost_nodes(pod: &mut Value, duration: Duration) {
 
 /// Deletes a pod as the API server does: gracefully while a kubelet runs it, and otherwise at once.
 /// `grace_override` replaces the pod's own grace period, in seconds.
-pub(super) fn delete(store: &Store, pod: &Value, grace_override: Option<u64>) {
+pub(super) fn delete(store: &ClusterStore, pod: &Value, grace_override: Option<u64>) {
     let key = json::key(pod);
     let is_scheduled = !text(pod, "/spec/nodeName").is_empty();
     let own_grace =
@@ -216,8 +216,8 @@ mod tests {
     use super::*;
     use rstest::rstest;
 
-    fn store_with_account() -> Store {
-        let store = Store::new();
+    fn store_with_account() -> ClusterStore {
+        let store = ClusterStore::new();
         store.create(json!({ "kind": "ServiceAccount", "metadata": { "namespace": "n", "name": "default" } })).expect("new");
         store
     }

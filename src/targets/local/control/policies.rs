@@ -4,16 +4,16 @@ use super::{
     super::runtime::{Allowed, Block, Direction, Isolation, Network, Peers, Ports},
     json::{labels, list, text},
     pods,
-    store::Store,
+    store::ClusterStore,
 };
-use crate::manifest::network_policy::{NAME_SERVER, Pod, port_ranges, protocol};
+use crate::manifest::network_policy::{NAME_SERVER, PolicyPod, port_ranges, protocol};
 use serde_json::Value;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
 /// A pod that has an IP address.
 struct AddressedPod<'a> {
     address: Ipv4Addr,
-    pod: Pod<'a>,
+    pod: PolicyPod<'a>,
 }
 
 impl<'a> AddressedPod<'a> {
@@ -23,15 +23,19 @@ impl<'a> AddressedPod<'a> {
             .iter()
             .find(|candidate| text(candidate, "/metadata/name") == namespace)
             .map(|namespace_object| labels(namespace_object));
-        let pod =
-            Pod { namespace, labels: labels(object), namespace_labels, spec: &object["spec"] };
+        let pod = PolicyPod {
+            namespace,
+            labels: labels(object),
+            namespace_labels,
+            spec: &object["spec"],
+        };
         Self { address, pod }
     }
 }
 
 /// Returns the allowed traffic for each pod and direction that a policy isolates. Pods without an
 /// address are left out.
-pub(super) fn desired(store: &Store) -> Vec<Isolation> {
+pub(super) fn desired(store: &ClusterStore) -> Vec<Isolation> {
     let policies = store.list("NetworkPolicy", None);
     if policies.is_empty() {
         return Vec::new();
@@ -82,7 +86,7 @@ fn isolation(
 
     let mut allowed = BTreeSet::new();
     for policy in isolating {
-        for rule in list(policy, direction.rules()) {
+        for rule in list(policy, direction.rules_pointer()) {
             allowed.extend(allowed_by_rule(rule, direction, &member.pod, members));
         }
     }
@@ -93,7 +97,7 @@ fn isolation(
 fn allowed_by_rule(
     rule: &Value,
     direction: Direction,
-    isolated_pod: &Pod<'_>,
+    isolated_pod: &PolicyPod<'_>,
     members: &[AddressedPod<'_>],
 ) -> Vec<Allowed> {
     let peer_groups: Vec<Peers> = match direction.peers(rule) {
@@ -136,14 +140,14 @@ fn resolve_peer(peer: &Value, namespace: &str, members: &[AddressedPod<'_>]) -> 
 
     let addresses: BTreeSet<Ipv4Addr> = members
         .iter()
-        .filter(|member| member.pod.unmet(peer, namespace).is_empty())
+        .filter(|member| member.pod.peer_mismatches(peer, namespace).is_empty())
         .map(|member| member.address)
         .collect();
     if addresses.is_empty() { None } else { Some(Peers::Pods(addresses)) }
 }
 
 /// Allows `peers` at one entry of `ports`. A named port is looked up in the `destination` pod.
-fn allowed_at_port(peers: &Peers, port: &Value, destination: &Pod<'_>) -> Vec<Allowed> {
+fn allowed_at_port(peers: &Peers, port: &Value, destination: &PolicyPod<'_>) -> Vec<Allowed> {
     let mut allowed = Vec::new();
     for range in port_ranges(port, destination.spec) {
         let ports = Ports { protocol: protocol(port), range: range.into_inner() };

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 /// The reason why the API server refuses a request. `Display` gives the API server's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum ApiRefusal {
     /// An object of that name exists.
     #[error("{} {:?} already exists", .0.kind.to_lowercase(), .0.name)]
     AlreadyExists(ObjectKey),
@@ -32,7 +32,7 @@ pub(super) enum Refusal {
 }
 
 /// The objects of one cluster.
-pub(super) struct Store {
+pub(super) struct ClusterStore {
     contents: Mutex<StoreContents>,
     /// Sends the resource version after every change.
     changes: watch::Sender<u64>,
@@ -49,7 +49,7 @@ struct StoreContents {
     version: u64,
 }
 
-impl Store {
+impl ClusterStore {
     pub(super) fn new() -> Self {
         Self {
             contents: Mutex::default(),
@@ -71,7 +71,7 @@ impl Store {
 
     /// Wakes the subscribers although no object changed, as when a node loses or regains
     /// power.
-    pub(super) fn nudge(&self) {
+    pub(super) fn wake_subscribers(&self) {
         self.changes.send_modify(|_| {});
         self.state_changes.send_modify(|_| {});
     }
@@ -102,20 +102,20 @@ impl Store {
     }
 
     /// Returns the manifest that was last applied for this key, or null if there is none.
-    pub(super) fn applied(&self, key: &ObjectKey) -> Value {
+    pub(super) fn last_applied(&self, key: &ObjectKey) -> Value {
         self.lock().last_applied.get(key).cloned().unwrap_or_default()
     }
 
-    pub(super) fn set_applied(&self, key: ObjectKey, manifest: Value) {
+    pub(super) fn set_last_applied(&self, key: ObjectKey, manifest: Value) {
         self.lock().last_applied.insert(key, manifest);
     }
 
     /// Adds a new object, and gives it a UID, a creation time and a resource version.
-    pub(super) fn create(&self, mut object: Value) -> Result<Arc<Value>, Refusal> {
+    pub(super) fn create(&self, mut object: Value) -> Result<Arc<Value>, ApiRefusal> {
         let key = json::key(&object);
         let mut contents = self.lock();
         if contents.objects.contains_key(&key) {
-            return Err(Refusal::AlreadyExists(key));
+            return Err(ApiRefusal::AlreadyExists(key));
         }
 
         let metadata = entry(&mut object, "metadata");
@@ -150,7 +150,7 @@ impl Store {
         Some(self.commit(&mut contents, key.clone(), object))
     }
 
-    /// Like [`Store::update`], but changes the object only if it has this UID. A newer object of
+    /// Like [`ClusterStore::update`], but changes the object only if it has this UID. A newer object of
     /// the same name is left alone.
     pub(super) fn update_uid(
         &self,
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_write_without_a_difference_wakes_nobody() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let created = store.create(pod("a")).expect("new");
         let mut changes = store.changes();
         store.update(&json::key(&created), |pod| pod["spec"]["a"] = json!(1));
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn an_event_wakes_those_alone_who_wait_for_events_too() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let (changes, state) = (store.changes(), store.state_changes());
         store
             .create(json!({ "kind": "Event", "metadata": { "namespace": "n", "name": "a.1" } }))
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn the_generation_counts_changes_of_the_spec_alone() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let key = json::key(&store.create(pod("a")).expect("new"));
         store.update(&key, |pod| pod["status"] = json!({ "x": 1 }));
         let after = store.update(&key, |pod| pod["spec"]["a"] = json!(2)).expect("there");
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_second_object_of_the_same_name_is_refused() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         store.create(pod("a")).expect("new");
         assert_eq!(
             store.create(pod("a")).expect_err("second").to_string(),
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_list_has_one_kind_and_one_namespace() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         store.create(pod("b")).expect("new");
         store.create(pod("a")).expect("new");
         store

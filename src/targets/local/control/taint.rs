@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Returns the pod's first toleration that matches the taint. `None` if the pod does not tolerate
 /// the taint.
-pub(super) fn tolerates<'a>(pod: &'a Value, taint: &Value) -> Option<&'a Value> {
+pub(super) fn find_toleration<'a>(pod: &'a Value, taint: &Value) -> Option<&'a Value> {
     list(pod, "/spec/tolerations").iter().find(|toleration| matches_taint(toleration, taint))
 }
 
@@ -42,7 +42,7 @@ mod tests {
     fn a_toleration_bears_what_it_names(#[case] toleration: Value, #[case] borne: bool) {
         let taint = json!({ "key": "a", "value": "1", "effect": "NoSchedule" });
         assert_eq!(
-            tolerates(&json!({ "spec": { "tolerations": [toleration] } }), &taint).is_some(),
+            find_toleration(&json!({ "spec": { "tolerations": [toleration] } }), &taint).is_some(),
             borne
         );
     }

@@ -1,7 +1,7 @@
 //! The background tasks that keep a cluster in step with its objects: one for the controllers, one
 //! for the network and disks, and one for the kubelets.
 
-use super::{cluster::Cluster, controllers, json, json::text, kubelet::Kubelets, plane};
+use super::{cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, plane};
 use crate::{
     base::wait::pause,
     targets::local::runtime::{Names, ServiceRule, storage},
@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 
-pub(super) fn start(cluster: &Arc<Cluster>, kubelets: &Arc<Kubelets>) -> JoinSet<()> {
+pub(super) fn start(cluster: &Arc<LocalCluster>, kubelets: &Arc<Kubelets>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(run_controllers(cluster.clone()));
     tasks.spawn(sync_network_and_disks(cluster.clone()));
@@ -19,12 +19,12 @@ pub(super) fn start(cluster: &Arc<Cluster>, kubelets: &Arc<Kubelets>) -> JoinSet
 }
 
 /// Runs the controllers after each change, and after the delay that one of them asks for.
-async fn run_controllers(cluster: Arc<Cluster>) {
+async fn run_controllers(cluster: Arc<LocalCluster>) {
     let mut changes = cluster.store.state_changes();
     loop {
         changes.mark_unchanged();
         let requeue_after = {
-            let _apply_guard = cluster.gate.read().await;
+            let _apply_guard = cluster.apply_lock.read().await;
             controllers::reconcile(&cluster.store, &cluster.options, &cluster.nodes)
         };
 
@@ -43,12 +43,12 @@ async fn pause_or_wait_forever(delay: Option<Duration>) {
 }
 
 /// Runs the kubelets after each change.
-async fn run_kubelets(cluster: Arc<Cluster>, kubelets: Arc<Kubelets>) {
+async fn run_kubelets(cluster: Arc<LocalCluster>, kubelets: Arc<Kubelets>) {
     let mut changes = cluster.store.state_changes();
     loop {
         changes.mark_unchanged();
         {
-            let _apply_guard = cluster.gate.read().await;
+            let _apply_guard = cluster.apply_lock.read().await;
             kubelets.reconcile(&cluster);
         }
 
@@ -59,7 +59,7 @@ async fn run_kubelets(cluster: Arc<Cluster>, kubelets: Arc<Kubelets>) {
 }
 
 /// After each change, updates the network and removes the directories of deleted volumes.
-async fn sync_network_and_disks(cluster: Arc<Cluster>) {
+async fn sync_network_and_disks(cluster: Arc<LocalCluster>) {
     let mut changes = cluster.store.state_changes();
     let mut network_config = ServiceNetworkConfig::default();
     let mut known_disks: BTreeMap<String, String> = BTreeMap::new();
@@ -88,7 +88,7 @@ struct ServiceNetworkConfig {
     names: Names,
 }
 
-async fn update_network(cluster: &Cluster, last_sent: &mut ServiceNetworkConfig) {
+async fn update_network(cluster: &LocalCluster, last_sent: &mut ServiceNetworkConfig) {
     let (rules, names) = plane::desired(&cluster.store);
 
     for address in plane::host_addresses(&cluster.store) {
@@ -113,7 +113,7 @@ async fn update_network(cluster: &Cluster, last_sent: &mut ServiceNetworkConfig)
 }
 
 /// Returns the directories that are to be deleted with their PersistentVolumes.
-fn disks_by_volume_uid(cluster: &Cluster) -> BTreeMap<String, String> {
+fn disks_by_volume_uid(cluster: &LocalCluster) -> BTreeMap<String, String> {
     let mut disks = BTreeMap::new();
     for volume in cluster.store.list("PersistentVolume", None) {
         if let Some(directory) = disk_directory(&cluster.options.name, &volume) {

@@ -5,7 +5,7 @@
 
 use super::json::{list, strings, text};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect, VerdictTopic},
     manifest::Object,
 };
 use serde_json::Value;
@@ -26,7 +26,7 @@ pub(super) fn is_left_out(spec: &Value, container: &Value) -> bool {
 }
 
 /// Returns the assumptions for the skipped containers of the pod spec at `spec_pointer`.
-pub(super) fn records(object: &Object, spec_pointer: &str) -> Vec<Assumption> {
+pub(super) fn assumptions_for_skipped(object: &Object, spec_pointer: &str) -> Vec<Assumption> {
     let Some(spec) = object.at(spec_pointer) else { return Vec::new() };
 
     let mut assumptions = Vec::new();
@@ -42,9 +42,15 @@ pub(super) fn records(object: &Object, spec_pointer: &str) -> Vec<Assumption> {
              test those on a cluster"
         );
         let success = format!("that {subject} succeeds");
-        assumptions.push(Assumption::new(Kind::Interpreted, Effect::Helps, success, &message));
+        assumptions.push(Assumption::new(
+            AssumptionKind::Interpreted,
+            VerdictEffect::Helps,
+            success,
+            &message,
+        ));
         assumptions.push(
-            Assumption::new(Kind::Ignored, Effect::Decides, subject, message).about(Topic::Kernel),
+            Assumption::new(AssumptionKind::Ignored, VerdictEffect::Decides, subject, message)
+                .about(VerdictTopic::Kernel),
         );
     }
     assumptions

@@ -32,7 +32,7 @@ const USER_CHANGE_WORDS: [&str; 11] = [
 
 /// Describes the first field or command by which a workload asks for a user or group other than
 /// root. Containers for which `will_run` is false are not checked.
-pub(super) fn asked_for(
+pub(super) fn requested_user(
     object: &Object,
     objects: &[Object],
     will_run: &dyn Fn(&Value) -> bool,
@@ -129,7 +129,7 @@ fn is_root(operand: &str) -> bool {
 
 /// Searches the logs of all containers for a change of user or owner that the kernel refused. The
 /// manifests do not show what the programs of an image do.
-pub(super) async fn refused(target: &LocalTarget) -> Option<Unsupported> {
+pub(super) async fn refusal_in_logs(target: &LocalTarget) -> Option<Unsupported> {
     let Err(single_user_reason) = &facts().run_as_user else { return None };
 
     for pod in target.cluster.store.list("Pod", None) {

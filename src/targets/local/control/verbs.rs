@@ -9,11 +9,11 @@ use super::{
     DISK, LOCAL_PATH, LocalTarget, api, apply, deletion, eviction, fields, json,
     json::{key_of, text},
     kubelet,
-    kubelet::Instance,
+    kubelet::ContainerInstance,
     merge,
     node::OBSERVER,
     pods,
-    store::Refusal,
+    store::ApiRefusal,
     users,
 };
 use crate::{
@@ -56,7 +56,7 @@ impl Target for LocalTarget {
         let obstacle = match &capability {
             Capability::MemoryLimit => facts().memory_limit.clone().err(),
             Capability::RunAsUser => facts().run_as_user.clone().err(),
-            Capability::PowerLoss => power::obstacle()
+            Capability::PowerLoss => power::tracing_obstacle()
                 .await
                 .map_err(|error| TargetError::broken("trying ptrace", error))?,
             Capability::NodeFaults
@@ -66,7 +66,7 @@ impl Target for LocalTarget {
             | Capability::DisruptionBudgets => None,
             Capability::Nodes(wanted) => {
                 let nodes = self.cluster.store.list("Node", None);
-                schedulable::enough(nodes.iter().map(|node| &**node), *wanted).err()
+                schedulable::require_nodes(nodes.iter().map(|node| &**node), *wanted).err()
             }
             Capability::NetworkPolicies => match self.cluster.network.try_policies().await {
                 Ok(()) => None,
@@ -105,7 +105,7 @@ impl Target for LocalTarget {
                 reason,
             });
         }
-        users::refused(self).await
+        users::refusal_in_logs(self).await
     }
 
     async fn image_volumes(&self, image: &str) -> Option<Vec<PathBuf>> {
@@ -126,7 +126,7 @@ impl Target for LocalTarget {
         let pulls: Vec<_> = pod_specs.map(|spec| self.cluster.fetch_images(spec)).collect();
         futures::future::join_all(pulls).await;
 
-        let _apply_guard = self.cluster.gate.write().await;
+        let _apply_guard = self.cluster.apply_lock.write().await;
         let applied = apply::apply(&self.cluster, objects)?;
         self.cluster.enforce_policies().await?;
         Ok(applied)
@@ -163,7 +163,7 @@ impl Target for LocalTarget {
         merge::patch(&mut changed, patch);
 
         let patched =
-            api::change(&self.cluster.store, &live, changed, self.cluster.options.toleration)
+            api::update(&self.cluster.store, &live, changed, self.cluster.options.toleration)
                 .map_err(|refusal| refused(key, &refusal))?;
         self.cluster.enforce_policies().await?;
         Ok(Value::clone(&patched))
@@ -285,16 +285,16 @@ impl Target for LocalTarget {
 
     async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
         let mut cuts = self.cluster.cuts.lock().await;
-        let wanted = cuts.with(links, loss, self).await?;
-        self.cluster.network.set_cuts(&wanted.ways()).await?;
+        let wanted = cuts.with_cut(links, loss, self).await?;
+        self.cluster.network.set_cuts(&wanted.losses()).await?;
         *cuts = wanted;
         Ok(())
     }
 
     async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
         let mut cuts = self.cluster.cuts.lock().await;
-        let wanted = cuts.without(links);
-        self.cluster.network.set_cuts(&wanted.ways()).await?;
+        let wanted = cuts.with_healed(links);
+        self.cluster.network.set_cuts(&wanted.losses()).await?;
         *cuts = wanted;
         Ok(())
     }
@@ -303,7 +303,7 @@ impl Target for LocalTarget {
         self.require_worker_node(node)?;
         if self.cluster.nodes.set_power(node, false) {
             self.kubelets.cut_power(|pod| pod.node() == node).await;
-            self.cluster.store.nudge();
+            self.cluster.store.wake_subscribers();
         }
         Ok(())
     }
@@ -311,7 +311,7 @@ impl Target for LocalTarget {
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
         self.require_worker_node(node)?;
         if self.cluster.nodes.set_power(node, true) {
-            self.cluster.store.nudge();
+            self.cluster.store.wake_subscribers();
         }
         Ok(())
     }
@@ -325,7 +325,7 @@ impl Target for LocalTarget {
     async fn restart_everything(&self) -> Result<(), TargetError> {
         let cluster = &self.cluster;
         // Keeps the controllers and kubelets from reacting until the restart is complete.
-        let pause_guard = cluster.gate.write().await;
+        let pause_guard = cluster.apply_lock.write().await;
 
         let nodes = cluster.store.list("Node", None);
         for node in &nodes {
@@ -339,7 +339,7 @@ impl Target for LocalTarget {
             cluster.nodes.set_power(text(node, "/metadata/name"), true);
         }
         drop(pause_guard);
-        cluster.store.nudge();
+        cluster.store.wake_subscribers();
         Ok(())
     }
 
@@ -361,7 +361,7 @@ impl Target for LocalTarget {
         if store.get(&key).is_none() {
             let pod = client_pod(container, labels);
             match pods::create(store, pod, self.cluster.options.toleration) {
-                Ok(_) | Err(Refusal::AlreadyExists(_)) => {}
+                Ok(_) | Err(ApiRefusal::AlreadyExists(_)) => {}
                 Err(refusal) => return Err(refused(&key, &refusal)),
             }
         }
@@ -412,7 +412,7 @@ impl Target for LocalTarget {
         directory: &str,
     ) -> Result<Box<dyn Volume>, TargetError> {
         let source = self.volume_source(container, directory)?;
-        let Some(volume) = storage::InMemory::around(&source) else {
+        let Some(volume) = storage::MemoryVolume::containing(&source) else {
             let missing = format!("resizable volume at {directory} in {container}");
             return Err(TargetError::Missing(missing));
         };
@@ -440,7 +440,7 @@ impl Target for LocalTarget {
         let pid = self.running(container)?.pid();
         require_nsenter()
             .map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
-        let Some(node) = node::outside() else {
+        let Some(node) = node::outside_pid() else {
             let error = io::Error::other("its number outside is unknown");
             return Err(TargetError::broken("naming the node", error));
         };
@@ -452,7 +452,7 @@ impl Target for LocalTarget {
 
     async fn down(&self) -> Result<(), TargetError> {
         self.tasks.lock().await.shutdown().await;
-        self.kubelets.end().await;
+        self.kubelets.stop_all().await;
 
         let name = self.cluster.options.name.clone();
         let has_mounts = self.cluster.resizable_volumes.load(Ordering::Relaxed);
@@ -472,7 +472,10 @@ impl LocalTarget {
     }
 
     /// Returns the container's pod, and the kubelet's state of the container.
-    fn instance(&self, container: &ContainerRef) -> Result<(Arc<Value>, Instance), TargetError> {
+    fn instance(
+        &self,
+        container: &ContainerRef,
+    ) -> Result<(Arc<Value>, ContainerInstance), TargetError> {
         let ContainerRef { namespace, pod, container } = container;
         let Some(object) = self.cluster.store.get(&key_of("Pod", namespace, pod)) else {
             return Err(TargetError::Missing(format!("pod {namespace}/{pod}")));
@@ -633,7 +636,7 @@ fn remove_cluster_files(cluster_name: &str, has_mounts: bool) -> io::Result<()> 
         storage::remove(cluster_name)?;
     }
 
-    match std::fs::remove_dir_all(kubelet::logs(cluster_name)) {
+    match std::fs::remove_dir_all(kubelet::log_directory(cluster_name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
@@ -647,7 +650,10 @@ fn require_nsenter() -> Result<(), String> {
     }
 }
 
-fn running_process(instance: Instance, container: &ContainerRef) -> Result<Running, TargetError> {
+fn running_process(
+    instance: ContainerInstance,
+    container: &ContainerRef,
+) -> Result<Running, TargetError> {
     instance
         .running
         .filter(|running| running.exit().is_none())
@@ -660,7 +666,7 @@ fn failed_exec(code: i32, message: String) -> ExecOutput {
 }
 
 /// Converts the API server's refusal of an object that does not come from a manifest file.
-fn refused(key: &ObjectKey, refusal: &Refusal) -> TargetError {
+fn refused(key: &ObjectKey, refusal: &ApiRefusal) -> TargetError {
     TargetError::Refused {
         key: key.clone(),
         place: Place::of_file("(no file)"),

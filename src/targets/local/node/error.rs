@@ -1,7 +1,7 @@
 //! The errors of entering the node. Each message includes the remedy for this machine, if there is
 //! one.
 
-use super::super::status::Stage;
+use super::super::status::StartupStage;
 use crate::base::host::{ThisHost, pods::namespaces_remedy};
 use nix::errno::Errno;
 use std::io;
@@ -51,15 +51,17 @@ pub enum EnterError {
 }
 
 /// Turns a failure in a stage of entering the node into an error with a fitting remedy.
-pub(super) fn explain(stage: Stage, errno: Option<i32>, message: String) -> EnterError {
+pub(super) fn explain(stage: StartupStage, errno: Option<i32>, message: String) -> EnterError {
     let is_refused =
         matches!(errno.map(Errno::from_raw), Some(Errno::EPERM | Errno::EACCES | Errno::ENOSPC));
     match stage {
-        Stage::RunDirectory => EnterError::RunDirectory(message),
-        Stage::UserNamespace | Stage::PidNamespace | Stage::MountNamespace if is_refused => {
+        StartupStage::RunDirectory => EnterError::RunDirectory(message),
+        StartupStage::UserNamespace | StartupStage::PidNamespace | StartupStage::MountNamespace
+            if is_refused =>
+        {
             forbidden(format!("this machine gives this user no namespaces ({message})"))
         }
-        Stage::Proc if is_refused => {
+        StartupStage::Proc if is_refused => {
             forbidden(format!("a /proc of its own is refused ({message})"))
         }
         _ => EnterError::Start {

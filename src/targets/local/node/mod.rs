@@ -13,13 +13,13 @@ mod trial;
 pub use super::this_node::run_directory;
 use super::{
     id_map, keeper,
-    keeper::Orders as KeeperOrders,
-    process::{name_process, pid_of, start_of},
+    keeper::KeeperOrders,
+    process::{name_process, pid_of, read_start_time},
     run_directory::{self, RunDirectory},
     runtime::{cgroup, container, facts, syncs},
     scope, status,
-    status::{Inherited, Stage, Status},
-    this_node::{NODE, Node, Orders, WITHIN},
+    status::{InheritedPipe, StartupStage, StartupStatus},
+    this_node::{NODE, NODE_ARGUMENT, NodeOrders, ThisNode},
 };
 use crate::base::open_files;
 pub use error::EnterError;
@@ -64,10 +64,10 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     Some(match subcommand.to_str()? {
         KEEPER => with_parsed_orders(&orders, |orders| keeper::run(&orders, &rest)),
         trial::ROLE => trial::enter(),
-        WITHIN if rest == [trial::ROLE] => {
+        NODE_ARGUMENT if rest == [trial::ROLE] => {
             with_parsed_orders(&orders, |orders| run_as_node(orders, rest, |_| trial::report()))
         }
-        WITHIN => with_parsed_orders(&orders, |orders| run_as_node(orders, rest, run)),
+        NODE_ARGUMENT => with_parsed_orders(&orders, |orders| run_as_node(orders, rest, run)),
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),
         cgroup::PROBE => cgroup::probe(&orders),
@@ -174,8 +174,8 @@ pub fn started_by_user() -> Option<i32> {
 }
 
 /// Returns the node's PID as programs outside of its PID namespace see it.
-pub(super) fn outside() -> Option<i32> {
-    NODE.get().and_then(|node| node.outside)
+pub(super) fn outside_pid() -> Option<i32> {
+    NODE.get().and_then(|node| node.outer_pid)
 }
 
 /// Whether this process is the node.
@@ -223,18 +223,18 @@ fn run_keeper(
     signals: &SigSet,
 ) -> Result<ExitCode, EnterError> {
     // The keeper reports its progress on the status pipe, and waits for its ID maps on the go pipe.
-    let status_pipe = Inherited::written().map_err(failed_while("making a pipe"))?;
-    let go_pipe = Inherited::read().map_err(failed_while("making a pipe"))?;
+    let status_pipe = InheritedPipe::from_child().map_err(failed_while("making a pipe"))?;
+    let go_pipe = InheritedPipe::towards_child().map_err(failed_while("making a pipe"))?;
     let orders = KeeperOrders {
-        status: status_pipe.number(),
-        go: go_pipe.number(),
+        status: status_pipe.child_fd(),
+        go: go_pipe.child_fd(),
         outer: Pid::this().as_raw(),
         base,
         sweep,
     };
     let mut keeper = spawn_keeper(&orders, arguments)?;
-    let mut status_reader = status_pipe.started();
-    let go_writer = go_pipe.started();
+    let mut status_reader = status_pipe.into_our_end();
+    let go_writer = go_pipe.into_our_end();
 
     // The keeper starts nothing before it gets its ID maps.
     let keeper_pid = pid_of(&keeper).map_err(failed_while("naming the keeper"))?;
@@ -249,7 +249,9 @@ fn run_keeper(
         return Err(failure);
     }
     // A failure that is reported after `Running` means that the cleanup went wrong.
-    if let Ok(Some(Status::Failed { stage, errno, message })) = status::hear(&mut status_reader) {
+    if let Ok(Some(StartupStatus::Failed { stage, errno, message })) =
+        status::read_status(&mut status_reader)
+    {
         return Err(explain(stage, errno, message));
     }
 
@@ -288,10 +290,10 @@ fn await_startup(
     mut go_writer: File,
 ) -> Result<Option<EnterError>, EnterError> {
     loop {
-        match status::hear(status_reader).map_err(failed_while("hearing from the keeper"))? {
-            Some(Status::Unshared) => {}
-            Some(Status::Running) | None => return Ok(None),
-            Some(Status::Failed { stage, errno, message }) => {
+        match status::read_status(status_reader).map_err(failed_while("hearing from the keeper"))? {
+            Some(StartupStatus::Unshared) => {}
+            Some(StartupStatus::Running) | None => return Ok(None),
+            Some(StartupStatus::Failed { stage, errno, message }) => {
                 return Ok(Some(explain(stage, errno, message)));
             }
         }
@@ -300,7 +302,11 @@ fn await_startup(
             Ok(reason) => reason,
             Err(error) => {
                 let message = format!("writing the id maps: {error}");
-                return Ok(Some(explain(Stage::UserNamespace, error.raw_os_error(), message)));
+                return Ok(Some(explain(
+                    StartupStage::UserNamespace,
+                    error.raw_os_error(),
+                    message,
+                )));
             }
         };
 
@@ -349,7 +355,7 @@ fn ignored_signal_mask() -> Option<u64> {
 
 /// Sets this process up as the node, reports the outcome to the outer process, and calls `run`.
 fn run_as_node(
-    orders: Orders,
+    orders: NodeOrders,
     arguments: Vec<OsString>,
     run: fn(Vec<OsString>) -> ExitCode,
 ) -> ExitCode {
@@ -371,48 +377,50 @@ fn run_as_node(
     }
 
     // This cannot fail, because `dispatch` runs once per process.
-    let _ = NODE.set(Node { orders, outside });
-    status::write_status(&mut status_writer, &Status::Running);
+    let _ = NODE.set(ThisNode { orders, outer_pid: outside });
+    status::write_status(&mut status_writer, &StartupStatus::Running);
     drop(status_writer);
     run(arguments)
 }
 
 /// Ties this process to the keeper, and gives it its own session, mounts and `/proc`. The error is
 /// the status to report to the outer process.
-fn set_up_node(orders: &Orders) -> Result<(), Status> {
+fn set_up_node(orders: &NodeOrders) -> Result<(), StartupStatus> {
     set_pdeathsig(Signal::SIGKILL)
-        .map_err(setup_failure(Stage::Start, "asking to die with the keeper"))?;
+        .map_err(setup_failure(StartupStage::Start, "asking to die with the keeper"))?;
 
     // The keeper may have died before the call above. `/proc` is still the outer one.
     let keeper_stat = Path::new("/proc").join(orders.keeper.to_string()).join("stat");
-    if start_of(&keeper_stat).ok() != Some(orders.keeper_started) {
+    if read_start_time(&keeper_stat).ok() != Some(orders.keeper_started) {
         let error = io::Error::other("the keeper is gone");
-        return Err(Status::failed(Stage::Start, "starting the node", &error));
+        return Err(StartupStatus::failed(StartupStage::Start, "starting the node", &error));
     }
 
-    SigSet::empty().thread_set_mask().map_err(setup_failure(Stage::Start, "unblocking signals"))?;
+    SigSet::empty()
+        .thread_set_mask()
+        .map_err(setup_failure(StartupStage::Start, "unblocking signals"))?;
     // In a session of its own the node may read from the user's terminal, which belongs to another
     // process group.
-    setsid().map_err(setup_failure(Stage::Start, "starting a session"))?;
+    setsid().map_err(setup_failure(StartupStage::Start, "starting a session"))?;
 
     unshare(CloneFlags::CLONE_NEWNS)
-        .map_err(setup_failure(Stage::MountNamespace, "making a mount namespace"))?;
+        .map_err(setup_failure(StartupStage::MountNamespace, "making a mount namespace"))?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
-        .map_err(setup_failure(Stage::MountNamespace, "making mounts private"))?;
+        .map_err(setup_failure(StartupStage::MountNamespace, "making mounts private"))?;
 
     let proc_flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("proc"), "/proc", Some("proc"), proc_flags, None::<&str>)
-        .map_err(setup_failure(Stage::Proc, "mounting /proc"))
+        .map_err(setup_failure(StartupStage::Proc, "mounting /proc"))
 }
 
 /// Returns a `map_err` callback that turns a failed system call into a status report.
-fn setup_failure(stage: Stage, doing: &'static str) -> impl FnOnce(Errno) -> Status {
-    move |errno| Status::failed(stage, doing, &io::Error::from(errno))
+fn setup_failure(stage: StartupStage, doing: &'static str) -> impl FnOnce(Errno) -> StartupStatus {
+    move |errno| StartupStatus::failed(stage, doing, &io::Error::from(errno))
 }
 
 /// Returns the start time of a process, which distinguishes it from a later process with the same
 /// PID. Fails if there is no such process.
 #[cfg(feature = "kube")]
 pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
-    start_of(Path::new(&format!("/proc/{pid}/stat")))
+    read_start_time(Path::new(&format!("/proc/{pid}/stat")))
 }

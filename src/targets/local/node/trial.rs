@@ -1,10 +1,10 @@
 //! Tests whether the local target works on this machine, for the host checks.
 //!
 //! A child process enters the node's namespaces as a real run does. It prints the features that
-//! work there as a JSON [`Trial`], which the parent reads.
+//! work there as a JSON [`NamespaceTrial`], which the parent reads.
 
 use super::{super::runtime::facts, EnterError, through_keeper};
-use crate::base::host::pods::Trial;
+use crate::base::host::pods::NamespaceTrial;
 use std::{
     io,
     process::{Command, ExitCode, Stdio},
@@ -14,11 +14,11 @@ use std::{
 pub(super) const ROLE: &str = "__trial";
 
 /// Runs the trial in a new process, because only a single-threaded process can enter the node.
-pub(crate) fn trial() -> Option<Trial> {
-    Some(run_trial_process().unwrap_or_else(|reason| Trial::Failed { reason }))
+pub(crate) fn trial() -> Option<NamespaceTrial> {
+    Some(run_trial_process().unwrap_or_else(|reason| NamespaceTrial::Failed { reason }))
 }
 
-fn run_trial_process() -> Result<Trial, String> {
+fn run_trial_process() -> Result<NamespaceTrial, String> {
     let output = Command::new("/proc/self/exe")
         .arg(ROLE)
         .stdin(Stdio::null())
@@ -26,7 +26,8 @@ fn run_trial_process() -> Result<Trial, String> {
         .map_err(|error| error.to_string())?;
 
     // The last report counts: if the node cannot be cleaned up, that failure follows its report.
-    let reports = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Trial>();
+    let reports =
+        serde_json::Deserializer::from_slice(&output.stdout).into_iter::<NamespaceTrial>();
     let Some(last_report) = reports.map_while(Result::ok).last() else {
         let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(format!("the trial ended with {}: {}", output.status, stderr.trim()));
@@ -38,8 +39,8 @@ fn run_trial_process() -> Result<Trial, String> {
 pub(super) fn enter() -> ExitCode {
     match through_keeper(&[ROLE.into()], false) {
         Ok(exit_code) => exit_code,
-        Err(EnterError::Forbidden { what, .. }) => print(&Trial::Refused { reason: what }),
-        Err(other) => print(&Trial::Failed { reason: other.to_string() }),
+        Err(EnterError::Forbidden { what, .. }) => print(&NamespaceTrial::Refused { reason: what }),
+        Err(other) => print(&NamespaceTrial::Failed { reason: other.to_string() }),
     }
 }
 
@@ -48,7 +49,7 @@ pub(super) fn report() -> ExitCode {
     print(&facts::trial())
 }
 
-fn print(trial: &Trial) -> ExitCode {
+fn print(trial: &NamespaceTrial) -> ExitCode {
     match serde_json::to_writer(io::stdout(), trial) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,

@@ -199,7 +199,7 @@ impl Cgroup {
     }
 
     /// Whether the OOM killer has killed a process of this cgroup.
-    pub(super) fn killed(&self) -> bool {
+    pub(super) fn had_oom_kill(&self) -> bool {
         let file = match self.version {
             HierarchyVersion::V1 => "memory.oom_control",
             HierarchyVersion::V2 => "memory.events",

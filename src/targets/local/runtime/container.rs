@@ -7,7 +7,7 @@
 
 use super::{
     mounts,
-    plan::{Joining, Plan},
+    plan::{ContainerPlan, ExecPlan},
     root,
     start_error::StartError,
 };
@@ -90,8 +90,8 @@ fn report_error(output: &mut impl Write, error: &StartError) -> ExitCode {
 
 /// Reads the plan, redirects the standard streams, joins the cgroup and creates the container's own
 /// namespaces. Returns the plan and the original standard output, which closes on exec.
-fn prepare_init(plan_file: &Path) -> io::Result<(Plan, File)> {
-    let plan: Plan = serde_json::from_slice(&fs::read(plan_file)?)?;
+fn prepare_init(plan_file: &Path) -> io::Result<(ContainerPlan, File)> {
+    let plan: ContainerPlan = serde_json::from_slice(&fs::read(plan_file)?)?;
     // The container sees the files created here, so their modes must not depend on our caller.
     umask(UMASK);
 
@@ -116,15 +116,15 @@ fn mount_error(error: io::Error) -> StartError {
 }
 
 /// Reads the request and creates the file that receives a start error.
-fn prepare_exec(request_file: &Path) -> io::Result<(Joining, File)> {
-    let request: Joining = serde_json::from_slice(&fs::read(request_file)?)?;
+fn prepare_exec(request_file: &Path) -> io::Result<(ExecPlan, File)> {
+    let request: ExecPlan = serde_json::from_slice(&fs::read(request_file)?)?;
     let error_file = File::create(&request.answer)?;
     Ok((request, error_file))
 }
 
 /// Joins the container's cgroup and its cgroup and mount namespaces. Returns the container's plan.
-fn enter_container(request: &Joining) -> io::Result<Plan> {
-    let plan: Plan = serde_json::from_slice(&fs::read(&request.plan)?)?;
+fn enter_container(request: &ExecPlan) -> io::Result<ContainerPlan> {
+    let plan: ContainerPlan = serde_json::from_slice(&fs::read(&request.plan)?)?;
     let mount_namespace = File::open(format!("/proc/{}/ns/mnt", request.pid))?;
 
     // The order matters: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in
@@ -136,7 +136,7 @@ fn enter_container(request: &Joining) -> io::Result<Plan> {
     Ok(plan)
 }
 
-fn join_cgroup(plan: &Plan) -> io::Result<()> {
+fn join_cgroup(plan: &ContainerPlan) -> io::Result<()> {
     let Some(cgroup) = &plan.cgroup else { return Ok(()) };
     fs::write(cgroup.join("cgroup.procs"), "0").map_err(|error| {
         io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))
@@ -146,7 +146,7 @@ fn join_cgroup(plan: &Plan) -> io::Result<()> {
 /// Replaces this process with `command`, under the container's user, privileges and environment.
 /// Returns only if that fails.
 fn exec_command(
-    plan: &Plan,
+    plan: &ContainerPlan,
     command: &[String],
     extra_environment: &[(String, String)],
 ) -> StartError {
@@ -197,7 +197,7 @@ fn exec_error(name: &str, error: &io::Error) -> StartError {
 }
 
 /// Gives this process its own session and the container's working directory, user and privileges.
-fn set_up_process(plan: &Plan) -> Result<(), StartError> {
+fn set_up_process(plan: &ContainerPlan) -> Result<(), StartError> {
     SigSet::empty().thread_set_mask().map_err(|error| failed("unblocking signals", error))?;
     umask(UMASK);
     setsid().map_err(|error| failed("starting a session", error))?;
@@ -226,7 +226,7 @@ fn enter_working_directory(directory: &Path) -> Result<(), StartError> {
 
 /// Sets the groups, the capabilities and the user. The user comes last, because the other changes
 /// need root's privileges.
-fn switch_user(plan: &Plan) -> Result<(), StartError> {
+fn switch_user(plan: &ContainerPlan) -> Result<(), StartError> {
     let (uid, gid, ref supplementary_gids) = plan.spec.user;
 
     if plan.set_groups {

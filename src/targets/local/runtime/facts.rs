@@ -39,8 +39,8 @@ pub fn facts() -> &'static Facts {
 }
 
 /// Tries the same features as [`facts`] for the host checks, which add their own remedies.
-pub(in crate::targets::local) fn trial() -> pods::Trial {
-    pods::Trial::Entered {
+pub(in crate::targets::local) fn trial() -> pods::NamespaceTrial {
+    pods::NamespaceTrial::Entered {
         no_other_users: try_other_user().err(),
         no_memory_limits: cgroup::base().err().map(str::to_owned),
     }
@@ -55,7 +55,7 @@ fn try_memory_limit() -> Result<(), String> {
 
 /// Checks that other user ids exist in the node, by giving a file to one of them.
 fn try_other_user() -> Result<(), String> {
-    if let Some(reason) = this_node::single_user() {
+    if let Some(reason) = this_node::single_user_reason() {
         return Err(format!("this user can use only its own id here: {reason}"));
     }
 

@@ -3,7 +3,7 @@
 //! A command gets the container's namespaces, user, privileges and environment. This file spawns
 //! the hidden subcommand `__exec` (see `container`) and collects its output.
 
-use super::{container, plan::Joining, processes, running::Running, start_error::StartError};
+use super::{container, plan::ExecPlan, processes, running::Running, start_error::StartError};
 use crate::targets::{Attached, ExecOutput};
 use nix::sched::{CloneFlags, setns};
 use std::{
@@ -52,7 +52,7 @@ struct ExecProcess {
     child: Child,
     /// Receives the [`StartError`] if the command cannot start.
     error_file: PathBuf,
-    /// Holds the [`Joining`] that the process reads.
+    /// Holds the [`ExecPlan`] that the process reads.
     request_file: PathBuf,
 }
 
@@ -148,13 +148,13 @@ impl Running {
         if self.exit().is_some() {
             return Err(ExecError::NotRunning);
         }
-        let _blocks_freezing = self.inner.starting.read().await;
+        let _blocks_freezing = self.inner.spawn_lock.read().await;
 
-        let number = self.inner.joined.fetch_add(1, Ordering::Relaxed);
+        let number = self.inner.exec_count.fetch_add(1, Ordering::Relaxed);
         let file_stem = self.inner.directory.join("joining").join(number.to_string());
         let request_file = file_stem.with_extension("json");
         let error_file = file_stem.with_extension("answer");
-        let request = Joining {
+        let request = ExecPlan {
             plan: self.inner.directory.join("plan.json"),
             pid: self.inner.pid,
             command: command.to_vec(),
@@ -200,7 +200,7 @@ impl Running {
 /// Writes the request file and spawns `__exec` in the container's PID namespace. The calling thread
 /// must be in the pod's namespaces.
 fn spawn_exec_process(
-    request: &Joining,
+    request: &ExecPlan,
     request_file: &Path,
     stdin: Stdio,
     stderr: Stdio,

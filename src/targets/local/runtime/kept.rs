@@ -1,6 +1,6 @@
 //! Lets a container find the files of its earlier starts, as in Docker.
 
-use super::plan::Plan;
+use super::plan::ContainerPlan;
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -11,7 +11,11 @@ const WRITABLE_FOLDERS: [&str; 3] = ["root", "local", "upper"];
 
 /// Moves a newly built root from `directory` to `kept`, unless an earlier start left one there.
 /// Then points the plan at the root in `kept`.
-pub(super) fn use_kept_root(plan: &mut Plan, directory: &Path, kept: &Path) -> io::Result<()> {
+pub(super) fn use_kept_root(
+    plan: &mut ContainerPlan,
+    directory: &Path,
+    kept: &Path,
+) -> io::Result<()> {
     for name in WRITABLE_FOLDERS {
         let new_folder = directory.join(name);
         let kept_folder = kept.join(name);

@@ -30,7 +30,7 @@ const DEAD_END: u32 = 2;
 /// The interface index of that pair's other end, also in the hub.
 const DEAD_END_PEER: u32 = 3;
 /// The first interface index in the hub that is free for a pod's veth pair.
-pub(super) const FIRST: u32 = 4;
+pub(super) const FIRST_POD_INDEX: u32 = 4;
 
 /// A range of addresses that is routed to the loopback device.
 #[derive(Clone, Copy)]
@@ -78,14 +78,14 @@ async fn bring_up(handle: &Handle, index: u32) -> io::Result<()> {
 }
 
 /// Brings the loopback device up, gives it `addresses` besides 127.0.0.1, and adds a route to it.
-pub(super) async fn loopback(
+pub(super) async fn set_up_loopback(
     handle: &Handle,
     addresses: &[Ipv4Addr],
     loopback_route: LoopbackRoute,
 ) -> io::Result<()> {
     bring_up(handle, LOOPBACK).await?;
     for address in addresses {
-        add_own(handle, *address).await?;
+        add_loopback_address(handle, *address).await?;
     }
 
     let route = RouteMessageBuilder::<Ipv4Addr>::new()
@@ -98,7 +98,7 @@ pub(super) async fn loopback(
 }
 
 /// Gives the loopback device one more address.
-pub(super) async fn add_own(handle: &Handle, address: Ipv4Addr) -> io::Result<()> {
+pub(super) async fn add_loopback_address(handle: &Handle, address: Ipv4Addr) -> io::Result<()> {
     handle.address().add(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
 }
 
@@ -108,7 +108,11 @@ pub(super) async fn add_own(handle: &Handle, address: Ipv4Addr) -> io::Result<()
 /// Without a route, the error would arrive during the call of `connect`. Linux then goes on
 /// connecting and reports the socket as ready at once. Sentinels spin on such a socket, and other
 /// clients take it for connected.
-pub(super) async fn nowhere(handle: &Handle, range: Ipv4Addr, prefix: u8) -> io::Result<()> {
+pub(super) async fn route_to_dead_end(
+    handle: &Handle,
+    range: Ipv4Addr,
+    prefix: u8,
+) -> io::Result<()> {
     let mut peer =
         LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(DEAD_END_PEER).build();
     peer.header.index = DEAD_END_PEER;
@@ -131,7 +135,7 @@ pub(super) async fn nowhere(handle: &Handle, range: Ipv4Addr, prefix: u8) -> io:
 /// Connects a pod to the hub with a new veth pair.
 ///
 /// `index` is the interface index for the hub's end, and must be unused in the hub.
-pub(super) async fn tie(
+pub(super) async fn connect_pod(
     hub: &Handle,
     pod: &Handle,
     namespaces: &Namespaces,
@@ -157,7 +161,7 @@ pub(super) async fn tie(
 
     let hub_side = async {
         add_neighbour(hub, index, address, &macs.pod_end).await?;
-        route(hub, index, address, node).await
+        add_pod_route(hub, index, address, node).await
     };
     let pod_side = configure_pod_end(pod, address, &macs.hub_end);
     tokio::try_join!(hub_side, pod_side)?;
@@ -200,7 +204,7 @@ fn pod_route(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
 
 /// Adds the hub's route to a pod. It replaces an existing route, because a pod that was removed a
 /// moment ago may have had the same address.
-pub(super) async fn route(
+pub(super) async fn add_pod_route(
     hub: &Handle,
     index: u32,
     address: Ipv4Addr,
@@ -210,14 +214,18 @@ pub(super) async fn route(
     hub.route().add(message).replace().execute().await.map_err(io_error)
 }
 
-/// Routes an address to the dead end (see [`nowhere`]) whenever no pod has it.
-pub(super) async fn reserve(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
+/// Routes an address to the dead end (see [`route_to_dead_end`]) whenever no pod has it.
+pub(super) async fn reserve_address(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
     let message = pod_route(DEAD_END, address).priority(FALLBACK_METRIC).build();
     hub.route().add(message).replace().execute().await.map_err(io_error)
 }
 
 /// Removes the hub's route to a pod. A missing route, as after [`unplug`], is not an error.
-pub(super) async fn forget(hub: &Handle, index: u32, address: Ipv4Addr) -> io::Result<()> {
+pub(super) async fn remove_pod_route(
+    hub: &Handle,
+    index: u32,
+    address: Ipv4Addr,
+) -> io::Result<()> {
     let message = pod_route(index, address).build();
     match hub.route().del(message).execute().await.map_err(io_error) {
         Err(error) if error.raw_os_error() == Some(nix::errno::Errno::ESRCH as i32) => Ok(()),

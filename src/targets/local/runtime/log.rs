@@ -32,7 +32,10 @@ const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
 /// Spawns a task that appends the pipe's output to `log` until all writers have closed the pipe.
 ///
 /// Returns the task, and a channel that changes after each write and closes at the end.
-pub(super) fn pump(pipe: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
+pub(super) fn spawn_writer(
+    pipe: OwnedFd,
+    log: &Path,
+) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
     let pages = stream::try_unfold(Receiver::from_owned_fd(pipe)?, next_page).fuse();
     let mut output = Box::pin(StreamReader::new(pages));
     let log = log.to_owned();
@@ -73,7 +76,7 @@ fn reports_refused_login(page: &[u8]) -> bool {
     text.contains("NOAUTH") || text.contains("Unable to AUTH")
 }
 
-/// Streams a log until the task of [`pump`] has ended. The stream survives the log's removal,
+/// Streams a log until the task of [`spawn_writer`] has ended. The stream survives the log's removal,
 /// because it holds the file open.
 pub(super) async fn follow(
     log: &Path,

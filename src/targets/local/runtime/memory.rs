@@ -1,6 +1,6 @@
 //! Measures the memory of a container that has no cgroup, from the container's own `/proc`.
 
-use crate::targets::capacity::kibibytes;
+use crate::targets::capacity::parse_memory_field;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -49,6 +49,6 @@ fn total_bytes(processes: &[PathBuf], file: &str, field: &str) -> u64 {
     processes
         .iter()
         .filter_map(|process| fs::read_to_string(process.join(file)).ok())
-        .filter_map(|text| kibibytes(&text, field))
+        .filter_map(|text| parse_memory_field(&text, field))
         .sum()
 }

@@ -1,11 +1,11 @@
 //! Sets up the mounts of a container.
 //!
 //! This runs in the container's first process, in its own mount namespace, before that process
-//! becomes the command. `root` has prepared the files on disk and the [`Plan`].
+//! becomes the command. `root` has prepared the files on disk and the [`ContainerPlan`].
 
 use super::{
     Mount,
-    plan::{Overlay, Plan},
+    plan::{ContainerPlan, OverlayLayers},
 };
 use crate::targets::image::skeleton::below_root;
 use nix::{
@@ -42,7 +42,7 @@ fn context<E: Into<io::Error>>(action: impl Into<String>) -> impl FnOnce(E) -> i
 /// Builds the container's file system and makes it `/`.
 ///
 /// The caller must be in a mount namespace of its own whose mounts are private.
-pub(super) fn enter(plan: &Plan) -> io::Result<()> {
+pub(super) fn enter(plan: &ContainerPlan) -> io::Result<()> {
     let root = &plan.root;
     mount_root(plan)?;
     for Mount { source, target, read_only } in &plan.binds {
@@ -74,7 +74,7 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
 }
 
 /// Turns the plan's root into a mount point, with the image's files if there is an image.
-fn mount_root(plan: &Plan) -> io::Result<()> {
+fn mount_root(plan: &ContainerPlan) -> io::Result<()> {
     let root = &plan.root;
     let Some(overlay) = &plan.overlay else { return bind(root, root, false) };
 
@@ -98,8 +98,8 @@ fn is_empty_directory(path: &Path) -> io::Result<bool> {
 /// If this disk cannot hold an overlay's upper layer, as inside Docker, that layer is put in
 /// memory. The last resort is a copy of the image. Files that are kept for the next start cannot be
 /// in memory, so with `is_kept` the copy is the only fallback.
-fn mount_image(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
-    let Overlay { lower, upper, .. } = overlay;
+fn mount_image(overlay: &OverlayLayers, root: &Path, is_kept: bool) -> io::Result<()> {
+    let OverlayLayers { lower, upper, .. } = overlay;
 
     let holds_earlier_copy = !is_empty_directory(root)?;
     if holds_earlier_copy {
@@ -192,7 +192,7 @@ fn replace_with_directory(path: &Path) -> io::Result<()> {
 
 /// Gives directories the owner and mode that they have in the image. In the image cache they belong
 /// to the user, who must be able to remove them.
-fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
+fn restore_directories(overlay: &OverlayLayers, root: &Path) -> io::Result<()> {
     for (path, (mode, uid, gid)) in &overlay.directories {
         let directory = root.join(below_root(path));
         let restored = lchown(&directory, Some(*uid), Some(*gid))

@@ -14,7 +14,7 @@ use crate::{
     manifest::compose::HOST_GATEWAY,
     targets::{
         TargetError,
-        links::{self, Ways},
+        links::{self, LossByAddressPair},
     },
 };
 use std::{
@@ -89,12 +89,12 @@ impl Network {
         // refuses every port that is not published.
         let (range, prefix) = services::CLUSTER_IPS;
         let cluster_ips = LoopbackRoute { range, prefix, source: Self::NODE };
-        link::loopback(&netlink, &Self::HUB_ADDRESSES, cluster_ips)
+        link::set_up_loopback(&netlink, &Self::HUB_ADDRESSES, cluster_ips)
             .await
             .map_err(|error| network_error("setting up the addresses", name, error))?;
 
         let (pod_range, pod_prefix) = Self::POD_RANGE;
-        link::nowhere(&netlink, pod_range, pod_prefix)
+        link::route_to_dead_end(&netlink, pod_range, pod_prefix)
             .await
             .map_err(|error| network_error("making the link that leads nowhere", name, error))?;
         // Send only one ARP request on that link. It times out after a second, which is as long as
@@ -113,7 +113,7 @@ impl Network {
             name: name.to_owned(),
             hub,
             netlink,
-            next_link_index: AtomicU32::new(link::FIRST),
+            next_link_index: AtomicU32::new(link::FIRST_POD_INDEX),
             addresses: Mutex::default(),
             removed_pods: Mutex::default(),
             names,
@@ -150,7 +150,7 @@ impl Network {
             return Ok(());
         }
 
-        link::add_own(&self.netlink, address).await.map_err(|error| {
+        link::add_loopback_address(&self.netlink, address).await.map_err(|error| {
             let action = format!("giving {address} to the host of the network {}", self.name);
             TargetError::broken(action, error)
         })
@@ -161,8 +161,11 @@ impl Network {
     ///
     /// # Errors
     /// [`TargetError::Broken`] if `nft` rejects the rules.
-    pub(in crate::targets::local) async fn set_cuts(&self, ways: &Ways) -> Result<(), TargetError> {
-        self.load_rules("cutting links", links::rules("cuts", ways)).await
+    pub(in crate::targets::local) async fn set_cuts(
+        &self,
+        ways: &LossByAddressPair,
+    ) -> Result<(), TargetError> {
+        self.load_rules("cutting links", links::drop_packets_script("cuts", ways)).await
     }
 
     /// Replaces the rules of all network policies. They apply to connections from now on.
@@ -187,7 +190,7 @@ impl Network {
     /// If `nft` or a feature of the kernel is missing.
     pub async fn try_policies(&self) -> io::Result<()> {
         let mut rules = policies::rules("tried", &policies::example(), Self::NODE);
-        rules.push_str(&links::no_rules("tried"));
+        rules.push_str(&links::delete_table_script("tried"));
         self.hub.inside(move || services::load(&rules)).await
     }
 
@@ -217,7 +220,7 @@ impl Network {
     }
 
     /// Returns the interface index for a new veth pair. An index is never reused.
-    pub(super) fn next_link(&self) -> u32 {
+    pub(super) fn allocate_link_index(&self) -> u32 {
         self.next_link_index.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -225,7 +228,7 @@ impl Network {
     /// address is in use, or none is free.
     ///
     /// Addresses are allocated round-robin, so a released one is reused only after all the others.
-    pub(super) fn take(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
+    pub(super) fn allocate_address(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         let mut pool = self.lock_addresses();
         match wanted {
             Some(address) => pool.try_take(address).then_some(address),
@@ -234,7 +237,7 @@ impl Network {
     }
 
     /// Makes a pod's address available again.
-    pub(super) fn give_back(&self, address: Ipv4Addr) {
+    pub(super) fn release_address(&self, address: Ipv4Addr) {
         self.lock_addresses().taken.remove(&address);
     }
 
@@ -243,7 +246,7 @@ impl Network {
     ///
     /// Each time the kernel deletes veth pairs, whether one or many, it blocks all changes to links
     /// for tens of milliseconds.
-    pub(super) fn bury(&self, pod: Namespaces) {
+    pub(super) fn close_later(&self, pod: Namespaces) {
         let mut removed_pods = self.removed_pods.lock().unwrap_or_else(PoisonError::into_inner);
         removed_pods.push(pod);
         if removed_pods.len() >= MAX_REMOVED_PODS {

@@ -8,11 +8,11 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 /// Everything that a new process needs to set up a container and run its command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Plan {
+pub(super) struct ContainerPlan {
     /// The tree that becomes `/`.
     pub(super) root: PathBuf,
     /// The layers of the root, if it comes from a registry's image.
-    pub(super) overlay: Option<Overlay>,
+    pub(super) overlay: Option<OverlayLayers>,
     /// Bind mounts from this machine or from the container's directory. They are made in this
     /// order, before the volumes. Their targets have no leading slash.
     pub(super) binds: Vec<Mount>,
@@ -26,7 +26,7 @@ pub(super) struct Plan {
 
 /// The layers of an overlay file system: the image below, the container's changes above.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Overlay {
+pub(super) struct OverlayLayers {
     /// The unpacked image.
     pub(super) lower: PathBuf,
     /// The folder that receives the container's changes.
@@ -37,7 +37,7 @@ pub(super) struct Overlay {
 
 /// A command to run in an existing container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Joining {
+pub(super) struct ExecPlan {
     /// The file with the container's plan.
     pub(super) plan: PathBuf,
     /// The PID of the container's main process, as seen from the node.

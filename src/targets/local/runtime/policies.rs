@@ -3,7 +3,7 @@
 //! The rules have their own table, so they change independently of Services and cut links.
 
 pub use crate::manifest::network_policy::Direction;
-use crate::targets::links::no_rules;
+use crate::targets::links::delete_table_script;
 use std::{
     collections::BTreeSet,
     fmt::{self, Write as _},
@@ -109,7 +109,7 @@ pub struct Ports {
 /// * The node's own packets, including probes, are not forwarded and so are not checked.
 /// * A pod can always reach itself and its node.
 pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> String {
-    let mut rules = no_rules(table);
+    let mut rules = delete_table_script(table);
     if isolations.is_empty() {
         return rules;
     }
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn without_an_isolated_pod_there_is_no_table() {
-        assert_eq!(rules("policies", &[], NODE), no_rules("policies"));
+        assert_eq!(rules("policies", &[], NODE), delete_table_script("policies"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! It starts the tracer process (see `syncs`), which discards a volume's unsynced data once the
 //! traced processes have ended, and turns the tracer's reports into the state of a [`Disk`].
 
-use super::syncs::{Report, SYNCS};
+use super::syncs::{SYNCS, TracerReport};
 use crate::targets::Disk;
 use std::{io, path::Path, process::Stdio, time::Instant};
 use tokio::{
@@ -19,10 +19,10 @@ fn tracer_command() -> Command {
 }
 
 /// Returns the reason why processes cannot be traced on this machine, or `None` if they can.
-pub(in crate::targets::local) async fn obstacle() -> io::Result<Option<String>> {
+pub(in crate::targets::local) async fn tracing_obstacle() -> io::Result<Option<String>> {
     let output = tracer_command().output().await?;
-    let report: Report = serde_json::from_slice(&output.stdout)?;
-    let Report::Failed(reason) = report else { return Ok(None) };
+    let report: TracerReport = serde_json::from_slice(&output.stdout)?;
+    let TracerReport::Failed(reason) = report else { return Ok(None) };
     Ok(Some(format!(
         "ptrace is refused ({reason}); allow it in kernel.yama.ptrace_scope or the seccomp profile"
     )))
@@ -40,7 +40,7 @@ pub(in crate::targets::local) async fn watch(
         tracer.stdout.take().ok_or_else(|| io::Error::other("the tracer has no output"))?;
     let mut lines = BufReader::new(stdout).lines();
 
-    if let Report::Failed(reason) = parse_report(lines.next_line().await) {
+    if let TracerReport::Failed(reason) = parse_report(lines.next_line().await) {
         return Err(io::Error::other(reason));
     }
 
@@ -73,25 +73,25 @@ async fn follow_tracer(
 }
 
 /// Parses a line of the tracer's output. A missing or invalid line counts as a failure.
-fn parse_report(line: io::Result<Option<String>>) -> Report {
+fn parse_report(line: io::Result<Option<String>>) -> TracerReport {
     let report = line.ok().flatten().and_then(|line| serde_json::from_str(&line).ok());
-    report.unwrap_or_else(|| Report::Failed("the tracer ended".into()))
+    report.unwrap_or_else(|| TracerReport::Failed("the tracer ended".into()))
 }
 
-fn apply_report(disk: &mut Disk, report: Report) {
+fn apply_report(disk: &mut Disk, report: TracerReport) {
     if let Some(began) = disk.syncing_since.take() {
         disk.slowest_sync = disk.slowest_sync.max(began.elapsed());
     }
 
     match report {
-        Report::Attached => {}
-        Report::SyncBegan => disk.syncing_since = Some(Instant::now()),
-        Report::SyncEnded => disk.has_synced = true,
-        Report::SyncHeld => {
+        TracerReport::Attached => {}
+        TracerReport::SyncBegan => disk.syncing_since = Some(Instant::now()),
+        TracerReport::SyncEnded => disk.has_synced = true,
+        TracerReport::SyncHeld => {
             disk.syncing_since = Some(Instant::now());
             disk.is_held = true;
         }
-        Report::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
-        Report::Failed(reason) => disk.dropped = Some(Err(reason)),
+        TracerReport::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
+        TracerReport::Failed(reason) => disk.dropped = Some(Err(reason)),
     }
 }

@@ -83,7 +83,7 @@ pub(super) fn pid_namespace(pid: i32) -> io::Result<String> {
 }
 
 /// Returns the processes of a PID namespace, except those that have ended but are not reaped yet.
-pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
+pub(super) fn list_in_namespace(namespace: &str) -> Vec<ProcessInfo> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     entries
         .filter_map(Result::ok)
@@ -95,7 +95,7 @@ pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
 }
 
 /// Sends a signal. A process that is gone is not an error.
-pub(super) fn send(pid: i32, signal: Signal) -> io::Result<()> {
+pub(super) fn send_signal(pid: i32, signal: Signal) -> io::Result<()> {
     match kill(Pid::from_raw(pid), signal) {
         Err(nix::errno::Errno::ESRCH) | Ok(()) => Ok(()),
         Err(error) => Err(error.into()),
@@ -106,7 +106,7 @@ pub(super) fn send(pid: i32, signal: Signal) -> io::Result<()> {
 pub(super) async fn freeze(namespace: &str) -> Result<(), FreezeError> {
     let mut attempts = BTreeMap::new();
     repeat_until_none_left("every process to be stopped", || {
-        stop_running(of_namespace(namespace), &mut attempts)
+        stop_running(list_in_namespace(namespace), &mut attempts)
     })
     .await
 }
@@ -126,7 +126,7 @@ pub(super) async fn kill_tree(namespace: &str, root: i32) -> Result<(), FreezeEr
     let mut tree = BTreeSet::from([root]);
     let mut attempts = BTreeMap::new();
     repeat_until_none_left("the command to be stopped", || {
-        let mut processes = of_namespace(namespace);
+        let mut processes = list_in_namespace(namespace);
         grow_tree(&mut tree, root, &processes);
         processes.retain(|process| tree.contains(&process.pid));
         stop_running(processes, &mut attempts)
@@ -160,9 +160,9 @@ fn signal_matching(
     signal: Signal,
     is_match: impl Fn(&ProcessInfo) -> bool,
 ) -> io::Result<Vec<ProcessInfo>> {
-    let matching: Vec<_> = of_namespace(namespace).into_iter().filter(is_match).collect();
+    let matching: Vec<_> = list_in_namespace(namespace).into_iter().filter(is_match).collect();
     for process in &matching {
-        send(process.pid, signal)?;
+        send_signal(process.pid, signal)?;
     }
     Ok(matching)
 }
@@ -179,7 +179,7 @@ fn stop_running(
         let sleep_counts_as_stopped = *signals_sent > MAX_STOP_ATTEMPTS;
         if !is_stopped(process.pid, sleep_counts_as_stopped) {
             *signals_sent += 1;
-            send(process.pid, Signal::SIGSTOP)?;
+            send_signal(process.pid, Signal::SIGSTOP)?;
             running.push(process);
         }
     }
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn this_process_is_found_in_its_own_namespace() -> io::Result<()> {
         let own = i32::try_from(std::process::id()).map_err(io::Error::other)?;
-        assert!(of_namespace(&pid_namespace(own)?).iter().any(|process| process.pid == own));
+        assert!(list_in_namespace(&pid_namespace(own)?).iter().any(|process| process.pid == own));
         Ok(())
     }
 }

@@ -3,11 +3,11 @@
 //! There are two kinds of root. With an unpacked image, the root is an overlay over that image.
 //! Without one, the container gets this machine's programs and libraries read-only, in a skeleton
 //! of directories. Its own files are then in a tree in the run directory, which is removed with the
-//! container. The result is a [`Plan`], which `mounts` applies.
+//! container. The result is a [`ContainerPlan`], which `mounts` applies.
 
 use super::{
     ContainerSpec, Mount,
-    plan::{Overlay, Plan},
+    plan::{ContainerPlan, OverlayLayers},
     virtual_env,
 };
 use crate::targets::image::skeleton::{self, below_root};
@@ -72,7 +72,7 @@ pub(super) fn build(
     directory: &Path,
     has_many_users: bool,
     cgroup: Option<&Path>,
-) -> io::Result<Plan> {
+) -> io::Result<ContainerPlan> {
     let root = directory.join("root");
     make_directory(&root, 0o755)?;
 
@@ -93,7 +93,7 @@ pub(super) fn build(
     spec.directory = Path::new("/").join(&spec.directory);
 
     let cgroup = cgroup.map(Path::to_owned);
-    Ok(Plan { root, overlay, binds, spec, set_groups: has_many_users, cgroup })
+    Ok(ContainerPlan { root, overlay, binds, spec, set_groups: has_many_users, cgroup })
 }
 
 /// Prepares the layers over an unpacked image, and adds mounts for the pod's files to `spec`.
@@ -101,7 +101,7 @@ fn prepare_overlay(
     spec: &mut ContainerSpec,
     image: PathBuf,
     directory: &Path,
-) -> io::Result<Overlay> {
+) -> io::Result<OverlayLayers> {
     let upper = directory.join("upper");
     make_directory(&upper, 0o755)?;
 
@@ -110,7 +110,7 @@ fn prepare_overlay(
     spec.mounts = mounts;
 
     let directories = std::mem::take(&mut spec.root.directories);
-    Ok(Overlay { lower: image, upper, directories })
+    Ok(OverlayLayers { lower: image, upper, directories })
 }
 
 /// Builds a root around this machine's programs, and returns the bind mounts that it needs.

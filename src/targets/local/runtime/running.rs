@@ -44,12 +44,12 @@ static NEXT_CONTAINER_NUMBER: AtomicU64 = AtomicU64::new(1);
 /// A handle to a container's main process. Clones refer to the same process.
 #[derive(Clone, Debug)]
 pub struct Running {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<MainProcess>,
 }
 
 /// The state that all clones of a [`Running`] share.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct MainProcess {
     pub(super) pid: i32,
     pub(super) pid_namespace: String,
     /// The namespaces of the pod.
@@ -58,11 +58,11 @@ pub(super) struct Inner {
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
     /// Counts the commands that were run in the container, to name their files.
-    pub(super) joined: AtomicU64,
+    pub(super) exec_count: AtomicU64,
     /// Held for reading while a command is spawned, and for writing while the container is being
     /// frozen. A process that is stopped between fork and exec would never notify its parent that
     /// it has started.
-    pub(super) starting: RwLock<()>,
+    pub(super) spawn_lock: RwLock<()>,
     /// Changes when the log grows, and closes when it is complete.
     log_changes: watch::Receiver<()>,
     started: SystemTime,
@@ -160,7 +160,7 @@ async fn launch(
     let plan_file = directory.join("plan.json");
     let (mut child, started) =
         namespaces.inside(move || spawn_init(&plan_file, log_writer)).await?;
-    let (log_task, log_changes) = log::pump(OwnedFd::from(log_reader), &spec.log)?;
+    let (log_task, log_changes) = log::spawn_writer(OwnedFd::from(log_reader), &spec.log)?;
     let pid = child
         .id()
         .and_then(|pid| i32::try_from(pid).ok())
@@ -183,14 +183,14 @@ async fn launch(
     }
     let process = process.ok_or_else(|| io::Error::other("the process is not in /proc"))?;
 
-    let inner = Inner {
+    let inner = MainProcess {
         pid,
         pid_namespace: pid_namespace.unwrap_or_default(),
         namespaces: namespaces.clone(),
         directory: directory.to_owned(),
         log: spec.log.clone(),
-        joined: AtomicU64::new(0),
-        starting: RwLock::new(()),
+        exec_count: AtomicU64::new(0),
+        spawn_lock: RwLock::new(()),
         log_changes,
         started,
         start_ticks: process.start_ticks,
@@ -251,7 +251,7 @@ fn exit_from_status(status: Option<ExitStatus>, cgroup: Option<&Cgroup>) -> Exit
     let code = own_code.unwrap_or_else(|| 128 + signal.unwrap_or(0));
 
     let was_killed = signal == Some(Signal::SIGKILL as i32);
-    let out_of_memory = was_killed && cgroup.is_some_and(Cgroup::killed);
+    let out_of_memory = was_killed && cgroup.is_some_and(Cgroup::had_oom_kill);
     Exit { code, signal, out_of_memory }
 }
 
@@ -330,7 +330,7 @@ impl Running {
         if self.exit().is_some() {
             return Ok(());
         }
-        processes::send(self.inner.pid, signal)
+        processes::send_signal(self.inner.pid, signal)
     }
 
     /// Stops every process of the container and waits until all have stopped. Commands that are
@@ -340,7 +340,7 @@ impl Running {
     /// [`FreezeError`].
     pub async fn freeze(&self) -> Result<(), FreezeError> {
         self.ensure_running()?;
-        let _blocks_new_commands = self.inner.starting.write().await;
+        let _blocks_new_commands = self.inner.spawn_lock.write().await;
         processes::freeze(&self.inner.pid_namespace).await
     }
 
@@ -367,7 +367,7 @@ impl Running {
         if self.exit().is_some() {
             Vec::new()
         } else {
-            processes::of_namespace(&self.inner.pid_namespace)
+            processes::list_in_namespace(&self.inner.pid_namespace)
         }
     }
 
@@ -382,7 +382,7 @@ impl Running {
     }
 
     /// Whether the container uses more than `bytes` of memory that the kernel could not reclaim.
-    pub(in crate::targets::local) fn exceeds(&self, bytes: u64) -> bool {
+    pub(in crate::targets::local) fn exceeds_memory(&self, bytes: u64) -> bool {
         super::memory::exceeds(self.inner.pid, bytes)
     }
 

@@ -39,7 +39,7 @@ impl Sandbox {
         address: Option<Ipv4Addr>,
     ) -> Result<Arc<Self>, TargetError> {
         let action = format!("making the sandbox {hostname}");
-        let Some(allocated) = network.take(address) else {
+        let Some(allocated) = network.allocate_address(address) else {
             let reason = match address {
                 Some(address) => format!("{address} is taken"),
                 None => "no address is free".to_owned(),
@@ -51,7 +51,7 @@ impl Sandbox {
         match Self::create_at(network, hostname, allocated, is_fixed_address).await {
             Ok(sandbox) => Ok(Arc::new(sandbox)),
             Err(error) => {
-                network.give_back(allocated);
+                network.release_address(allocated);
                 Err(TargetError::broken(action, error))
             }
         }
@@ -68,10 +68,11 @@ impl Sandbox {
             Namespaces::create(Some(hostname.to_owned()), prepare_pod_network).await?;
 
         if is_fixed_address {
-            link::reserve(network.netlink(), address).await?;
+            link::reserve_address(network.netlink(), address).await?;
         }
-        let index = network.next_link();
-        link::tie(network.netlink(), &netlink, &namespaces, index, address, Network::NODE).await?;
+        let index = network.allocate_link_index();
+        link::connect_pod(network.netlink(), &netlink, &namespaces, index, address, Network::NODE)
+            .await?;
 
         Ok(Self {
             network: Arc::clone(network),
@@ -120,9 +121,9 @@ impl Sandbox {
     ) -> io::Result<()> {
         let hub = self.network.netlink();
         if is_reachable {
-            link::route(hub, self.link_index, self.address, Network::NODE).await
+            link::add_pod_route(hub, self.link_index, self.address, Network::NODE).await
         } else {
-            link::forget(hub, self.link_index, self.address).await
+            link::remove_pod_route(hub, self.link_index, self.address).await
         }
     }
 
@@ -137,9 +138,10 @@ impl Sandbox {
             return Ok(());
         }
 
-        let result = link::forget(self.network.netlink(), self.link_index, self.address).await;
-        self.network.give_back(self.address);
-        self.network.bury(self.namespaces.clone());
+        let result =
+            link::remove_pod_route(self.network.netlink(), self.link_index, self.address).await;
+        self.network.release_address(self.address);
+        self.network.close_later(self.namespaces.clone());
         result.map_err(|error| {
             TargetError::broken(format!("removing the sandbox {}", self.address), error)
         })

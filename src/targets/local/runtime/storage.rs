@@ -65,11 +65,11 @@ pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> 
 }
 
 /// The mount point of a volume that [`memory`] created.
-pub(in crate::targets::local) struct InMemory(PathBuf);
+pub(in crate::targets::local) struct MemoryVolume(PathBuf);
 
-impl InMemory {
+impl MemoryVolume {
     /// Returns the tmpfs volume that contains `path`, if there is one.
-    pub(in crate::targets::local) fn around(path: &Path) -> Option<Self> {
+    pub(in crate::targets::local) fn containing(path: &Path) -> Option<Self> {
         let volumes = this_node::run_directory().join("volumes");
         let mount_point = path
             .ancestors()
@@ -85,7 +85,7 @@ fn is_mount_point(path: &Path) -> bool {
     path.parent().is_some_and(|parent| device(parent) != device(path))
 }
 
-impl Volume for InMemory {
+impl Volume for MemoryVolume {
     fn used(&self) -> Result<u64, TargetError> {
         let usage =
             statvfs(&self.0).map_err(|error| TargetError::broken("measuring a volume", error))?;

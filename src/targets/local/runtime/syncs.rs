@@ -33,7 +33,7 @@ pub(in crate::targets::local) const SYNCS: &str = "__syncs";
 
 /// One JSON line of the tracer's output.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Report {
+pub(super) enum TracerReport {
     /// All processes are traced.
     Attached,
     SyncBegan,
@@ -84,8 +84,8 @@ pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCo
         trace(volume, pids)
     };
     let last_report = match dropped_bytes {
-        Ok(bytes) => Report::Dropped(bytes),
-        Err(error) => Report::Failed(error.to_string()),
+        Ok(bytes) => TracerReport::Dropped(bytes),
+        Err(error) => TracerReport::Failed(error.to_string()),
     };
 
     match print_report(&last_report) {
@@ -94,7 +94,7 @@ pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCo
     }
 }
 
-fn print_report(report: &Report) -> io::Result<()> {
+fn print_report(report: &TracerReport) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(report)?)
 }
 
@@ -114,7 +114,7 @@ fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
         while attach_new_threads(&task_directory, &mut threads)? {}
     }
     let mut synced = current_lengths(&regular_files(Path::new("."))?)?;
-    print_report(&Report::Attached)?;
+    print_report(&TracerReport::Attached)?;
 
     track_syncs(&mut synced)?;
     discard_unsynced(Path::new("."), &synced)
@@ -172,15 +172,15 @@ fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
             if call.result == 0 {
                 synced.extend(covered);
             }
-            print_report(&Report::SyncEnded)?;
+            print_report(&TracerReport::SyncEnded)?;
         } else if let Some(paths) = files_synced_by(thread, &call)? {
             if stdin_reader.is_finished() {
                 // Hold the sync by never resuming the thread.
-                print_report(&Report::SyncHeld)?;
+                print_report(&TracerReport::SyncHeld)?;
                 continue;
             }
             syncs_in_progress.insert(thread, current_lengths(&paths)?);
-            print_report(&Report::SyncBegan)?;
+            print_report(&TracerReport::SyncBegan)?;
         }
 
         unless_gone(ptrace::syscall(thread, None))?;

@@ -6,7 +6,7 @@ use crate::base::{products, redact::percent_decoded};
 /// The parts of an address, as a client is given it.
 #[derive(Clone, Default, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
-pub(in crate::manifest) struct Address {
+pub(in crate::manifest) struct ParsedAddress {
     /// Each host with its port, if one is written. A host may be a placeholder.
     pub(in crate::manifest) hosts: Vec<(String, Option<u16>)>,
     /// Whether the address is a URL with a scheme of Redis or Sentinel.
@@ -24,7 +24,7 @@ pub(in crate::manifest) struct Address {
     pub(in crate::manifest) flaw: Option<&'static str>,
 }
 
-impl Address {
+impl ParsedAddress {
     /// Parses a text that is an address as a whole. `None` if it is not one.
     pub(in crate::manifest) fn parse(text: &str) -> Option<Self> {
         let text = text.trim().trim_start_matches('[').trim_end_matches(']');
@@ -48,7 +48,7 @@ impl Address {
 
     /// Finds the addresses in any text, such as a script. A word counts if it has a scheme, a port
     /// or a dot. With `accepts_bare_names`, every word that is a valid host name counts.
-    pub(super) fn within(text: &str, accepts_bare_names: bool) -> impl Iterator<Item = Self> {
+    pub(super) fn find_in_text(text: &str, accepts_bare_names: bool) -> impl Iterator<Item = Self> {
         text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter))
             .filter(move |word| accepts_bare_names || word.contains(['.', ':']))
             .filter_map(move |word| Self::from_word(word, accepts_bare_names))
@@ -214,8 +214,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn summary(address: &Address) -> String {
-        let Address { hosts, master, user, password, database, tls, .. } = address;
+    fn summary(address: &ParsedAddress) -> String {
+        let ParsedAddress { hosts, master, user, password, database, tls, .. } = address;
         let hosts: Vec<String> =
             hosts.iter().map(|(host, port)| format!("{host}:{}", port.unwrap_or(0))).collect();
         let [master, user, password] =
@@ -242,7 +242,7 @@ mod tests {
         "a:6379+b:6379 main ann p;w= 2 Some(true)"
     )]
     fn an_address_is_read(#[case] text: &str, #[case] expected: &str) {
-        assert_eq!(summary(&Address::parse(text).expect("an address")), expected);
+        assert_eq!(summary(&ParsedAddress::parse(text).expect("an address")), expected);
     }
 
     #[rstest::rstest]
@@ -253,7 +253,7 @@ mod tests {
     #[case("redis://:a/b@cache", Some(true))]
     #[case("redis://:$(PASSWORD)@${HOST}:${PORT}", Some(false))]
     fn a_flaw_is_no_other_protocol(#[case] text: &str, #[case] has_flaw: Option<bool>) {
-        assert_eq!(Address::parse(text).map(|address| address.flaw.is_some()), has_flaw);
+        assert_eq!(ParsedAddress::parse(text).map(|address| address.flaw.is_some()), has_flaw);
     }
 
     #[rstest::rstest]
@@ -269,7 +269,7 @@ mod tests {
         #[case] bare: bool,
         #[case] hosts: Vec<(&str, Option<u16>, Option<u32>)>,
     ) {
-        let found: Vec<_> = Address::within(text, bare).collect();
+        let found: Vec<_> = ParsedAddress::find_in_text(text, bare).collect();
         let seen: Vec<_> = found
             .iter()
             .map(|address| (address.hosts[0].0.as_str(), address.hosts[0].1, address.database))
@@ -283,14 +283,14 @@ mod tests {
         #[test]
         fn any_encoded_password_comes_back(password in "[ -~é]{1,12}", port: u16, database: u32) {
             let encoded: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
-            let address = Address::parse(&format!("redis://:{encoded}@cache:{port}/{database}")).expect("an address");
+            let address = ParsedAddress::parse(&format!("redis://:{encoded}@cache:{port}/{database}")).expect("an address");
             prop_assert_eq!((address.password, address.database, address.flaw), (Some(password), Some(database), None));
             prop_assert_eq!(address.hosts, [("cache".to_owned(), Some(port))]);
         }
 
         #[test]
         fn no_host_holds_a_password(text in "(redis://)?[aé:/@,;=?#% ]{0,20}") {
-            prop_assert!(Address::parse(&text).iter().flat_map(|address| &address.hosts).all(|(host, _)| !host.contains([':', '@'])));
+            prop_assert!(ParsedAddress::parse(&text).iter().flat_map(|address| &address.hosts).all(|(host, _)| !host.contains([':', '@'])));
         }
     }
 }

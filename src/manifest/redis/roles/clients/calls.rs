@@ -1,11 +1,11 @@
 //! Finds the hosts that the commands of a container connect to, such as that of `redis-cli -h`.
 
-use super::{address::Address, leads_to};
+use super::{address::ParsedAddress, leads_to};
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ObjectKey, Place,
-        redis::roles::{Command, Script, ServicePort},
+        Container, ObjectIndex, ObjectKey, Place,
+        redis::roles::{Script, ScriptCommand, ServicePort},
     },
 };
 
@@ -25,7 +25,7 @@ const NETWORK_TOOLS: [&str; 11] = [
 ];
 
 /// A host that a command of a container names.
-pub(crate) struct Call {
+pub(crate) struct HostCall {
     /// The workload that has the container.
     pub(crate) workload: ObjectKey,
     host: String,
@@ -37,12 +37,14 @@ pub(crate) struct Call {
     pub(crate) is_certain: bool,
 }
 
-impl Call {
+impl HostCall {
     /// Returns the calls of a container's start, hooks and probes, and of the mounted scripts that
     /// these may run.
-    pub(crate) fn all_of(set: &Index<'_>, container: &Container<'_>) -> Vec<Self> {
-        let possible_commands =
-            Script::up_to(set, container).pop().map(|script| script.possible).unwrap_or_default();
+    pub(crate) fn for_container(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Self> {
+        let possible_commands = Script::read_up_to(set, container)
+            .pop()
+            .map(|script| script.possible)
+            .unwrap_or_default();
 
         let mut calls = Vec::new();
         for command in Script::all_commands(set, container) {
@@ -55,7 +57,11 @@ impl Call {
         calls
     }
 
-    fn from_command(container: &Container<'_>, command: &Command, is_certain: bool) -> Vec<Self> {
+    fn from_command(
+        container: &Container<'_>,
+        command: &ScriptCommand,
+        is_certain: bool,
+    ) -> Vec<Self> {
         // The commands of a script that is followed are listed by themselves.
         if command.is_followed {
             return Vec::new();
@@ -80,39 +86,39 @@ impl Call {
     }
 }
 
-fn is_redis_tool(command: &Command) -> bool {
+fn is_redis_tool(command: &ScriptCommand) -> bool {
     command.is_redis_cli() || products::is_redis_with(command.program(), "-benchmark")
 }
 
-fn is_network_tool(command: &Command) -> bool {
+fn is_network_tool(command: &ScriptCommand) -> bool {
     NETWORK_TOOLS.contains(&command.program().trim_end_matches(".sh"))
 }
 
 /// Returns the hosts that a command names, each with its port if the command shows one.
-fn hosts(command: &Command) -> Vec<(String, Option<u16>)> {
+fn hosts(command: &ScriptCommand) -> Vec<(String, Option<u16>)> {
     let arguments = command.arguments();
     let mut port = option_value(arguments, &["-p", "--port"]);
-    let mut addresses: Vec<Address> = Vec::new();
+    let mut addresses: Vec<ParsedAddress> = Vec::new();
     if let Some(host) = option_value(arguments, &["-h", "--host"]) {
-        addresses.extend(Address::within(host, true));
+        addresses.extend(ParsedAddress::find_in_text(host, true));
     }
 
     if is_redis_tool(command) && !command.has_argument("--cluster") {
         // Its other arguments are keys and values, and `jobs:1` is not an address.
         if let Some(url) = option_value(arguments, &["-u"]) {
-            addresses.extend(Address::within(url, false));
+            addresses.extend(ParsedAddress::find_in_text(url, false));
         }
         port = port.or(Some("6379"));
     } else if is_network_tool(command) {
         let subcommand_words = usize::from(matches!(command.program(), "wait4x" | "getent"));
         for operand in arguments.iter().skip(subcommand_words).take_while(|word| *word != "--") {
-            addresses.extend(Address::within(operand, true));
+            addresses.extend(ParsedAddress::find_in_text(operand, true));
         }
         port = port.or_else(|| port_operand(arguments));
     } else {
         for word in &command.words {
             let assigns_host = word.to_lowercase().contains("host=");
-            addresses.extend(Address::within(word, assigns_host));
+            addresses.extend(ParsedAddress::find_in_text(word, assigns_host));
         }
     }
 

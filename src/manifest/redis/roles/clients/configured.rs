@@ -4,16 +4,16 @@
 //! `REDIS_PASSWORD`. They are matched by the stem of their names, which here is `redis`.
 
 use super::{
-    address::Address,
-    settings::{Setting, is_placeholder},
+    address::ParsedAddress,
+    settings::{ContainerSetting, is_placeholder},
 };
 use crate::{
     base::{
         products,
-        redact::names::{Kind, usual_words},
+        redact::names::{SecretKind, usual_words},
     },
     manifest::{
-        Source,
+        FactSource,
         redis::roles::{REDIS_PORT, SENTINEL_PORT},
     },
 };
@@ -90,38 +90,38 @@ const TLS_ENDINGS: [&str; 7] =
 
 /// The source of each fact about a client's configuration.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Sources {
+pub(crate) struct FactSources {
     /// The source of the fact that the application connects to this host at all.
-    pub(in crate::manifest) host: Source,
-    pub(in crate::manifest) port: Source,
-    pub(in crate::manifest) tls: Source,
-    pub(in crate::manifest) user: Source,
-    pub(in crate::manifest) password: Source,
-    pub(in crate::manifest) database: Source,
+    pub(in crate::manifest) host: FactSource,
+    pub(in crate::manifest) port: FactSource,
+    pub(in crate::manifest) tls: FactSource,
+    pub(in crate::manifest) user: FactSource,
+    pub(in crate::manifest) password: FactSource,
+    pub(in crate::manifest) database: FactSource,
 }
 
 /// The address of one Redis in a container's settings, with the settings that belong to it.
-pub(in crate::manifest) struct Configured<'s> {
+pub(in crate::manifest) struct ConfiguredAddress<'s> {
     /// The setting that holds the host.
-    pub(in crate::manifest) setting: &'s Setting,
+    pub(in crate::manifest) setting: &'s ContainerSetting,
     /// The words of that setting's name before `host` or `url`.
     pub(in crate::manifest) stem: &'s [String],
-    pub(in crate::manifest) address: Address,
+    pub(in crate::manifest) address: ParsedAddress,
     /// Whether the address is meant for a Redis, wherever it leads. Otherwise it counts only if it
     /// leads to one.
     pub(in crate::manifest) is_redis: bool,
     /// The separate setting with the user, if the address has none.
-    pub(in crate::manifest) user: Option<&'s Setting>,
+    pub(in crate::manifest) user: Option<&'s ContainerSetting>,
     /// The separate setting with the password, if the address has none.
-    pub(in crate::manifest) password: Option<&'s Setting>,
-    pub(in crate::manifest) sentinel_password: Option<&'s Setting>,
-    pub(in crate::manifest) sources: Sources,
+    pub(in crate::manifest) password: Option<&'s ContainerSetting>,
+    pub(in crate::manifest) sentinel_password: Option<&'s ContainerSetting>,
+    pub(in crate::manifest) sources: FactSources,
     /// The setting that keeps the application from using Redis, such as `redis.enabled: false`.
-    pub(in crate::manifest) switched_off_by: Option<&'s Setting>,
+    pub(in crate::manifest) switched_off_by: Option<&'s ContainerSetting>,
 }
 
 /// Whether the name of the setting says that it holds the address of a Redis.
-pub(in crate::manifest) fn names_a_redis(setting: &Setting) -> bool {
+pub(in crate::manifest) fn names_a_redis(setting: &ContainerSetting) -> bool {
     // The first of these words, `connection`, is not enough by itself.
     let names_connection_string = setting.has_word(&CONNECTION_STRING_WORDS[1..]);
     let names_address = ends_with_any(setting, &ADDRESS_WORDS) || names_connection_string;
@@ -129,27 +129,30 @@ pub(in crate::manifest) fn names_a_redis(setting: &Setting) -> bool {
 }
 
 /// Returns every address among the settings that is, or may be, that of a Redis.
-pub(in crate::manifest) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
+pub(in crate::manifest) fn find_addresses(
+    settings: &[ContainerSetting],
+) -> Vec<ConfiguredAddress<'_>> {
     settings
         .iter()
         .filter(|setting| !setting.has_word(&UNRELATED_WORDS))
-        .filter_map(|setting| Configured::from_setting(setting, settings))
+        .filter_map(|setting| ConfiguredAddress::from_setting(setting, settings))
         .collect()
 }
 
 /// Returns the addresses in one setting that have a wanted host: the address that the setting
 /// configures, or else those that its text mentions.
-pub(super) fn mentioned(
-    setting: &Setting,
-    settings: &[Setting],
+pub(super) fn mentioned_addresses(
+    setting: &ContainerSetting,
+    settings: &[ContainerSetting],
     is_wanted: impl Fn(&str) -> bool,
-) -> Vec<Address> {
-    let has_wanted_host = |address: &Address| address.hosts.iter().any(|(host, _)| is_wanted(host));
+) -> Vec<ParsedAddress> {
+    let has_wanted_host =
+        |address: &ParsedAddress| address.hosts.iter().any(|(host, _)| is_wanted(host));
 
     // A bare name in a file that the application may not read is too little evidence.
-    let is_reliable = setting.source == Source::Written && !setting.has_word(&UNRELATED_WORDS);
+    let is_reliable = setting.source == FactSource::Written && !setting.has_word(&UNRELATED_WORDS);
     if is_reliable
-        && let Some(configured) = Configured::from_setting(setting, settings)
+        && let Some(configured) = ConfiguredAddress::from_setting(setting, settings)
         && has_wanted_host(&configured.address)
     {
         return vec![configured.address];
@@ -158,17 +161,20 @@ pub(super) fn mentioned(
     let name = setting.name.to_lowercase();
     let is_variable = !setting.is_in_file && !name.starts_with('-');
     let may_be_bare = is_variable && BARE_HOST_HINTS.iter().any(|hint| name.contains(hint));
-    Address::within(setting.value.as_deref().unwrap_or_default(), may_be_bare)
+    ParsedAddress::find_in_text(setting.value.as_deref().unwrap_or_default(), may_be_bare)
         .filter(has_wanted_host)
-        .map(|address| Configured::with_siblings(setting, address, false, settings).address)
+        .map(|address| ConfiguredAddress::with_siblings(setting, address, false, settings).address)
         .collect()
 }
 
-impl<'s> Configured<'s> {
+impl<'s> ConfiguredAddress<'s> {
     /// Reads the address in a setting. `None` if the setting does not hold a possible Redis
     /// address.
-    fn from_setting(setting: &'s Setting, settings: &'s [Setting]) -> Option<Self> {
-        let address = Address::parse(setting.value.as_deref()?)?;
+    fn from_setting(
+        setting: &'s ContainerSetting,
+        settings: &'s [ContainerSetting],
+    ) -> Option<Self> {
+        let address = ParsedAddress::parse(setting.value.as_deref()?)?;
         if address.hosts.iter().any(|(host, _)| cannot_be_host(host)) {
             return None;
         }
@@ -187,10 +193,10 @@ impl<'s> Configured<'s> {
 
     /// Completes the address in `setting` from the other settings with the same stem.
     fn with_siblings(
-        setting: &'s Setting,
-        mut address: Address,
+        setting: &'s ContainerSetting,
+        mut address: ParsedAddress,
         is_redis: bool,
-        settings: &'s [Setting],
+        settings: &'s [ContainerSetting],
     ) -> Self {
         address.has_sentinels |= setting.has_word(&["sentinel", "sentinels"]);
         let siblings = SiblingSettings::new(setting, settings, address.has_sentinels);
@@ -218,8 +224,8 @@ impl<'s> Configured<'s> {
 ///
 /// The examples of stems are those of a setting `REDIS_MASTER_HOST`.
 struct SiblingSettings<'s> {
-    address_setting: &'s Setting,
-    settings: &'s [Setting],
+    address_setting: &'s ContainerSetting,
+    settings: &'s [ContainerSetting],
     /// `redis master`
     stem: &'s [String],
     /// `redis`
@@ -231,7 +237,11 @@ struct SiblingSettings<'s> {
 }
 
 impl<'s> SiblingSettings<'s> {
-    fn new(address_setting: &'s Setting, settings: &'s [Setting], has_sentinels: bool) -> Self {
+    fn new(
+        address_setting: &'s ContainerSetting,
+        settings: &'s [ContainerSetting],
+        has_sentinels: bool,
+    ) -> Self {
         let mut stem = address_setting.words.as_slice();
         while let [rest @ .., last] = stem
             && (is_among(last, &ADDRESS_WORDS) || is_among(last, &CONNECTION_STRING_WORDS))
@@ -248,7 +258,7 @@ impl<'s> SiblingSettings<'s> {
     }
 
     /// Finds the setting whose name is the stem followed by one of the endings.
-    fn find(&self, stem: &[String], endings: &[&str]) -> Option<&'s Setting> {
+    fn find(&self, stem: &[String], endings: &[&str]) -> Option<&'s ContainerSetting> {
         // A flag such as `--port` or `-u` belongs to no Redis.
         if stem.is_empty() {
             return None;
@@ -263,7 +273,7 @@ impl<'s> SiblingSettings<'s> {
 
     /// Finds a setting that is about Redis itself. The stem of an address of Sentinels is not used,
     /// because the settings with that stem are about the Sentinels.
-    fn find_for_redis(&self, endings: &[&str]) -> Option<&'s Setting> {
+    fn find_for_redis(&self, endings: &[&str]) -> Option<&'s ContainerSetting> {
         if !self.has_sentinels
             && let Some(setting) = self.find(self.stem, endings)
         {
@@ -273,7 +283,7 @@ impl<'s> SiblingSettings<'s> {
     }
 
     /// Finds the settings for the parts that the address does not have itself.
-    fn parts_missing_from(&self, address: &Address) -> AddressParts<'s> {
+    fn parts_missing_from(&self, address: &ParsedAddress) -> AddressParts<'s> {
         let mut parts = AddressParts { master: self.master_name(), ..AddressParts::default() };
         if !address.is_url {
             parts.port = self.port();
@@ -293,7 +303,7 @@ impl<'s> SiblingSettings<'s> {
         parts
     }
 
-    fn port(&self) -> Option<&'s Setting> {
+    fn port(&self) -> Option<&'s ContainerSetting> {
         let endings = ["port", "portnumber"];
         if self.has_sentinels {
             self.find(&self.sentinel_stem, &endings)
@@ -302,24 +312,25 @@ impl<'s> SiblingSettings<'s> {
         }
     }
 
-    fn password(&self) -> Option<&'s Setting> {
-        let setting = self.find_for_redis(&usual_words(&[Kind::Password, Kind::Auth]))?;
-        let is_switch = matches!(setting.known(), Some("true" | "false"));
+    fn password(&self) -> Option<&'s ContainerSetting> {
+        let setting =
+            self.find_for_redis(&usual_words(&[SecretKind::Password, SecretKind::Auth]))?;
+        let is_switch = matches!(setting.known_value(), Some("true" | "false"));
         if is_switch { None } else { Some(setting) }
     }
 
-    fn sentinel_password(&self) -> Option<&'s Setting> {
-        self.find(&self.sentinel_stem, &usual_words(&[Kind::Password]))
+    fn sentinel_password(&self) -> Option<&'s ContainerSetting> {
+        self.find(&self.sentinel_stem, &usual_words(&[SecretKind::Password]))
     }
 
-    fn master_name(&self) -> Option<&'s Setting> {
+    fn master_name(&self) -> Option<&'s ContainerSetting> {
         let endings = ["master", "mastername", "masterset", "service", "servicename"];
         self.find(&self.sentinel_stem, &endings)
             .or_else(|| self.find(&self.stem_without_role, &endings))
     }
 
     /// Finds the switch that turns off Redis as a whole, or else this address.
-    fn disabling_switch(&self) -> Option<&'s Setting> {
+    fn disabling_switch(&self) -> Option<&'s ContainerSetting> {
         // The first one counts, because variables override files.
         if let Some(switch) = self.settings.iter().find(|setting| is_global_switch(setting))
             && switches_off(switch)
@@ -333,17 +344,17 @@ impl<'s> SiblingSettings<'s> {
 /// The separate settings that complete an address.
 #[derive(Default)]
 struct AddressParts<'s> {
-    port: Option<&'s Setting>,
-    database: Option<&'s Setting>,
-    tls: Option<&'s Setting>,
-    user: Option<&'s Setting>,
-    password: Option<&'s Setting>,
-    master: Option<&'s Setting>,
+    port: Option<&'s ContainerSetting>,
+    database: Option<&'s ContainerSetting>,
+    tls: Option<&'s ContainerSetting>,
+    user: Option<&'s ContainerSetting>,
+    password: Option<&'s ContainerSetting>,
+    master: Option<&'s ContainerSetting>,
 }
 
 impl AddressParts<'_> {
     /// Fills in the port, the database, the master's name and TLS.
-    fn complete(&self, address: &mut Address) {
+    fn complete(&self, address: &mut ParsedAddress) {
         let default_port = known_value(self.port).and_then(|port| port.trim().parse().ok());
         for (_, port) in &mut address.hosts {
             *port = port.or(default_port);
@@ -365,8 +376,8 @@ impl AddressParts<'_> {
         }
     }
 
-    fn sources(&self, address_setting: &Setting, address: &Address) -> Sources {
-        Sources {
+    fn sources(&self, address_setting: &ContainerSetting, address: &ParsedAddress) -> FactSources {
+        FactSources {
             host: host_source(address_setting, address),
             port: source_of(self.port),
             tls: source_of_addition(self.tls, address),
@@ -378,7 +389,7 @@ impl AddressParts<'_> {
 }
 
 /// Returns the source of the fact that the application connects to this address.
-fn host_source(setting: &Setting, address: &Address) -> Source {
+fn host_source(setting: &ContainerSetting, address: &ParsedAddress) -> FactSource {
     let has_obvious_host = address.hosts.iter().any(|(host, port)| {
         port.is_some() || host.contains('.') || products::mentions_any_server(host)
     });
@@ -388,27 +399,27 @@ fn host_source(setting: &Setting, address: &Address) -> Source {
 
     // Of two sources, the greater one is the weaker one.
     let assumption = format!("{} is a host name", setting.name);
-    setting.source.clone().max(Source::written_if(is_certainly_host, assumption))
+    setting.source.clone().max(FactSource::written_if(is_certainly_host, assumption))
 }
 
-fn source_of(part: Option<&Setting>) -> Source {
+fn source_of(part: Option<&ContainerSetting>) -> FactSource {
     part.map(|setting| setting.source.clone()).unwrap_or_default()
 }
 
 /// Returns the source of a part without which a URL is complete. That the application adds such a
 /// part to a URL is only inferred.
-fn source_of_addition(part: Option<&Setting>, address: &Address) -> Source {
+fn source_of_addition(part: Option<&ContainerSetting>, address: &ParsedAddress) -> FactSource {
     match part {
         Some(setting) if address.is_url => {
-            Source::inferred(format!("the application adds {} to the URL", setting.name))
+            FactSource::inferred(format!("the application adds {} to the URL", setting.name))
         }
         _ => source_of(part),
     }
 }
 
 /// Returns the value of a setting, unless it is unknown or empty.
-fn known_value(setting: Option<&Setting>) -> Option<&str> {
-    setting?.known().filter(|value| !value.is_empty())
+fn known_value(setting: Option<&ContainerSetting>) -> Option<&str> {
+    setting?.known_value().filter(|value| !value.is_empty())
 }
 
 fn is_among(word: &str, words: &[&str]) -> bool {
@@ -416,29 +427,29 @@ fn is_among(word: &str, words: &[&str]) -> bool {
 }
 
 /// Whether the last word of the setting's name is one of these.
-fn ends_with_any(setting: &Setting, words: &[&str]) -> bool {
+fn ends_with_any(setting: &ContainerSetting, words: &[&str]) -> bool {
     setting.words.last().is_some_and(|last| is_among(last, words))
 }
 
 /// Whether the setting's name is the stem followed by one of the endings. An ending may span
 /// several words: `dbindex` matches `DB_INDEX`.
-fn has_name(setting: &Setting, stem: &[String], endings: &[&str]) -> bool {
+fn has_name(setting: &ContainerSetting, stem: &[String], endings: &[&str]) -> bool {
     setting.words.strip_prefix(stem).is_some_and(|ending| is_among(&ending.concat(), endings))
 }
 
 /// Reads a setting as a boolean. `None` if its value is unknown.
-fn is_on(setting: &Setting) -> Option<bool> {
-    let value = setting.known()?.to_lowercase();
+fn is_on(setting: &ContainerSetting) -> Option<bool> {
+    let value = setting.known_value()?.to_lowercase();
     Some(!is_among(&value, &["false", "0", "no", "off", ""]))
 }
 
 /// Whether the setting is a switch for Redis as a whole, such as `REDIS_ENABLED`.
-fn is_global_switch(setting: &Setting) -> bool {
+fn is_global_switch(setting: &ContainerSetting) -> bool {
     setting.words.len() == 2 && setting.has_word(&SWITCH_WORDS) && setting.has_product_name()
 }
 
 /// Whether a switch such as `REDIS_ENABLED` or `REDIS_DISABLED` turns Redis off.
-fn switches_off(switch: &Setting) -> bool {
+fn switches_off(switch: &ContainerSetting) -> bool {
     let value_that_disables = switch.has_word(&["disabled", "disable"]);
     is_on(switch) == Some(value_that_disables)
 }

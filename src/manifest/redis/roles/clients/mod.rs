@@ -6,10 +6,12 @@ pub(super) mod calls;
 pub(in crate::manifest) mod configured;
 pub(in crate::manifest) mod settings;
 
-use super::{ServicePort, environment::Variable, mounted::File};
-use crate::manifest::{Container, Index, Object, ObjectKey, Place, json::list, object::index};
+use super::{ServicePort, environment::Variable, mounted::MountedFile};
+use crate::manifest::{
+    Container, Object, ObjectIndex, ObjectKey, Place, json::list, object::index,
+};
 use serde_json::Value;
-use settings::Setting;
+use settings::ContainerSetting;
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
@@ -44,7 +46,7 @@ impl Address {
 
 /// The Services of Redis and Sentinel, indexed for looking up hosts.
 #[derive(Default)]
-pub(super) struct Services {
+pub(super) struct RedisServices {
     /// By namespace, and then by name.
     ranked: HashMap<String, HashMap<String, RankedService>>,
     names: HashSet<String>,
@@ -56,8 +58,8 @@ struct RankedService {
     service: ServicePort,
 }
 
-impl Services {
-    pub(super) fn of(services: impl Iterator<Item = ServicePort>) -> Self {
+impl RedisServices {
+    pub(super) fn new(services: impl Iterator<Item = ServicePort>) -> Self {
         let mut indexed = Self::default();
         for (rank, service) in services.enumerate() {
             indexed.names.insert(service.key.name.clone());
@@ -72,7 +74,7 @@ impl Services {
         words(&text.to_ascii_lowercase()).any(|word| self.names.contains(word))
     }
 
-    /// Returns the first Service that a host [`leads_to`], for a client in `client_namespace`.
+    /// Returns the first Service that a host [`service_selects`], for a client in `client_namespace`.
     fn find(&self, host: &str, client_namespace: &str) -> Option<&ServicePort> {
         // A host is `[POD.]SERVICE[.NAMESPACE]`, so the Service is its first or second label, and
         // the namespace is its second or third.
@@ -95,8 +97,8 @@ impl Services {
 pub(super) fn addresses(
     container: &Container<'_>,
     environment: &[Variable],
-    files: &[File],
-    services: &Services,
+    files: &[MountedFile],
+    services: &RedisServices,
 ) -> Vec<Address> {
     // Most containers name no Service, and reading their settings would take most of the time.
     if !texts(container, environment, files).any(|text| services.are_named_in(text)) {
@@ -105,7 +107,7 @@ pub(super) fn addresses(
 
     let namespace = container.workload.object.namespace();
     let settings = settings::read(container, environment, files);
-    let file_lines: Vec<Setting> = files
+    let file_lines: Vec<ContainerSetting> = files
         .iter()
         .filter(|file| services.are_named_in(&file.content))
         .flat_map(settings::lines)
@@ -124,9 +126,9 @@ pub(super) fn addresses(
 
 /// Returns the ways in which one setting names the Services. `settings` are all of the container's.
 fn addresses_in_setting(
-    setting: &Setting,
-    settings: &[Setting],
-    services: &Services,
+    setting: &ContainerSetting,
+    settings: &[ContainerSetting],
+    services: &RedisServices,
     client_namespace: &str,
 ) -> Vec<Address> {
     if !setting.value.as_deref().is_some_and(|value| services.are_named_in(value)) {
@@ -135,7 +137,7 @@ fn addresses_in_setting(
 
     let is_redis_host = |host: &str| services.find(host, client_namespace).is_some();
     let mut in_setting = Vec::new();
-    for parsed in configured::mentioned(setting, settings, is_redis_host) {
+    for parsed in configured::mentioned_addresses(setting, settings, is_redis_host) {
         for (host, port) in parsed.hosts {
             let Some(service) = services.find(&host, client_namespace) else { continue };
             in_setting.push(Address {
@@ -154,14 +156,14 @@ fn addresses_in_setting(
 /// Whether a container names a domain, an IP address or a Service that does not lead to the pods of
 /// its manifests.
 pub(in crate::manifest) fn may_name_outside_host(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> bool {
     let environment = set.environment(container);
     let files = set.mounted_files(container);
     let namespace = container.workload.object.namespace();
     let (inside_services, outside_services): (Vec<&Object>, Vec<&Object>) =
-        set.all.of_kind("Service").partition(|service| has_pods(set, service));
+        set.manifests.of_kind("Service").partition(|service| has_pods(set, service));
 
     for text in texts(container, &environment, &files) {
         let names_outside_service =
@@ -175,9 +177,12 @@ pub(in crate::manifest) fn may_name_outside_host(
 
 /// Whether the Service leads to pods of the manifests. An ExternalName Service ignores its
 /// selector, and a Service without a selector has endpoints that can be anywhere.
-fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
+fn has_pods<'s>(set: &ObjectIndex<'s>, service: &'s Object) -> bool {
     service.str_at("/spec/type") != Some("ExternalName")
-        && set.candidates(service).iter().any(|workload| index::leads_to(service, workload))
+        && set
+            .selectable_workloads(service)
+            .iter()
+            .any(|workload| index::service_selects(service, workload))
 }
 
 /// Whether a text has the name of the Service as a word, or one of the variables that hold its
@@ -206,7 +211,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether a text has a remote host that is none of these Services.
 fn has_host_other_than(text: &str, services: &[&Object], client_namespace: &str) -> bool {
-    let mut hosts = address::Address::within(text, false).flat_map(|address| address.hosts);
+    let mut hosts =
+        address::ParsedAddress::find_in_text(text, false).flat_map(|address| address.hosts);
     hosts.any(|(host, port)| {
         is_remote_name(&host, port) && !names_any_service(&host, services, client_namespace)
     })
@@ -243,7 +249,7 @@ fn names_any_service(host: &str, services: &[&Object], client_namespace: &str) -
 fn texts<'a>(
     container: &Container<'a>,
     environment: &'a [Variable],
-    files: &'a [File],
+    files: &'a [MountedFile],
 ) -> impl Iterator<Item = &'a str> {
     let variables = environment.iter().filter_map(|variable| variable.value.as_deref());
     let arguments = list(container.json, "/command")
@@ -308,7 +314,7 @@ mod tests {
         };
         let service =
             ServicePort { key, port: 6379, headless: true, pointer: String::new(), tls: false };
-        assert_eq!(Services::of([service].into_iter()).find(host, from).is_some(), leads);
+        assert_eq!(RedisServices::new([service].into_iter()).find(host, from).is_some(), leads);
     }
 
     #[rstest]
@@ -355,7 +361,7 @@ mod tests {
   {name: c, image: redis, env: [{name: REDIS_HOST, value: redis}], command: [sh, -c, \
                     'SCRIPT']}]}}}}";
         let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
-        assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), usize::from(sets_up));
+        assert_eq!(set.redis_setup_jobs(&Roles::of(&set)).len(), usize::from(sets_up));
     }
 
     #[rstest]
@@ -371,7 +377,7 @@ mod tests {
                     Never, containers: [
   {name: c, image: redis, command: [sh, -c, 'SCRIPT']}]}}}}";
         let set = ManifestSet::parse(&yaml.replace("SCRIPT", script), "a.yaml").expect("manifests");
-        assert_eq!(set.setting_redis_up(&Roles::of(&set)).len(), jobs);
+        assert_eq!(set.redis_setup_jobs(&Roles::of(&set)).len(), jobs);
     }
 
     #[rstest]

@@ -4,10 +4,10 @@
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ObjectKey, Place, Source, embedded,
+        Container, FactSource, ObjectIndex, ObjectKey, Place, embedded,
         redis::{
             job_libraries::DEPENDENCY_FILES,
-            roles::{environment::Variable, mounted::File},
+            roles::{environment::Variable, mounted::MountedFile},
         },
         words,
     },
@@ -39,7 +39,7 @@ const ENVIRONMENTS: [&str; 12] = [
 type VariableValues<'v> = HashMap<&'v str, Option<&'v str>>;
 
 /// An environment variable, a command-line option or an entry of a config file.
-pub(in crate::manifest) struct Setting {
+pub(in crate::manifest) struct ContainerSetting {
     /// For example `REDIS_HOST`, `--redis-url` or `spring.data.redis.host`.
     pub(in crate::manifest) name: String,
     /// The words of the name in lower case, without numbers.
@@ -55,10 +55,10 @@ pub(in crate::manifest) struct Setting {
     /// all others. Empty if the container lists the variable itself.
     pub(in crate::manifest) bundles: Vec<String>,
     /// How we know that the application gets this setting.
-    pub(in crate::manifest) source: Source,
+    pub(in crate::manifest) source: FactSource,
 }
 
-impl Setting {
+impl ContainerSetting {
     fn new(name: &str, value: Option<String>, place: Place) -> Self {
         let mut words = words(name);
         words.retain(|word| word.parse::<u32>().is_err());
@@ -70,12 +70,12 @@ impl Setting {
             place,
             is_in_file: false,
             bundles: Vec::new(),
-            source: Source::Written,
+            source: FactSource::Written,
         }
     }
 
     /// Creates a setting for a line of a mounted file.
-    fn in_file(name: &str, value: String, file: &File, line: u64) -> Self {
+    fn in_file(name: &str, value: String, file: &MountedFile, line: u64) -> Self {
         let place = Place { line: file.place.line + line, ..file.place.clone() };
         Self { is_in_file: true, ..Self::new(name, Some(value), place) }
     }
@@ -96,7 +96,7 @@ impl Setting {
     }
 
     /// Returns the value, or `None` if it is unknown or has a placeholder.
-    pub(in crate::manifest) fn known(&self) -> Option<&str> {
+    pub(in crate::manifest) fn known_value(&self) -> Option<&str> {
         self.value.as_deref().filter(|value| !is_placeholder(value))
     }
 }
@@ -109,19 +109,22 @@ pub(in crate::manifest) fn is_placeholder(text: &str) -> bool {
 }
 
 /// Returns all settings of a container. Variables come first, because they override files.
-pub(in crate::manifest) fn of(set: &Index<'_>, container: &Container<'_>) -> Vec<Setting> {
+pub(in crate::manifest) fn for_container(
+    set: &ObjectIndex<'_>,
+    container: &Container<'_>,
+) -> Vec<ContainerSetting> {
     read(container, &set.environment(container), &set.mounted_files(container))
 }
 
 /// Returns the lines of a file of any format as settings without a name. It leaves out the scrape
 /// targets of Prometheus.
-pub(super) fn lines(file: &File) -> impl Iterator<Item = Setting> {
+pub(super) fn lines(file: &MountedFile) -> impl Iterator<Item = ContainerSetting> {
     let skipped_lines = scrape_target_lines(&file.content);
     file.content
         .lines()
         .zip(1..)
         .filter(move |(_, number)| !skipped_lines.contains(number))
-        .map(move |(text, number)| Setting::in_file("", split_at_tags(text), file, number))
+        .map(move |(text, number)| ContainerSetting::in_file("", split_at_tags(text), file, number))
 }
 
 fn scrape_target_lines(text: &str) -> Vec<u64> {
@@ -151,14 +154,14 @@ fn split_at_tags(line: &str) -> String {
 pub(super) fn read(
     container: &Container<'_>,
     environment: &[Variable],
-    files: &[File],
-) -> Vec<Setting> {
+    files: &[MountedFile],
+) -> Vec<ContainerSetting> {
     let variables: VariableValues<'_> = environment
         .iter()
         .map(|variable| (variable.name.as_str(), variable.value.as_deref()))
         .collect();
 
-    let mut settings: Vec<Setting> = environment
+    let mut settings: Vec<ContainerSetting> = environment
         .iter()
         .map(|variable| variable_setting(container, variable, &variables))
         .collect();
@@ -173,7 +176,7 @@ fn variable_setting(
     container: &Container<'_>,
     variable: &Variable,
     variables: &VariableValues<'_>,
-) -> Setting {
+) -> ContainerSetting {
     let object = container.workload.object;
     let value = match variable.value.as_deref() {
         // Kubernetes has already expanded `$(NAME)` where it can.
@@ -183,8 +186,8 @@ fn variable_setting(
     };
     // An incomplete value is dropped, unless it is a URL. The rest of a URL still shows which Redis
     // is used, and for what.
-    let value =
-        value.filter(|value| value.contains("://") || !object.lacks_part_of(&variable.name));
+    let value = value
+        .filter(|value| value.contains("://") || !object.has_incomplete_variable(&variable.name));
 
     let bundles = match &variable.source {
         Some((holder, _)) if !is_listed_in_env(container, &variable.name) => {
@@ -192,10 +195,10 @@ fn variable_setting(
         }
         _ => object.env_files_of(&variable.name),
     };
-    Setting {
+    ContainerSetting {
         holder: variable.source.clone(),
         bundles,
-        ..Setting::new(&variable.name, value, variable.place.clone())
+        ..ContainerSetting::new(&variable.name, value, variable.place.clone())
     }
 }
 
@@ -209,7 +212,7 @@ fn is_listed_in_env(container: &Container<'_>, name: &str) -> bool {
 fn command_line_settings(
     container: &Container<'_>,
     variables: &VariableValues<'_>,
-) -> Vec<Setting> {
+) -> Vec<ContainerSetting> {
     let mut settings = Vec::new();
     let mut arguments = command_line_words(container, variables).into_iter().peekable();
     while let Some((word, place)) = arguments.next() {
@@ -224,7 +227,7 @@ fn command_line_settings(
             _ => ("", word.clone()),
         };
         let name = name.strip_prefix("-D").unwrap_or(name);
-        settings.push(Setting::new(name, Some(value), place));
+        settings.push(ContainerSetting::new(name, Some(value), place));
     }
     settings
 }
@@ -251,11 +254,11 @@ fn command_line_words(
 /// A mount does not prove that the application reads a file. A variable or an argument that names
 /// the file does.
 fn file_settings(
-    files: &[File],
+    files: &[MountedFile],
     container: &Container<'_>,
-    direct_settings: &[Setting],
+    direct_settings: &[ContainerSetting],
     variables: &VariableValues<'_>,
-) -> Vec<Setting> {
+) -> Vec<ContainerSetting> {
     let direct_values: Vec<&str> =
         direct_settings.iter().filter_map(|setting| setting.value.as_deref()).collect();
 
@@ -270,14 +273,15 @@ fn file_settings(
             continue;
         }
 
-        let source = Source::written_if(is_named, format!("the application reads {}", file.path));
+        let source =
+            FactSource::written_if(is_named, format!("the application reads {}", file.path));
         for entry in file_entries(name, &file.content) {
             if is_scrape_target(&entry.key) {
                 continue;
             }
             let value = expand_variables(&entry.value, variables);
-            let setting = Setting::in_file(&entry.key, value, file, entry.line);
-            settings.push(Setting { source: source.clone(), ..setting });
+            let setting = ContainerSetting::in_file(&entry.key, value, file, entry.line);
+            settings.push(ContainerSetting { source: source.clone(), ..setting });
         }
     }
     settings
@@ -294,7 +298,7 @@ fn refers_to_file(value: &str, path: &str) -> bool {
 }
 
 /// Whether Compose mounts the file only as part of a host folder, which may hold anything.
-fn is_in_mounted_host_folder(container: &Container<'_>, file: &File) -> bool {
+fn is_in_mounted_host_folder(container: &Container<'_>, file: &MountedFile) -> bool {
     container.workload.object.is_of_compose()
         && container
             .items("volumeMounts")

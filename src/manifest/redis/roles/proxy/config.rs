@@ -16,7 +16,7 @@ const HAPROXY_SECTIONS: [&str; 8] =
 
 /// A proxy program whose configuration can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ProxyKind {
     Haproxy,
     Twemproxy,
     Predixy,
@@ -26,17 +26,17 @@ pub(super) enum Kind {
 
 /// The traffic that a route is meant for. A client that writes prefers the earlier variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Purpose {
+pub(super) enum RoutePurpose {
     Writes,
     Unknown,
     Reads,
 }
 
 /// Ports of a proxy, and the addresses to which it forwards them.
-pub(super) struct Route {
+pub(super) struct ProxyRoute {
     pub(super) ports: Vec<ListeningPort>,
     pub(super) upstreams: Vec<Upstream>,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: RoutePurpose,
 }
 
 pub(super) struct ListeningPort {
@@ -52,7 +52,7 @@ pub(super) struct Upstream {
     pub(super) tls: bool,
 }
 
-impl Kind {
+impl ProxyKind {
     /// The names by which an image or a command is recognized as a proxy.
     pub(super) const PROGRAMS: [(&str, Self); 6] = [
         ("haproxy", Self::Haproxy),
@@ -70,7 +70,7 @@ impl Kind {
     }
 
     /// Returns the routes in `texts`, any of which may hold the proxy's configuration.
-    pub(super) fn routes(self, texts: &[String]) -> Vec<Route> {
+    pub(super) fn routes(self, texts: &[String]) -> Vec<ProxyRoute> {
         let documents = texts.iter().filter_map(|text| yaml::embedded(text));
         match self {
             Self::Haproxy => haproxy_routes(&texts.join("\n")),
@@ -84,7 +84,7 @@ impl Kind {
     }
 }
 
-impl Purpose {
+impl RoutePurpose {
     /// Guesses the purpose from the name of a backend, a pool or a cluster.
     fn from_name(name: &str) -> Self {
         let name = name.to_lowercase();
@@ -134,7 +134,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 /// Returns one route for each `backend` and `listen` section.
-fn haproxy_routes(config: &str) -> Vec<Route> {
+fn haproxy_routes(config: &str) -> Vec<ProxyRoute> {
     // A line is a list of at least one word. A section is a list of lines, with its header first.
     let lines: Vec<Vec<&str>> =
         config.lines().map(words).filter(|words| !words.is_empty()).collect();
@@ -145,10 +145,11 @@ fn haproxy_routes(config: &str) -> Vec<Route> {
     for section in &sections {
         let ["backend" | "listen", name, ..] = section[0].as_slice() else { continue };
         let frontends = sections.iter().filter(|other| uses_backend(other, name));
-        routes.push(Route {
+        routes.push(ProxyRoute {
             ports: frontends.flat_map(|frontend| bound_ports(frontend)).collect(),
             upstreams: backend_servers(section),
-            purpose: purpose_from_health_check(section).unwrap_or_else(|| Purpose::from_name(name)),
+            purpose: purpose_from_health_check(section)
+                .unwrap_or_else(|| RoutePurpose::from_name(name)),
         });
     }
     routes
@@ -192,7 +193,7 @@ fn backend_servers(section: &[Vec<&str>]) -> Vec<Upstream> {
 
 /// Derives the purpose of a HAProxy backend from the last `tcp-check expect` that tests the role of
 /// a server. Returns `None` if there is no such check.
-fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<Purpose> {
+fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<RoutePurpose> {
     let is_role = |word: &&&str| word.contains("role:master") || word.contains("role:slave");
     for line in section.iter().rev() {
         let ["tcp-check", "expect", condition @ ..] = line.as_slice() else { continue };
@@ -200,13 +201,13 @@ fn purpose_from_health_check(section: &[Vec<&str>]) -> Option<Purpose> {
 
         let is_negated = condition.contains(&"!");
         let expects_master = role.contains("role:master") != is_negated;
-        return Some(if expects_master { Purpose::Writes } else { Purpose::Reads });
+        return Some(if expects_master { RoutePurpose::Writes } else { RoutePurpose::Reads });
     }
     None
 }
 
 /// Returns one route for each pool.
-fn twemproxy_routes(config: &Value) -> Vec<Route> {
+fn twemproxy_routes(config: &Value) -> Vec<ProxyRoute> {
     let Some(pools) = config.as_object() else { return Vec::new() };
 
     let mut routes = Vec::new();
@@ -220,22 +221,22 @@ fn twemproxy_routes(config: &Value) -> Vec<Route> {
             .filter_map(Value::as_str)
             .map(|address| Upstream::parse(address, false))
             .collect();
-        routes.push(Route { ports, upstreams, purpose: Purpose::from_name(name) });
+        routes.push(ProxyRoute { ports, upstreams, purpose: RoutePurpose::from_name(name) });
     }
     routes
 }
 
 /// Returns one route for each static cluster.
-fn envoy_routes(config: &Value) -> Vec<Route> {
+fn envoy_routes(config: &Value) -> Vec<ProxyRoute> {
     let listeners = list(config, "/static_resources/listeners");
 
     let mut routes = Vec::new();
     for cluster in list(config, "/static_resources/clusters") {
         let name = text(cluster, "/name");
-        routes.push(Route {
+        routes.push(ProxyRoute {
             ports: listeners.iter().filter_map(|listener| envoy_port(listener, name)).collect(),
             upstreams: envoy_upstreams(cluster),
-            purpose: Purpose::from_name(name),
+            purpose: RoutePurpose::from_name(name),
         });
     }
     routes
@@ -273,7 +274,7 @@ fn envoy_upstreams(cluster: &Value) -> Vec<Upstream> {
 
 /// Returns the route of a proxy that has one port, which follows the word `port_setting`. Every
 /// `host:port` in the configuration may be an upstream.
-fn single_route(config: &str, port_setting: &str, default_port: u16) -> Route {
+fn single_route(config: &str, port_setting: &str, default_port: u16) -> ProxyRoute {
     let tokens: Vec<&str> =
         config.lines().flat_map(words).flat_map(|word| word.split(['=', ','])).collect();
 
@@ -291,9 +292,9 @@ fn single_route(config: &str, port_setting: &str, default_port: u16) -> Route {
         .map(|token| Upstream::parse(token, false))
         .filter(|upstream| upstream.port.is_some())
         .collect();
-    Route {
+    ProxyRoute {
         ports: vec![ListeningPort { number: port, terminates_tls: false }],
         upstreams,
-        purpose: Purpose::Writes,
+        purpose: RoutePurpose::Writes,
     }
 }

@@ -1,8 +1,8 @@
 //! Recognizes the web consoles and tunnels through which Redis can be reached from outside, and
 //! reads which addresses they connect to.
 
-use super::{config::Upstream, program, runs_any_of, texts_with_variables};
-use crate::manifest::{Container, Index};
+use super::{config::Upstream, look_up_program, runs_any_of, texts_with_variables};
+use crate::manifest::{Container, ObjectIndex};
 
 /// The web consoles, each with the ports that it opens by default.
 const CONSOLES: [(&str, &[u16]); 6] = [
@@ -27,7 +27,7 @@ const TUNNEL_VARIABLES: [&str; 3] = ["TUNNEL_", "NGROK_", "FRP_"];
 
 /// Returns the default and the declared ports of a web console, or `None` for any other container.
 pub(super) fn console_ports(container: &Container<'_>) -> Option<Vec<u16>> {
-    let mut ports = program(container, &CONSOLES)?.to_vec();
+    let mut ports = look_up_program(container, &CONSOLES)?.to_vec();
     ports.extend(container.ports());
     Some(ports)
 }
@@ -71,7 +71,7 @@ fn without_labels(line: &str) -> Vec<&str> {
 }
 
 /// Returns the addresses to which a tunnel forwards connections from the outside.
-pub(super) fn routes_of_tunnel(set: &Index<'_>, container: &Container<'_>) -> Vec<Upstream> {
+pub(super) fn routes_of_tunnel(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Upstream> {
     let is_setting = |name: &str| TUNNEL_VARIABLES.iter().any(|prefix| name.starts_with(prefix));
     let config = texts_with_variables(set, container, is_setting).join("\n");
     if !runs_any_of(container, &TWO_WAY_TUNNELS) {

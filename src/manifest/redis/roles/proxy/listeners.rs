@@ -2,11 +2,11 @@
 //! the proxies and relays in front of it.
 
 use super::{
-    config::Upstream, gateways, is_host_of, kind, long_running_containers, program, runs_any_of,
-    texts,
+    config::Upstream, config_texts, detect_proxy, gateways, is_host_of, long_running_containers,
+    look_up_program, runs_any_of,
 };
 use crate::manifest::{
-    Container, Index, Workload, mentions_redis,
+    Container, ObjectIndex, Workload, mentions_redis,
     roles::{ContainerId, Server, around},
 };
 
@@ -30,7 +30,7 @@ pub(crate) enum ListenerKind {
 
 /// A container that accepts connections for Redis.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listener {
+pub(crate) struct RedisListener {
     pub(crate) id: ContainerId,
     pub(crate) kind: ListenerKind,
     /// Empty if the manifests do not show the ports.
@@ -39,20 +39,20 @@ pub(crate) struct Listener {
     pub(crate) is_certain: bool,
 }
 
-impl Listener {
+impl RedisListener {
     /// Returns these servers and the proxies that forward to them, directly or through other
     /// proxies.
-    pub(crate) fn all(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
+    pub(crate) fn all(set: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
         Self::leading_to(set, servers, |kind| kind == ListenerKind::Direct)
     }
 
     /// Like [`Self::all`], but also returns web consoles and tunnels.
-    pub(crate) fn with_gateways(set: &Index<'_>, servers: &[&Server]) -> Vec<Self> {
+    pub(crate) fn with_gateways(set: &ObjectIndex<'_>, servers: &[&Server]) -> Vec<Self> {
         Self::leading_to(set, servers, |_| true)
     }
 
     fn leading_to(
-        set: &Index<'_>,
+        set: &ObjectIndex<'_>,
         servers: &[&Server],
         is_wanted: fn(ListenerKind) -> bool,
     ) -> Vec<Self> {
@@ -94,7 +94,7 @@ impl Listener {
 /// Ports of a proxy, relay, console or tunnel, and the addresses behind them.
 struct ForwardingRule<'s> {
     workload: Workload<'s>,
-    listener: Listener,
+    listener: RedisListener,
     /// `None` if the manifests do not show the addresses.
     upstreams: Option<Vec<Upstream>>,
 }
@@ -107,11 +107,12 @@ impl<'s> ForwardingRule<'s> {
         is_certain: bool,
         upstreams: Option<Vec<Upstream>>,
     ) -> Self {
-        let listener = Listener { id: ContainerId::of(container), kind, ports, is_certain };
+        let listener =
+            RedisListener { id: ContainerId::from_container(container), kind, ports, is_certain };
         Self { workload: container.workload, listener, upstreams }
     }
 
-    fn leads_to(&self, set: &Index<'_>, backend: &Listener) -> bool {
+    fn leads_to(&self, set: &ObjectIndex<'_>, backend: &RedisListener) -> bool {
         let Some(upstreams) = &self.upstreams else {
             let proxy = self.workload.object;
             let is_likely = proxy.namespace() == backend.id.workload.namespace
@@ -135,11 +136,14 @@ impl<'s> ForwardingRule<'s> {
 }
 
 /// Returns the rules of a console, tunnel, proxy or relay. Any other container has none.
-fn forwarding_rules<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<ForwardingRule<'s>> {
+fn forwarding_rules<'s>(
+    set: &ObjectIndex<'_>,
+    container: &Container<'s>,
+) -> Vec<ForwardingRule<'s>> {
     use ListenerKind::{Console, Direct, Tunnel};
 
     if let Some(ports) = gateways::console_ports(container) {
-        let hosts = gateways::console_hosts(&texts(set, container).join("\n"));
+        let hosts = gateways::console_hosts(&config_texts(set, container).join("\n"));
         let is_certain = hosts.is_some();
         return vec![ForwardingRule::new(container, Console, ports, is_certain, hosts)];
     }
@@ -149,15 +153,16 @@ fn forwarding_rules<'s>(set: &Index<'_>, container: &Container<'s>) -> Vec<Forwa
     }
 
     let mut rules = Vec::new();
-    if let Some(proxy_kind) = kind(container) {
-        for route in proxy_kind.routes(&texts(set, container)) {
+    if let Some(proxy_kind) = detect_proxy(container) {
+        for route in proxy_kind.routes(&config_texts(set, container)) {
             let ports: Vec<u16> = route.ports.iter().map(|port| port.number).collect();
             let is_certain = !ports.is_empty();
             let upstreams = Some(route.upstreams);
             rules.push(ForwardingRule::new(container, Direct, ports, is_certain, upstreams));
         }
-    } else if let Some(keywords) = program(container, &RELAYS) {
-        let (ports, upstreams) = relay_addresses(&texts(set, container).join("\n"), keywords);
+    } else if let Some(keywords) = look_up_program(container, &RELAYS) {
+        let (ports, upstreams) =
+            relay_addresses(&config_texts(set, container).join("\n"), keywords);
         // With several ports, we do not know which one leads where.
         let is_certain = ports.len() == 1;
         rules.push(ForwardingRule::new(container, Direct, ports, is_certain, Some(upstreams)));

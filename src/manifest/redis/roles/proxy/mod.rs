@@ -8,12 +8,12 @@ mod tests;
 
 use super::{ContainerId, Roles, Server, ServicePort, around, clients, environment, mounted};
 use crate::manifest::{
-    Container, Index, ObjectKey, Workload,
+    Container, ObjectIndex, ObjectKey, Workload,
     object::{index, json},
 };
-use config::{Kind, Purpose, Upstream};
+use config::{ProxyKind, RoutePurpose, Upstream};
 pub(crate) use gateways::is_tunnel;
-pub(crate) use listeners::{Listener, ListenerKind};
+pub(crate) use listeners::{ListenerKind, RedisListener};
 
 /// A container that forwards clients to Redis. It may be listed in [`Roles::clients`] as well.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Proxy {
 
 impl Roles {
     /// Returns the proxies whose configuration names a Redis or a Sentinel of the set.
-    pub(crate) fn proxies(&self, set: &Index<'_>) -> Vec<Proxy> {
+    pub(crate) fn proxies(&self, set: &ObjectIndex<'_>) -> Vec<Proxy> {
         long_running_containers(set)
             .iter()
             .filter_map(|container| self.describe_proxy(set, container))
@@ -36,13 +36,13 @@ impl Roles {
     }
 
     /// Returns `None` if the container is no proxy, or forwards to no server of the set.
-    fn describe_proxy(&self, set: &Index<'_>, container: &Container<'_>) -> Option<Proxy> {
-        let proxy_kind = kind(container)?;
+    fn describe_proxy(&self, set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Proxy> {
+        let proxy_kind = detect_proxy(container)?;
         let workload = &container.workload;
 
         let mut services = Vec::new();
         let mut backends = Vec::new();
-        for route in proxy_kind.routes(&texts(set, container)) {
+        for route in proxy_kind.routes(&config_texts(set, container)) {
             // Whether clients must speak TLS to the server through the proxy. `None` if the route
             // does not take them to a Redis.
             let mut tls_passthrough = None;
@@ -74,7 +74,11 @@ impl Roles {
         if backends.is_empty() {
             return None;
         }
-        Some(Proxy { id: ContainerId::of(container), services: writes_first(services), backends })
+        Some(Proxy {
+            id: ContainerId::from_container(container),
+            services: writes_first(services),
+            backends,
+        })
     }
 }
 
@@ -86,8 +90,8 @@ fn requires_tls(server: &Server, upstream: &Upstream) -> bool {
 
 /// Orders the Services as a client that writes prefers them, and removes duplicates. Returns none
 /// if all are for reads.
-fn writes_first(mut services: Vec<(Purpose, ServicePort)>) -> Vec<ServicePort> {
-    if services.iter().all(|(purpose, _)| *purpose == Purpose::Reads) {
+fn writes_first(mut services: Vec<(RoutePurpose, ServicePort)>) -> Vec<ServicePort> {
+    if services.iter().all(|(purpose, _)| *purpose == RoutePurpose::Reads) {
         return Vec::new();
     }
 
@@ -102,8 +106,8 @@ fn writes_first(mut services: Vec<(Purpose, ServicePort)>) -> Vec<ServicePort> {
 }
 
 /// Returns all containers except init containers and those of Jobs and CronJobs.
-fn long_running_containers<'s>(set: &Index<'s>) -> Vec<Container<'s>> {
-    set.all
+fn long_running_containers<'s>(set: &ObjectIndex<'s>) -> Vec<Container<'s>> {
+    set.manifests
         .workloads()
         .filter(Workload::lasts)
         .flat_map(|workload| workload.containers())
@@ -118,13 +122,13 @@ fn command_line(container: &Container<'_>) -> String {
 }
 
 /// Returns the proxy that the container runs, if any.
-fn kind(container: &Container<'_>) -> Option<Kind> {
-    program(container, &Kind::PROGRAMS)
+fn detect_proxy(container: &Container<'_>) -> Option<ProxyKind> {
+    look_up_program(container, &ProxyKind::PROGRAMS)
 }
 
 /// Looks the container up in a table of programs, and returns the value of the first program that
 /// it runs.
-fn program<T: Copy>(container: &Container<'_>, table: &[(&str, T)]) -> Option<T> {
+fn look_up_program<T: Copy>(container: &Container<'_>, table: &[(&str, T)]) -> Option<T> {
     let names: Vec<&str> = table.iter().map(|(name, _)| *name).collect();
     let (_, value) = table[position_of_program(container, &names)?];
     Some(value)
@@ -153,14 +157,14 @@ fn position_of_program(container: &Container<'_>, names: &[&str]) -> Option<usiz
 ///
 /// Those of the init containers are included, because one often copies the configuration into
 /// place.
-fn texts(set: &Index<'_>, proxy: &Container<'_>) -> Vec<String> {
+fn config_texts(set: &ObjectIndex<'_>, proxy: &Container<'_>) -> Vec<String> {
     texts_with_variables(set, proxy, |_| true)
 }
 
-/// Like [`texts`], but lists only the variables that `is_setting` selects: those that the program
+/// Like [`config_texts`], but lists only the variables that `is_setting` selects: those that the program
 /// reads itself.
 fn texts_with_variables(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     proxy: &Container<'_>,
     is_setting: fn(&str) -> bool,
 ) -> Vec<String> {
@@ -192,7 +196,7 @@ fn texts_with_variables(
 
 /// Whether an address in the proxy's configuration leads to the server.
 fn leads_to_server(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     proxy: &Workload<'_>,
     upstream: &Upstream,
     server: &Server,
@@ -210,7 +214,7 @@ fn is_port_of(server: &Server, port: u16) -> bool {
 
 /// Whether the upstream's host, as the proxy resolves it, is a pod of this workload.
 fn is_host_of(
-    set: &Index<'_>,
+    set: &ObjectIndex<'_>,
     proxy: &Workload<'_>,
     upstream: &Upstream,
     workload: &ObjectKey,
@@ -227,7 +231,7 @@ fn is_host_of(
         let is_headless = cluster_ip == Some("None");
         let is_named =
             clients::leads_to(host, &service.key(), is_headless, proxy.object.namespace());
-        if (is_named || cluster_ip == Some(host)) && index::leads_to(service, &workload) {
+        if (is_named || cluster_ip == Some(host)) && index::service_selects(service, &workload) {
             return true;
         }
     }

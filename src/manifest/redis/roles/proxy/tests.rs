@@ -66,7 +66,7 @@ fn a_proxy_is_found_and_kept(
     let set = ManifestSet::parse(&format!("{REDIS}---\n{map:#}\n---\n{pod:#}\n"), "a.yaml")
         .expect("manifests");
     let roles = Roles::of(&set);
-    let proxy = roles.proxies(&Index::of(&set)).pop();
+    let proxy = roles.proxies(&ObjectIndex::new(&set)).pop();
     assert_eq!(
         proxy.as_ref().map(|proxy| proxy
             .services
@@ -86,7 +86,7 @@ proptest! {
 
     #[test]
     fn any_text_can_be_read(text in "(listen |backend |bind |server |tcp-check expect |[a1:.$#é\"]{1,5}| |\n){0,30}") {
-        for (_, kind) in Kind::PROGRAMS {
+        for (_, kind) in ProxyKind::PROGRAMS {
             let routes = kind.routes(std::slice::from_ref(&text));
             prop_assert!(routes.iter().flat_map(|route| &route.upstreams).all(|upstream| text.contains(&upstream.host)));
         }

@@ -2,8 +2,9 @@
 //! assignments, shell builtins, nested shells and scripts, and the server itself.
 
 use super::{
-    Launch, Parent, Parts, Reader, Runs, Shell, Word, assigned, is_name, is_open, output, shown,
-    unknown,
+    ParentProcess, ScriptReader, ScriptWord, ServerLaunch, ShellBehavior, StartedProgram,
+    TextParts, has_unresolved_part, is_name, mark_unresolved, output, split_assignment,
+    without_marks,
 };
 use crate::{
     base::products,
@@ -39,7 +40,7 @@ const PREFIX_WORDS: &[&str] =
 const EXITING_OPTIONS: &[&str] = &["--version", "-v", "--help", "-h", "--test-memory"];
 
 /// Whether the shell runs this command without a child process.
-pub(super) fn stays_in_process(words: &[Word]) -> bool {
+pub(super) fn stays_in_process(words: &[ScriptWord]) -> bool {
     let first = words
         .iter()
         .map(|(word, _)| word.as_str())
@@ -48,25 +49,25 @@ pub(super) fn stays_in_process(words: &[Word]) -> bool {
 }
 
 fn precedes_program(word: &str) -> bool {
-    PREFIX_WORDS.contains(&word) || word == "{" || assigned(word).is_some()
+    PREFIX_WORDS.contains(&word) || word == "{" || split_assignment(word).is_some()
 }
 
-impl Reader<'_> {
+impl ScriptReader<'_> {
     /// Applies the effects of a command, and returns its output.
     pub(super) fn run(
         &mut self,
-        mut words: Vec<Word>,
-        input: Parts,
+        mut words: Vec<ScriptWord>,
+        input: TextParts,
         is_in_background: bool,
-    ) -> Parts {
+    ) -> TextParts {
         // Keywords, assignments and wrappers are taken off the front until the program is reached.
         while let Some((first, place)) = words.first().cloned() {
             self.recorder.keyword(&first);
             if first == "{" {
-                self.printed.push(Parts::new());
+                self.group_outputs.push(TextParts::new());
             } else if first == "}" {
                 return self.close_group();
-            } else if let Some((target, value)) = assigned(&first) {
+            } else if let Some((target, value)) = split_assignment(&first) {
                 self.assign(target, value);
                 self.recorder.assignment(&words[..1]);
             } else if let Some(operands) = wrapper_operands(file_name(&first)) {
@@ -77,21 +78,22 @@ impl Reader<'_> {
             }
             words.remove(0);
         }
-        Parts::new()
+        TextParts::new()
     }
 
     /// Closes the innermost `{ … }`, and returns its output.
-    fn close_group(&mut self) -> Parts {
+    fn close_group(&mut self) -> TextParts {
         // The outermost entry is the output of the whole script, and stays.
-        let group_output = if self.printed.len() > 1 {
-            self.printed.pop().unwrap_or_default()
+        let group_output = if self.group_outputs.len() > 1 {
+            self.group_outputs.pop().unwrap_or_default()
         } else {
-            Parts::new()
+            TextParts::new()
         };
 
-        let ends_function = self.function.is_some_and(|depth| depth >= self.printed.len());
+        let ends_function =
+            self.function_depth.is_some_and(|depth| depth >= self.group_outputs.len());
         if ends_function {
-            self.function = None;
+            self.function_depth = None;
         }
         group_output
     }
@@ -99,8 +101,8 @@ impl Reader<'_> {
     /// Applies `NAME=value` or `NAME+=value`. `target` is the text before the `=`.
     fn assign(&mut self, target: &str, value: &str) {
         let name = target.trim_end_matches('+');
-        let kept = if target.ends_with('+') { self.variable(name) } else { String::new() };
-        self.known.insert(name.to_owned(), kept + value);
+        let kept = if target.ends_with('+') { self.variable_value(name) } else { String::new() };
+        self.variables.insert(name.to_owned(), kept + value);
     }
 
     /// Applies the effects of a builtin or a program, and returns its output. `path` and `place`
@@ -109,15 +111,15 @@ impl Reader<'_> {
         &mut self,
         path: &str,
         place: &Place,
-        mut words: Vec<Word>,
-        input: Parts,
+        mut words: Vec<ScriptWord>,
+        input: TextParts,
         is_in_background: bool,
-    ) -> Parts {
+    ) -> TextParts {
         self.recorder.command(&words, &input, self.directory.as_ref());
 
         let name = file_name(path);
         match name {
-            "trap" => self.shell = Shell::Stays,
+            "trap" => self.shell = ShellBehavior::Stays,
             "export" | "local" | "readonly" | "declare" => {
                 words.remove(0);
                 words.retain(|(word, _)| word.contains('='));
@@ -134,14 +136,14 @@ impl Reader<'_> {
             }
             "read" | "for" => {
                 for (word, _) in words.iter().skip(1).filter(|(word, _)| is_name(word)) {
-                    self.known.insert(word.clone(), unknown(word));
+                    self.variables.insert(word.clone(), mark_unresolved(word));
                 }
             }
             "eval" => {
                 let pieces: Vec<&str> =
                     words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
                 let arguments = self.arguments.clone();
-                self.script(&pieces.join(" "), &line_above(place), arguments);
+                self.read_script(&pieces.join(" "), &line_above(place), arguments);
             }
             "cd" => self.directory = words.get(1).cloned(),
             "." | "source" => {
@@ -152,8 +154,8 @@ impl Reader<'_> {
                 words[0].0 = "redis-server".to_owned();
                 return self.run_program("redis-server", place, words, input, is_in_background);
             }
-            _ if output::prints(name) => {
-                return self.prints(name, &words, input, &line_above(place));
+            _ if output::is_text_command(name) => {
+                return self.run_text_command(name, &words, input, &line_above(place));
             }
             // These may mention a server, but do not start it.
             "grep" | "pgrep" | "pkill" | "killall" | "which" | "type" | "command" | "ps" | "["
@@ -166,18 +168,19 @@ impl Reader<'_> {
                 }
             }
         }
-        Parts::new()
+        TextParts::new()
     }
 
     /// Reads the script that a command runs, through a shell or by its path. Returns whether there
     /// was one to read.
-    fn follow_script(&mut self, name: &str, mut words: Vec<Word>) -> bool {
+    fn follow_script(&mut self, name: &str, mut words: Vec<ScriptWord>) -> bool {
         let is_shell = matches!(name, "sh" | "bash" | "ash" | "dash" | "su" | "busybox");
         if !is_shell {
             let path = words[0].0.as_str();
-            let is_known_program =
-                is_system_program(path) || kind(path).is_some() || name == "docker-entrypoint.sh";
-            let must_exist = is_open(path) || (path.contains('/') && !is_known_program);
+            let is_known_program = is_system_program(path)
+                || server_kind(path).is_some()
+                || name == "docker-entrypoint.sh";
+            let must_exist = has_unresolved_part(path) || (path.contains('/') && !is_known_program);
             return self.read_script_file(words, must_exist);
         }
 
@@ -192,7 +195,7 @@ impl Reader<'_> {
     }
 
     /// Reads the script of `sh -c`. The operands are the script, its `$0`, and its arguments.
-    fn read_inline_script(&mut self, shell_name: &str, operands: Vec<Word>) {
+    fn read_inline_script(&mut self, shell_name: &str, operands: Vec<ScriptWord>) {
         let mut operands = operands.into_iter();
         let Some((script, place)) = operands.next() else { return };
         let arguments = operands.skip(1).collect();
@@ -201,13 +204,17 @@ impl Reader<'_> {
         let is_yaml_block = script.contains('\n') && self.guard.is_at_top();
         let above = if is_yaml_block { place } else { line_above(&place) };
 
-        let shell = Shell::of(shell_name, &script, self.disk.container.map(Container::image));
-        self.script_in(shell, &script, &above, arguments);
+        let shell = ShellBehavior::for_inline_script(
+            shell_name,
+            &script,
+            self.disk.container.map(Container::image),
+        );
+        self.read_script_in(shell, &script, &above, arguments);
     }
 
     /// Reads the file that the first word names, with the other words as its arguments. Returns
     /// whether the file exists. If it must exist and does not, that is recorded.
-    fn read_script_file(&mut self, mut words: Vec<Word>, must_exist: bool) -> bool {
+    fn read_script_file(&mut self, mut words: Vec<ScriptWord>, must_exist: bool) -> bool {
         if words.is_empty() {
             return false;
         }
@@ -215,13 +222,13 @@ impl Reader<'_> {
         let (path, place) = words.remove(0);
         let Some(parts) = self.open(&path) else {
             if must_exist {
-                self.hidden.push((shown(&path), place));
+                self.missing_scripts.push((without_marks(&path), place));
             }
             return false;
         };
 
         for (text, above) in &parts {
-            self.script(text, above, words.clone());
+            self.read_script(text, above, words.clone());
         }
         true
     }
@@ -229,13 +236,13 @@ impl Reader<'_> {
     /// Records the start of the server that the first word names.
     fn record_launch(
         &mut self,
-        mut words: Vec<Word>,
+        mut words: Vec<ScriptWord>,
         place: &Place,
-        input: Parts,
+        input: TextParts,
         is_in_background: bool,
     ) {
         let (program, _) = words.remove(0);
-        let Some(server) = kind(&program) else { return };
+        let Some(server) = server_kind(&program) else { return };
         if words.iter().any(|(word, _)| EXITING_OPTIONS.contains(&word.as_str())) {
             return;
         }
@@ -243,14 +250,14 @@ impl Reader<'_> {
         let is_sentinel = words.iter().any(|(word, _)| word == "--sentinel");
         let is_daemon =
             words.windows(2).any(|pair| pair[0].0 == "--daemonize" && pair[1].0 == "yes");
-        self.servers.push(Launch {
-            runs: if is_sentinel { Runs::Sentinel } else { server },
+        self.servers.push(ServerLaunch {
+            runs: if is_sentinel { StartedProgram::Sentinel } else { server },
             arguments: words,
             place: place.clone(),
             input,
-            helps: is_in_background || is_daemon,
+            is_temporary: is_in_background || is_daemon,
             directory: self.directory.clone(),
-            parent: Parent::None,
+            parent: ParentProcess::None,
         });
     }
 }
@@ -270,7 +277,7 @@ fn is_command_option(word: &str) -> bool {
 
 /// Whether a call of the image's entry point has no arguments, or begins them with an option or a
 /// config file.
-fn names_no_program(words: &[Word]) -> bool {
+fn names_no_program(words: &[ScriptWord]) -> bool {
     words.get(1).is_none_or(|(word, _)| word.starts_with('-') || word.ends_with(".conf"))
 }
 
@@ -278,10 +285,10 @@ fn names_no_program(words: &[Word]) -> bool {
 ///
 /// A script that cannot be read is assumed to start the server that it is given. For any other
 /// program, an argument such as `redis-server` is a host name.
-fn server_command_line(path: &str, words: &[Word]) -> Option<Vec<Word>> {
-    let server_index = words.iter().position(|(word, _)| kind(word).is_some())?;
+fn server_command_line(path: &str, words: &[ScriptWord]) -> Option<Vec<ScriptWord>> {
+    let server_index = words.iter().position(|(word, _)| server_kind(word).is_some())?;
     let is_custom_path = path.contains('/') && !is_system_program(path);
-    let may_be_script = is_open(path) || path.ends_with(".sh") || is_custom_path;
+    let may_be_script = has_unresolved_part(path) || path.ends_with(".sh") || is_custom_path;
     if server_index > 0 && !may_be_script {
         return None;
     }
@@ -300,7 +307,7 @@ fn wrapper_operands(name: &str) -> Option<usize> {
 }
 
 /// Removes a wrapper with its options and operands, and returns the command that it runs.
-fn wrapped_command(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
+fn wrapped_command(mut words: Vec<ScriptWord>, mut operands: usize) -> Vec<ScriptWord> {
     words.remove(0);
     while let Some((word, _)) = words.first() {
         if word == "--" {
@@ -326,16 +333,16 @@ fn wrapped_command(mut words: Vec<Word>, mut operands: usize) -> Vec<Word> {
 
 fn looks_like_program(word: &str) -> bool {
     let is_path_or_shell = word.contains('/') || word.ends_with("sh");
-    is_path_or_shell || kind(word).is_some() || wrapper_operands(word).is_some()
+    is_path_or_shell || server_kind(word).is_some() || wrapper_operands(word).is_some()
 }
 
 /// Returns whether a program is Redis or Sentinel, or `None` if it is neither.
-pub(super) fn kind(program: &str) -> Option<Runs> {
+pub(super) fn server_kind(program: &str) -> Option<StartedProgram> {
     let name = file_name(program);
     if products::is_redis_with(name, "-server") || name == "redis-stack-server" {
-        Some(Runs::Redis)
+        Some(StartedProgram::Redis)
     } else if products::is_redis_with(name, "-sentinel") {
-        Some(Runs::Sentinel)
+        Some(StartedProgram::Sentinel)
     } else {
         None
     }

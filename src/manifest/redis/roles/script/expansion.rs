@@ -1,13 +1,16 @@
 //! Reads the words of a script as a shell does: it removes quotes, and expands variables and
 //! command substitutions. A value that only the running container knows is marked as unresolved.
 
-use super::{Parts, Reader, Text, Word, assigned, ends_word, is_open, unknown};
+use super::{
+    ScriptCursor, ScriptReader, ScriptWord, TextParts, ends_word, has_unresolved_part,
+    mark_unresolved, split_assignment,
+};
 use crate::manifest::{Place, object::guard::Cost};
 
-impl Reader<'_> {
+impl ScriptReader<'_> {
     /// Reads one word of the script, and appends the words that it expands to. An empty variable
     /// expands to none, and an array or an unquoted variable may expand to several.
-    pub(super) fn read_word(&mut self, cursor: &mut Text<'_>, words: &mut Vec<Word>) {
+    pub(super) fn read_word(&mut self, cursor: &mut ScriptCursor<'_>, words: &mut Vec<ScriptWord>) {
         let place = cursor.place();
         let mut word = String::new();
         let mut quote = None;
@@ -35,8 +38,11 @@ impl Reader<'_> {
                 (_, '$' | '`') => {
                     let value = self.expand(cursor);
                     if self.guard.spend(Cost::Text, value.len()).is_err() {
-                        word = unknown("…");
-                    } else if quote.is_some() || is_open(&value) || assigned(&word).is_some() {
+                        word = mark_unresolved("…");
+                    } else if quote.is_some()
+                        || has_unresolved_part(&value)
+                        || split_assignment(&word).is_some()
+                    {
                         word.push_str(&value);
                     } else {
                         // The shell splits any other value at whitespace.
@@ -61,44 +67,44 @@ impl Reader<'_> {
 
     /// Reads `$@`, `$*` or `${NAME[@]}` and returns its items, or no items if they exceed the
     /// budget. Returns `None` if something else is at the cursor.
-    fn expand_array(&self, cursor: &mut Text<'_>) -> Option<Vec<Word>> {
-        let items = if cursor.takes("$@") || cursor.takes("$*") || cursor.takes("${@}") {
+    fn expand_array(&self, cursor: &mut ScriptCursor<'_>) -> Option<Vec<ScriptWord>> {
+        let items = if cursor.consume("$@") || cursor.consume("$*") || cursor.consume("${@}") {
             Some(&self.arguments)
         } else {
-            self.arrays.get(cursor.list()?)
+            self.arrays.get(cursor.take_array_name()?)
         };
         match items {
-            Some(items) if self.affords(items) => Some(items.clone()),
+            Some(items) if self.try_spend(items) => Some(items.clone()),
             _ => Some(Vec::new()),
         }
     }
 
     /// Reads a `$…` or a command in backquotes, and returns its value.
-    fn expand(&mut self, cursor: &mut Text<'_>) -> String {
-        if cursor.takes("$((") {
-            let inner = cursor.until_closed('(', ')');
-            cursor.takes(")");
-            return unknown(&format!("(({inner}))"));
+    fn expand(&mut self, cursor: &mut ScriptCursor<'_>) -> String {
+        if cursor.consume("$((") {
+            let inner = cursor.take_until_closed('(', ')');
+            cursor.consume(")");
+            return mark_unresolved(&format!("(({inner}))"));
         }
-        if cursor.takes("$(") {
+        if cursor.consume("$(") {
             let place = cursor.place();
-            let inner = cursor.until_closed('(', ')');
+            let inner = cursor.take_until_closed('(', ')');
             return self.command_substitution(inner, &place);
         }
-        if cursor.takes("`") {
+        if cursor.consume("`") {
             let place = cursor.place();
-            let inner = cursor.until('`');
+            let inner = cursor.take_until('`');
             return self.command_substitution(inner, &place);
         }
-        if cursor.takes("${") {
-            let inner = cursor.until_closed('{', '}');
+        if cursor.consume("${") {
+            let inner = cursor.take_until_closed('{', '}');
             return self.expand_braces(inner);
         }
 
         cursor.skip(1);
-        let name = cursor.name();
+        let name = cursor.take_name();
         if !name.is_empty() {
-            return self.variable(name);
+            return self.variable_value(name);
         }
         match cursor.peek() {
             Some(digit) if digit.is_ascii_digit() => {
@@ -107,7 +113,7 @@ impl Reader<'_> {
             }
             Some(special @ ('#' | '?' | '$' | '!' | '-')) => {
                 cursor.skip(1);
-                unknown(&special.to_string())
+                mark_unresolved(&special.to_string())
             }
             _ => "$".to_owned(),
         }
@@ -116,8 +122,8 @@ impl Reader<'_> {
     /// Returns the value of `$1` to `$9`. It is empty for `$0` and for a missing argument, and
     /// unresolved inside a function.
     fn positional_parameter(&self, digit: char) -> String {
-        if self.function.is_some() {
-            return unknown(&digit.to_string());
+        if self.function_depth.is_some() {
+            return mark_unresolved(&digit.to_string());
         }
 
         let number = digit.to_digit(10).and_then(|number| usize::try_from(number).ok());
@@ -129,11 +135,11 @@ impl Reader<'_> {
     }
 
     /// Returns the value of a variable, and records that the current command reads it.
-    pub(super) fn variable(&mut self, name: &str) -> String {
+    pub(super) fn variable_value(&mut self, name: &str) -> String {
         self.recorder.variable(name);
-        match self.known.get(name) {
+        match self.variables.get(name) {
             Some(value) => value.clone(),
-            None if self.image_sets => unknown(name),
+            None if self.image_sets_variables => mark_unresolved(name),
             None => String::new(),
         }
     }
@@ -147,31 +153,31 @@ impl Reader<'_> {
         let (name, modifier) = inner.split_at(name_length);
         let value = match name.chars().next() {
             Some(digit) if digit.is_ascii_digit() => self.positional_parameter(digit),
-            Some(_) => self.variable(name),
-            None => return unknown(&format!("{{{inner}}}")),
+            Some(_) => self.variable_value(name),
+            None => return mark_unresolved(&format!("{{{inner}}}")),
         };
 
         let operand = modifier.trim_start_matches([':', '-', '=', '+', '?']);
         let operator = &modifier[..modifier.len() - operand.len()];
         match operator {
             "" if modifier.is_empty() => value,
-            ":-" | "-" | ":=" | "=" if value.is_empty() => self.filled(operand),
+            ":-" | "-" | ":=" | "=" if value.is_empty() => self.expand_text(operand),
             ":-" | "-" | ":=" | "=" | ":?" | "?" => value,
             ":+" | "+" if value.is_empty() => value,
-            ":+" | "+" if !is_open(&value) => self.filled(operand),
-            _ => unknown(&format!("{{{inner}}}")),
+            ":+" | "+" if !has_unresolved_part(&value) => self.expand_text(operand),
+            _ => mark_unresolved(&format!("{{{inner}}}")),
         }
     }
 
     /// Expands the variables and command substitutions in a text, as between double quotes.
-    pub(super) fn filled(&mut self, text: &str) -> String {
-        let Some(outer_guard) = self.enter(text, None) else { return unknown("…") };
+    pub(super) fn expand_text(&mut self, text: &str) -> String {
+        let Some(outer_guard) = self.enter(text, None) else { return mark_unresolved("…") };
 
-        let mut cursor = Text::new(text, &Place::default());
+        let mut cursor = ScriptCursor::new(text, &Place::default());
         let mut expanded = String::new();
         while let Some(letter) = self.peek(&cursor) {
             match letter {
-                '\\' if cursor.takes("\\$") => expanded.push('$'),
+                '\\' if cursor.consume("\\$") => expanded.push('$'),
                 '$' | '`' => {
                     let value = self.expand(&mut cursor);
                     if self.guard.spend(Cost::Text, value.len()).is_ok() {
@@ -192,13 +198,13 @@ impl Reader<'_> {
         let line_above = Place { line: place.line.saturating_sub(1), ..place.clone() };
         let arguments = self.arguments.clone();
 
-        self.printed.push(Parts::new());
-        self.script(script, &line_above, arguments);
-        let parts = self.printed.pop().unwrap_or_default();
+        self.group_outputs.push(TextParts::new());
+        self.read_script(script, &line_above, arguments);
+        let parts = self.group_outputs.pop().unwrap_or_default();
 
         let output: String = parts.into_iter().map(|(text, _)| text).collect();
-        if is_open(&output) || output.is_empty() {
-            unknown(&format!("({script})"))
+        if has_unresolved_part(&output) || output.is_empty() {
+            mark_unresolved(&format!("({script})"))
         } else {
             output.trim_end_matches('\n').to_owned()
         }
@@ -206,7 +212,7 @@ impl Reader<'_> {
 }
 
 /// Reads a backslash and the character after it, and appends their meaning to the word.
-fn read_escape(cursor: &mut Text<'_>, is_quoted: bool, word: &mut String) {
+fn read_escape(cursor: &mut ScriptCursor<'_>, is_quoted: bool, word: &mut String) {
     cursor.skip(1);
     match cursor.peek() {
         // A line continuation.

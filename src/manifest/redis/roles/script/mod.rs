@@ -16,27 +16,27 @@ mod shell;
 mod text;
 
 use super::{
-    disk::{Disk, Parts, Written},
-    unresolved::{CLOSE, OPEN, is_open, shown, unknown},
+    disk::{ContainerDisk, TextParts, WrittenFiles},
+    unresolved::{CLOSE, OPEN, has_unresolved_part, mark_unresolved, without_marks},
 };
 use crate::manifest::{
     Place,
     object::guard::{Cost, Guard},
 };
-use command::{kind, stays_in_process};
-use recorder::Recorder;
-pub(crate) use recorder::{Command, has_words};
-pub(crate) use shell::Parent;
-use shell::Shell;
+use command::{server_kind, stays_in_process};
+use recorder::CommandRecorder;
+pub(crate) use recorder::{ScriptCommand, has_words};
+pub(crate) use shell::ParentProcess;
+use shell::ShellBehavior;
 use std::{collections::BTreeMap, ops::Range};
-use text::{Text, is_name};
+use text::{ScriptCursor, is_name};
 
 /// A word and where it is written.
-pub(super) type Word = (String, Place);
+pub(super) type ScriptWord = (String, Place);
 
 /// The kind of program that a container or a command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Runs {
+pub(crate) enum StartedProgram {
     Redis,
     Sentinel,
     Other,
@@ -45,7 +45,7 @@ pub(crate) enum Runs {
 /// The byte positions of a command that starts Redis or Sentinel in a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerCommand {
-    pub(crate) runs: Runs,
+    pub(crate) runs: StartedProgram,
     /// The word that names the server, or the first word if none does.
     pub(crate) program: Range<usize>,
     /// The end of the last argument.
@@ -55,14 +55,14 @@ pub(crate) struct ServerCommand {
 /// Returns the commands that start a server in a script, or in one line of it. Other files are not
 /// read, and all variables are unknown.
 pub(crate) fn server_commands(script: &str) -> Vec<ServerCommand> {
-    let mut written = Written::new();
-    let mut reader = Reader::without_container(&mut written);
-    reader.script(script, &Place::default(), Vec::new())
+    let mut written = WrittenFiles::new();
+    let mut reader = ScriptReader::without_container(&mut written);
+    reader.read_script(script, &Place::default(), Vec::new())
 }
 
 /// Returns the commands that a probe or a hook with this `command` runs. No file is read, and all
 /// variables are unknown.
-pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
+pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<ScriptCommand> {
     // `$$(` keeps Kubernetes from expanding a variable.
     let unescaped = words
         .iter()
@@ -70,14 +70,14 @@ pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<Command> {
         .map(|word| (word.replace("$$(", "$("), Place::default()))
         .collect();
 
-    let mut written = Written::new();
-    let mut reader = Reader::without_container(&mut written);
+    let mut written = WrittenFiles::new();
+    let mut reader = ScriptReader::without_container(&mut written);
     reader.list_commands(unescaped)
 }
 
 /// Returns the script with `words` appended to each command that starts this kind of server, or
 /// `None` if no command does.
-pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<String> {
+pub(crate) fn with_arguments(script: &str, runs: StartedProgram, words: &str) -> Option<String> {
     let mut edited = script.to_owned();
     // Backwards, so that an insertion does not move the positions that are still needed.
     for command in server_commands(script).iter().rev().filter(|command| command.runs == runs) {
@@ -88,79 +88,79 @@ pub(crate) fn with_arguments(script: &str, runs: Runs, words: &str) -> Option<St
 
 /// A command by which a container may start Redis or Sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Launch {
-    pub(super) runs: Runs,
+pub(super) struct ServerLaunch {
+    pub(super) runs: StartedProgram,
     /// The words after the program's name.
-    pub(super) arguments: Vec<Word>,
+    pub(super) arguments: Vec<ScriptWord>,
     pub(super) place: Place,
     /// The server's standard input.
-    pub(super) input: Parts,
+    pub(super) input: TextParts,
     /// Whether the server runs in the background or as a daemon. Scripts start such a server to
     /// load or write a file.
-    pub(super) helps: bool,
+    pub(super) is_temporary: bool,
     /// The argument of the last `cd` before the command, if there was one.
-    pub(super) directory: Option<Word>,
-    pub(super) parent: Parent,
+    pub(super) directory: Option<ScriptWord>,
+    pub(super) parent: ParentProcess,
 }
 
 /// Reads the start command of one container and the scripts that it calls.
-pub(super) struct Reader<'r> {
-    pub(super) disk: Disk<'r>,
+pub(super) struct ScriptReader<'r> {
+    pub(super) disk: ContainerDisk<'r>,
     /// The variables by name. A value that only the running container knows is unresolved.
-    pub(super) known: BTreeMap<String, String>,
+    pub(super) variables: BTreeMap<String, String>,
     /// Whether the image may set variables that the manifests do not name.
-    pub(super) image_sets: bool,
+    pub(super) image_sets_variables: bool,
     /// Whether the image's `docker-entrypoint.sh` starts Redis. Most official images have a script
     /// of that name.
     pub(super) entrypoint_starts_redis: bool,
     /// The commands found so far that start a server.
-    pub(super) servers: Vec<Launch>,
+    pub(super) servers: Vec<ServerLaunch>,
     /// The scripts and unknown programs that are called, but that no manifest holds.
-    pub(super) hidden: Vec<Word>,
+    pub(super) missing_scripts: Vec<ScriptWord>,
     /// The positional parameters: `$1`, `$2` and so on.
-    arguments: Vec<Word>,
+    arguments: Vec<ScriptWord>,
     /// The shell arrays, as assigned with `NAME=(…)`.
-    arrays: BTreeMap<String, Vec<Word>>,
+    arrays: BTreeMap<String, Vec<ScriptWord>>,
     /// Inside a function, the number of groups that were open where it began. The `$1` of a
     /// function is not that of the script.
-    function: Option<usize>,
+    function_depth: Option<usize>,
     /// The argument of the last `cd`.
-    directory: Option<Word>,
+    directory: Option<ScriptWord>,
     /// The output of each open group, such as `{ … }` or `$(…)`, with the innermost last.
-    printed: Vec<Parts>,
+    group_outputs: Vec<TextParts>,
     /// Limits the work. Reading ends when its budget is exceeded, and the caller reports that.
     pub(super) guard: Guard,
-    recorder: Recorder,
+    recorder: CommandRecorder,
     /// The shell of the script that is being read.
-    shell: Shell,
+    shell: ShellBehavior,
 }
 
 /// The part of a command that has been read so far.
 #[derive(Default)]
 struct PendingCommand {
-    words: Vec<Word>,
+    words: Vec<ScriptWord>,
     /// The byte range of each word in the script, before variables are expanded.
     spans: Vec<Range<usize>>,
-    input: Parts,
+    input: TextParts,
     output: Option<OutputFile>,
     is_in_background: bool,
     /// Whether the next command reads this one's output.
     is_piped: bool,
     /// The command's parent process, unless it has `exec`.
-    parent: Parent,
+    parent: ParentProcess,
 }
 
 impl PendingCommand {
     /// Whether the last word is `NAME=` or `NAME+=`, so that a `(` begins an array.
     fn expects_array(&self) -> bool {
         let Some((word, _)) = self.words.last() else { return false };
-        assigned(word).is_some_and(|(_, value)| value.is_empty())
+        split_assignment(word).is_some_and(|(_, value)| value.is_empty())
     }
 
     /// Removes the last word if it is the file descriptor of the redirection at the cursor, as in
     /// `2> file`, and returns it.
-    fn take_descriptor(&mut self, cursor: &Text<'_>) -> Option<char> {
-        let digit = cursor.before().filter(char::is_ascii_digit)?;
+    fn take_descriptor(&mut self, cursor: &ScriptCursor<'_>) -> Option<char> {
+        let digit = cursor.previous().filter(char::is_ascii_digit)?;
         let (last_word, _) = self.words.last()?;
         if *last_word != digit.to_string() {
             return None;
@@ -180,7 +180,7 @@ struct OutputFile {
 
 /// A command that starts a server, with the byte range of each of its words.
 struct ServerSpans {
-    runs: Runs,
+    runs: StartedProgram,
     spans: Vec<Range<usize>>,
 }
 
@@ -190,51 +190,51 @@ impl ServerSpans {
         let first = self.spans.first()?;
         let last = self.spans.last()?;
         let server_name =
-            self.spans.iter().find(|span| kind(&script[span.start..span.end]).is_some());
+            self.spans.iter().find(|span| server_kind(&script[span.start..span.end]).is_some());
         let program = server_name.unwrap_or(first).clone();
         Some(ServerCommand { runs: self.runs, program, end: last.end })
     }
 }
 
-impl<'r> Reader<'r> {
+impl<'r> ScriptReader<'r> {
     pub(super) fn new(
-        disk: Disk<'r>,
+        disk: ContainerDisk<'r>,
         environment: BTreeMap<String, String>,
         image_may_set_variables: bool,
     ) -> Self {
         Self {
             disk,
-            known: environment,
-            image_sets: image_may_set_variables,
+            variables: environment,
+            image_sets_variables: image_may_set_variables,
             entrypoint_starts_redis: true,
             servers: Vec::new(),
-            hidden: Vec::new(),
+            missing_scripts: Vec::new(),
             arguments: Vec::new(),
             arrays: BTreeMap::new(),
-            function: None,
+            function_depth: None,
             directory: None,
-            printed: vec![Parts::new()],
+            group_outputs: vec![TextParts::new()],
             guard: Guard::default(),
-            recorder: Recorder::default(),
-            shell: Shell::Stays,
+            recorder: CommandRecorder::default(),
+            shell: ShellBehavior::Stays,
         }
     }
 
     /// Creates a reader that has no mounted files, and to which all variables are unknown.
-    fn without_container(written: &'r mut Written) -> Self {
-        Self::new(Disk { container: None, mounted: &[], written }, BTreeMap::new(), true)
+    fn without_container(written: &'r mut WrittenFiles) -> Self {
+        Self::new(ContainerDisk { container: None, mounted: &[], written }, BTreeMap::new(), true)
     }
 
     /// Reads the command that the container starts.
-    pub(super) fn start(&mut self, words: Vec<Word>) {
+    pub(super) fn start(&mut self, words: Vec<ScriptWord>) {
         let mut command =
-            PendingCommand { words, parent: Parent::None, ..PendingCommand::default() };
+            PendingCommand { words, parent: ParentProcess::None, ..PendingCommand::default() };
         self.finish_command(&mut command);
     }
 
     /// Reads a command like [`Self::start`], and returns each command that it leads to, except log
     /// messages.
-    pub(super) fn list_commands(&mut self, words: Vec<Word>) -> Vec<Command> {
+    pub(super) fn list_commands(&mut self, words: Vec<ScriptWord>) -> Vec<ScriptCommand> {
         self.recorder.is_on = true;
         self.directory = None;
         self.start(words);
@@ -242,27 +242,27 @@ impl<'r> Reader<'r> {
     }
 
     /// Charges these words or file parts to the budget, and returns whether it covers them.
-    fn affords(&self, texts: &[Word]) -> bool {
+    fn try_spend(&self, texts: &[ScriptWord]) -> bool {
         self.guard.spend_texts(texts.iter().map(|(text, _)| text.as_str())).is_ok()
     }
 
     /// Returns the next character, or `None` at the end of the text or of the budget.
-    fn peek(&self, cursor: &Text<'_>) -> Option<char> {
+    fn peek(&self, cursor: &ScriptCursor<'_>) -> Option<char> {
         self.guard.check().ok()?;
         cursor.peek()
     }
 
     /// Returns the content of a file, or `None` if it does not exist or exceeds the budget.
-    fn open(&self, path: &str) -> Option<Parts> {
+    fn open(&self, path: &str) -> Option<TextParts> {
         self.guard.check().ok()?;
-        self.disk.open(path).filter(|parts| self.affords(parts))
+        self.disk.open(path).filter(|parts| self.try_spend(parts))
     }
 
     /// Enters a nested text, and returns the guard to restore after it.
     ///
     /// Returns `None` if the budget is exceeded, or if a script calls itself with the same
     /// arguments, which adds nothing new.
-    fn enter(&mut self, text: &str, arguments: Option<&[Word]>) -> Option<Guard> {
+    fn enter(&mut self, text: &str, arguments: Option<&[ScriptWord]>) -> Option<Guard> {
         self.guard.spend(Cost::Text, text.len()).ok()?;
         let inner = self.guard.follow((text, arguments)).ok()?;
         Some(std::mem::replace(&mut self.guard, inner))
@@ -270,34 +270,34 @@ impl<'r> Reader<'r> {
 
     /// Reads a script and returns its commands that start a server. `line_above` is the location of
     /// the line above the script's first line.
-    fn script(
+    fn read_script(
         &mut self,
         script: &str,
         line_above: &Place,
-        arguments: Vec<Word>,
+        arguments: Vec<ScriptWord>,
     ) -> Vec<ServerCommand> {
-        self.script_in(Shell::Stays, script, line_above, arguments)
+        self.read_script_in(ShellBehavior::Stays, script, line_above, arguments)
     }
 
-    /// Like [`Self::script`], for a script that this shell runs.
-    fn script_in(
+    /// Like [`Self::read_script`], for a script that this shell runs.
+    fn read_script_in(
         &mut self,
-        shell: Shell,
+        shell: ShellBehavior,
         script: &str,
         line_above: &Place,
-        arguments: Vec<Word>,
+        arguments: Vec<ScriptWord>,
     ) -> Vec<ServerCommand> {
         let Some(outer_guard) = self.enter(script, Some(&arguments)) else { return Vec::new() };
         let outer_arguments = std::mem::replace(&mut self.arguments, arguments);
-        let outer_function = self.function.take();
+        let outer_function = self.function_depth.take();
         let outer_shell = std::mem::replace(&mut self.shell, shell);
         let caller = self.recorder.enter();
 
-        let starts = self.read_commands(&mut Text::new(script, line_above));
+        let starts = self.read_commands(&mut ScriptCursor::new(script, line_above));
 
         self.recorder.leave(caller);
         self.shell = outer_shell;
-        self.function = outer_function;
+        self.function_depth = outer_function;
         self.arguments = outer_arguments;
         self.guard = outer_guard;
 
@@ -305,7 +305,7 @@ impl<'r> Reader<'r> {
     }
 
     /// Reads commands up to the end of the text, and returns those that start a server.
-    fn read_commands(&mut self, cursor: &mut Text<'_>) -> Vec<ServerSpans> {
+    fn read_commands(&mut self, cursor: &mut ScriptCursor<'_>) -> Vec<ServerSpans> {
         let mut command = PendingCommand::default();
         let mut starts = Vec::new();
         let mut open_subshells = 0_usize;
@@ -315,16 +315,16 @@ impl<'r> Reader<'r> {
                 ' ' | '\t' | '\r' => cursor.skip(1),
                 '#' => cursor.skip_line(),
                 '<' | '>' => self.read_redirection(cursor, &mut command),
-                '&' if cursor.takes("&>") => {
+                '&' if cursor.consume("&>") => {
                     if let Some(file) = self.read_output_file(cursor) {
                         command.output = Some(file);
                     }
                 }
                 // `NAME()` defines a function, whose body follows.
-                '(' if cursor.takes("()") => {
+                '(' if cursor.consume("()") => {
                     let mut header = std::mem::take(&mut command);
                     self.recorder.next_function = header.words.pop().map(|(name, _)| name);
-                    self.function.get_or_insert(self.printed.len());
+                    self.function_depth.get_or_insert(self.group_outputs.len());
                 }
                 '(' if command.expects_array() => {
                     let (assignment, _) = command.words.pop().unwrap_or_default();
@@ -335,7 +335,7 @@ impl<'r> Reader<'r> {
                     cursor.skip(1);
                     open_subshells += 1;
                     self.recorder.keyword("{");
-                    self.printed.push(Parts::new());
+                    self.group_outputs.push(TextParts::new());
                 }
                 ')' if open_subshells > 0 => {
                     cursor.skip(1);
@@ -362,10 +362,10 @@ impl<'r> Reader<'r> {
     /// Reads `&&`, `||`, `&` or `|`, and finishes the command before it.
     fn finish_at_operator(
         &mut self,
-        cursor: &mut Text<'_>,
+        cursor: &mut ScriptCursor<'_>,
         command: &mut PendingCommand,
     ) -> Option<ServerSpans> {
-        let is_and_or = cursor.takes("&&") || cursor.takes("||");
+        let is_and_or = cursor.consume("&&") || cursor.consume("||");
         if !is_and_or {
             let operator = cursor.take();
             command.is_in_background = operator == '&';
@@ -378,7 +378,7 @@ impl<'r> Reader<'r> {
     /// before it.
     fn finish_at_separator(
         &mut self,
-        cursor: &mut Text<'_>,
+        cursor: &mut ScriptCursor<'_>,
         command: &mut PendingCommand,
     ) -> Option<ServerSpans> {
         command.parent = self.shell.parent(cursor.rest(), self.recorder.is_in_block());
@@ -395,7 +395,7 @@ impl<'r> Reader<'r> {
     }
 
     /// Reads the `(…)` of `NAME=(…)` or `NAME+=(…)`. `target` is the text before the `=`.
-    fn read_array(&mut self, cursor: &mut Text<'_>, target: &str) {
+    fn read_array(&mut self, cursor: &mut ScriptCursor<'_>, target: &str) {
         let name = target.trim_end_matches('+');
         let old_items = self.arrays.remove(name).unwrap_or_default();
         let mut items = if target.ends_with('+') { old_items } else { Vec::new() };
@@ -420,18 +420,21 @@ impl<'r> Reader<'r> {
     }
 
     /// Reads a here-string, a here-document, `< file` or `> file`.
-    fn read_redirection(&mut self, cursor: &mut Text<'_>, command: &mut PendingCommand) {
+    fn read_redirection(&mut self, cursor: &mut ScriptCursor<'_>, command: &mut PendingCommand) {
         let descriptor = command.take_descriptor(cursor);
 
-        if cursor.takes("<<<") {
+        if cursor.consume("<<<") {
             let words = self.read_operand(cursor);
             command.input = words.into_iter().map(|(word, place)| (word + "\n", place)).collect();
-        } else if cursor.takes("<<") {
-            let document = cursor.document();
-            let content =
-                if document.is_plain { document.content } else { self.filled(&document.content) };
-            command.input = vec![(content, document.above)];
-        } else if cursor.takes("<") {
+        } else if cursor.consume("<<") {
+            let document = cursor.take_here_document();
+            let content = if document.is_quoted {
+                document.content
+            } else {
+                self.expand_text(&document.content)
+            };
+            command.input = vec![(content, document.line_above)];
+        } else if cursor.consume("<") {
             let words = self.read_operand(cursor);
             command.input = words.first().and_then(|(path, _)| self.open(path)).unwrap_or_default();
         } else {
@@ -446,16 +449,16 @@ impl<'r> Reader<'r> {
 
     /// Reads the rest of a redirection after its first `>`. Returns `None` if it names no file, as
     /// in `>&2`.
-    fn read_output_file(&mut self, cursor: &mut Text<'_>) -> Option<OutputFile> {
-        let appends = cursor.takes(">");
-        cursor.takes("|");
-        let is_descriptor = cursor.takes("&");
+    fn read_output_file(&mut self, cursor: &mut ScriptCursor<'_>) -> Option<OutputFile> {
+        let appends = cursor.consume(">");
+        cursor.consume("|");
+        let is_descriptor = cursor.consume("&");
         let (path, _) = self.read_operand(cursor).pop()?;
         if is_descriptor { None } else { Some(OutputFile { path, appends }) }
     }
 
     /// Reads the word after a redirection operator.
-    fn read_operand(&mut self, cursor: &mut Text<'_>) -> Vec<Word> {
+    fn read_operand(&mut self, cursor: &mut ScriptCursor<'_>) -> Vec<ScriptWord> {
         let mut words = Vec::new();
         cursor.skip_blanks();
         self.read_word(cursor, &mut words);
@@ -476,7 +479,7 @@ impl<'r> Reader<'r> {
             self.recorder.end(false, output_path);
         }
         let (_, place) = words.first().cloned()?;
-        if !self.affords(&words) {
+        if !self.try_spend(&words) {
             return None;
         }
 
@@ -492,13 +495,13 @@ impl<'r> Reader<'r> {
 
         let is_output_used = is_piped || output.is_some();
         if is_output_used && printed.is_empty() {
-            printed = vec![(unknown("(…)") + "\n", place)];
+            printed = vec![(mark_unresolved("(…)") + "\n", place)];
         }
         if let Some(file) = output {
             self.disk.write(&file.path, printed, file.appends);
         } else if is_piped {
             command.input = printed;
-        } else if let Some(group_output) = self.printed.last_mut() {
+        } else if let Some(group_output) = self.group_outputs.last_mut() {
             group_output.extend(printed);
         }
 
@@ -513,7 +516,7 @@ fn ends_word(letter: char) -> bool {
 }
 
 /// Splits `NAME=value` or `NAME+=value` at the `=`. Returns `None` for any other word.
-fn assigned(word: &str) -> Option<(&str, &str)> {
+fn split_assignment(word: &str) -> Option<(&str, &str)> {
     word.split_once('=').filter(|(name, _)| is_name(name.strip_suffix('+').unwrap_or(name)))
 }
 

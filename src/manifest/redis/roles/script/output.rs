@@ -1,7 +1,7 @@
 //! Models the output of the usual text commands in start scripts, such as `echo`, `cat` and `sed`,
 //! and the files that they write. Scripts often build the Redis configuration with them.
 
-use super::{CLOSE, OPEN, Parts, Reader, Word, unknown};
+use super::{CLOSE, OPEN, ScriptReader, ScriptWord, TextParts, mark_unresolved};
 use crate::manifest::{
     Place,
     object::guard::{Cost, Guard},
@@ -14,23 +14,23 @@ const MIN_KEYWORD_LENGTH: usize = 4;
 const ESCAPED_AMPERSAND: &str = "\u{3}";
 
 /// Whether the result of this program follows from its arguments, its input and its files.
-pub(super) fn prints(name: &str) -> bool {
+pub(super) fn is_text_command(name: &str) -> bool {
     matches!(
         name,
         "echo" | "printf" | "cat" | "tr" | "sed" | "envsubst" | "tee" | "cp" | "mv" | "install"
     )
 }
 
-impl Reader<'_> {
+impl ScriptReader<'_> {
     /// Applies the effects of a text command, and returns its output. `line_above` is the location
     /// of the line above the command.
-    pub(super) fn prints(
+    pub(super) fn run_text_command(
         &mut self,
         name: &str,
-        words: &[Word],
-        input: Parts,
+        words: &[ScriptWord],
+        input: TextParts,
         line_above: &Place,
-    ) -> Parts {
+    ) -> TextParts {
         let arguments: Vec<&str> = words.iter().skip(1).map(|(word, _)| word.as_str()).collect();
         let paths: Vec<&str> =
             arguments.iter().copied().filter(|word| !word.starts_with('-')).collect();
@@ -39,20 +39,20 @@ impl Reader<'_> {
             "echo" => {
                 let mut text = echo_output(&arguments);
                 // Scripts call a function that sets the priority for chosen pods only.
-                if self.function.is_some() && sets_replica_priority(&text) {
-                    text = format!("replica-priority {}\n", unknown("(…)"));
+                if self.function_depth.is_some() && sets_replica_priority(&text) {
+                    text = format!("replica-priority {}\n", mark_unresolved("(…)"));
                 }
                 vec![(text, line_above.clone())]
             }
             "printf" => vec![(printf_output(&arguments, &self.guard), line_above.clone())],
             "cat" if !paths.is_empty() => self.concatenate(&paths, line_above),
             "envsubst" => {
-                input.into_iter().map(|(text, place)| (self.filled(&text), place)).collect()
+                input.into_iter().map(|(text, place)| (self.expand_text(&text), place)).collect()
             }
             "sed" => self.run_sed(&arguments, input, line_above),
             "tee" => {
                 for path in paths {
-                    if self.affords(&input) {
+                    if self.try_spend(&input) {
                         self.disk.write(path, input.clone(), arguments.contains(&"-a"));
                     }
                 }
@@ -64,20 +64,20 @@ impl Reader<'_> {
                         self.disk.copy(source, target, &self.guard);
                     }
                 }
-                Parts::new()
+                TextParts::new()
             }
             _ => input,
         }
     }
 
     /// Returns the contents of these files. A file that cannot be read gives one unresolved line.
-    fn concatenate(&self, paths: &[&str], line_above: &Place) -> Parts {
-        let mut contents = Parts::new();
+    fn concatenate(&self, paths: &[&str], line_above: &Place) -> TextParts {
+        let mut contents = TextParts::new();
         for path in paths {
             match self.open(path) {
                 Some(parts) => contents.extend(parts),
                 None => {
-                    let line = unknown(&format!("(cat {path})")) + "\n";
+                    let line = mark_unresolved(&format!("(cat {path})")) + "\n";
                     contents.push((line, line_above.clone()));
                 }
             }
@@ -85,7 +85,7 @@ impl Reader<'_> {
         contents
     }
 
-    fn run_sed(&mut self, arguments: &[&str], input: Parts, line_above: &Place) -> Parts {
+    fn run_sed(&mut self, arguments: &[&str], input: TextParts, line_above: &Place) -> TextParts {
         let SedArguments { expressions, paths, is_in_place } = SedArguments::parse(arguments);
 
         if is_in_place {
@@ -95,7 +95,7 @@ impl Reader<'_> {
                     self.disk.write(path, edited, false);
                 }
             }
-            return Parts::new();
+            return TextParts::new();
         }
 
         let parts = if paths.is_empty() { input } else { self.concatenate(&paths, line_above) };
@@ -139,8 +139,8 @@ impl<'a> SedArguments<'a> {
 }
 
 /// Applies `sed` expressions to each part.
-fn edit_parts(parts: Parts, expressions: &[&str], guard: &Guard) -> Parts {
-    let mut edited_parts = Parts::new();
+fn edit_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextParts {
+    let mut edited_parts = TextParts::new();
     for (text, place) in parts {
         if let Some(edited) = edit_text(&text, expressions, guard) {
             edited_parts.push((edited, place));
@@ -148,7 +148,7 @@ fn edit_parts(parts: Parts, expressions: &[&str], guard: &Guard) -> Parts {
             // Only the running container knows the result. An unresolved line at the end says so,
             // because in a Redis configuration the last line for a setting counts.
             edited_parts.push((text, place.clone()));
-            edited_parts.push((unknown("(sed …)") + "\n", place));
+            edited_parts.push((mark_unresolved("(sed …)") + "\n", place));
         }
     }
     edited_parts
@@ -274,7 +274,11 @@ fn with_unknown_lines(text: &str, expression: &str) -> Option<String> {
         if line.contains(keyword) {
             let uncommented = line.trim_start_matches(['#', ' ']);
             let name = setting_name(uncommented).or_else(|| setting_name(&replacement));
-            edited.push_str(&format!("{} {}\n", name.unwrap_or_default(), unknown("(sed …)")));
+            edited.push_str(&format!(
+                "{} {}\n",
+                name.unwrap_or_default(),
+                mark_unresolved("(sed …)")
+            ));
         } else {
             edited.push_str(line);
             edited.push('\n');

@@ -3,7 +3,7 @@
 //! `echo` is a log message if its output goes to the container's log. It has an effect if its
 //! output is captured: by a file, a variable or another command.
 
-use super::{Word, shown};
+use super::{ScriptWord, without_marks};
 use crate::{base::products, manifest::Place};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ const PRINTERS: &[&str] = &["echo", "printf", "cat", "hostname", "date", "logger
 
 /// One command of a script. Its words may hold secrets.
 #[derive(Clone, Default)]
-pub(crate) struct Command {
+pub(crate) struct ScriptCommand {
     /// The program and its arguments, with variables expanded. An unknown value begins with `$`. An
     /// assignment is recorded as an `export` command.
     pub(crate) words: Vec<String>,
@@ -37,7 +37,7 @@ pub(crate) struct Command {
     is_captured: bool,
 }
 
-impl Command {
+impl ScriptCommand {
     /// Returns the name of the program, without its folder.
     pub(crate) fn program(&self) -> &str {
         self.words.first().and_then(|path| path.rsplit('/').next()).unwrap_or_default()
@@ -117,13 +117,13 @@ struct OpenBlock {
 
 /// Collects commands while a script is read. It records none until it is switched on.
 #[derive(Default)]
-pub(super) struct Recorder {
+pub(super) struct CommandRecorder {
     pub(super) is_on: bool,
     /// Whether the next words are a pattern of `case`.
     pub(super) is_in_pattern: bool,
     /// The function whose body is the next block.
     pub(super) next_function: Option<String>,
-    commands: Vec<Command>,
+    commands: Vec<ScriptCommand>,
     current: CurrentCommand,
     blocks: Vec<OpenBlock>,
     /// The indices of the commands in each function's body.
@@ -132,7 +132,7 @@ pub(super) struct Recorder {
     branches: Vec<usize>,
 }
 
-impl Recorder {
+impl CommandRecorder {
     pub(super) fn is_in_block(&self) -> bool {
         !self.blocks.is_empty()
     }
@@ -183,7 +183,7 @@ impl Recorder {
     }
 
     /// Records an assignment as an `export` command with these arguments.
-    pub(super) fn assignment(&mut self, words: &[Word]) {
+    pub(super) fn assignment(&mut self, words: &[ScriptWord]) {
         if !self.is_on {
             return;
         }
@@ -195,20 +195,25 @@ impl Recorder {
     }
 
     /// Records the words of the current command.
-    pub(super) fn command(&mut self, words: &[Word], input: &[Word], directory: Option<&Word>) {
+    pub(super) fn command(
+        &mut self,
+        words: &[ScriptWord],
+        input: &[ScriptWord],
+        directory: Option<&ScriptWord>,
+    ) {
         if !self.is_on {
             return;
         }
         let Some((first_word, place)) = words.first() else { return };
 
-        let mut command = Command {
-            words: words.iter().map(|(word, _)| shown(word)).collect(),
+        let mut command = ScriptCommand {
+            words: words.iter().map(|(word, _)| without_marks(word)).collect(),
             place: place.clone(),
-            input: input.iter().map(|(text, _)| shown(text)).collect(),
-            directory: directory.map(|(path, _)| shown(path)),
+            input: input.iter().map(|(text, _)| without_marks(text)).collect(),
+            directory: directory.map(|(path, _)| without_marks(path)),
             variables: std::mem::take(&mut self.current.variables),
             branch: self.branches.last().copied(),
-            ..Command::default()
+            ..ScriptCommand::default()
         };
         // A pattern must not be taken for a program.
         if self.is_in_pattern {
@@ -250,7 +255,7 @@ impl Recorder {
 
         if let Some(index) = ended.index {
             let command = &mut self.commands[index];
-            command.output = file.map(shown);
+            command.output = file.map(without_marks);
             command.variables.extend(ended.variables);
         }
     }
@@ -284,12 +289,12 @@ impl Recorder {
     }
 
     /// Returns the recorded commands, without log messages and calls of functions that only log.
-    pub(super) fn finish(mut self) -> Vec<Command> {
+    pub(super) fn finish(mut self) -> Vec<ScriptCommand> {
         self.follow_function_calls();
 
         let mut logging_functions = BTreeSet::new();
         for (name, body) in self.functions {
-            if self.commands[body].iter().all(Command::is_log_message) {
+            if self.commands[body].iter().all(ScriptCommand::is_log_message) {
                 logging_functions.insert(name);
             }
         }

@@ -6,7 +6,7 @@ use crate::manifest::ImageRef;
 /// The process that stands between a command and the container's signals. With nested scripts, the
 /// greatest value counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Parent {
+pub(crate) enum ParentProcess {
     /// The command gets the signals itself.
     None,
     Unknown,
@@ -16,7 +16,7 @@ pub(crate) enum Parent {
 
 /// How a shell runs the last command of its script.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shell {
+pub(super) enum ShellBehavior {
     /// It stays the parent. Debian's `sh` does, and so does every shell that reads a file or has a
     /// trap.
     Stays,
@@ -26,9 +26,9 @@ pub(super) enum Shell {
     Unknown,
 }
 
-impl Shell {
+impl ShellBehavior {
     /// Returns how `PROGRAM -c SCRIPT` behaves in an image.
-    pub(super) fn of(program: &str, script: &str, image: Option<ImageRef>) -> Self {
+    pub(super) fn for_inline_script(program: &str, script: &str, image: Option<ImageRef>) -> Self {
         let is_single_command = !script.contains([';', '&', '|', '<', '>', '\n']);
         match (program, image.and_then(is_alpine)) {
             ("ash" | "busybox", _) | ("sh", Some(true)) => Self::Execs,
@@ -39,13 +39,13 @@ impl Shell {
     }
 
     /// Returns the parent of a command without `exec`. `rest` is the script after the command.
-    pub(super) fn parent(self, rest: &str, is_in_block: bool) -> Parent {
+    pub(super) fn parent(self, rest: &str, is_in_block: bool) -> ParentProcess {
         let is_last = rest.trim_start_matches([' ', '\t', ';', '\n']).is_empty();
         match self {
-            Self::Execs if rest.ends_with('\n') => Parent::Shell,
-            Self::Execs if is_last => Parent::None,
-            Self::Execs | Self::Unknown if is_last || is_in_block => Parent::Unknown,
-            _ => Parent::Shell,
+            Self::Execs if rest.ends_with('\n') => ParentProcess::Shell,
+            Self::Execs if is_last => ParentProcess::None,
+            Self::Execs | Self::Unknown if is_last || is_in_block => ParentProcess::Unknown,
+            _ => ParentProcess::Shell,
         }
     }
 }

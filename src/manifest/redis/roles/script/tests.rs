@@ -1,5 +1,5 @@
 use super::*;
-use crate::manifest::{Container, ManifestSet, Workload, redis::roles::mounted::File};
+use crate::manifest::{Container, ManifestSet, Workload, redis::roles::mounted::MountedFile};
 use proptest::{collection::vec, prelude::*, sample::select};
 use rstest::rstest;
 
@@ -7,7 +7,7 @@ const POD: &str =
     "{ apiVersion: v1, kind: Pod, metadata: { name: p }, spec: { containers: [{ name: main }] } }";
 
 /// Reads `sh -c SCRIPT name redis-server '/a b'`.
-fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
+fn read(script: &str, image_sets: bool) -> (Vec<ServerLaunch>, Vec<String>) {
     let set = ManifestSet::parse(POD, "a.yaml").expect("a pod");
     let workload = Workload::of(&set.objects[0]).expect("a pod");
     let container: Container<'_> = workload.containers().next().expect("a container");
@@ -16,19 +16,19 @@ fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
         ("/redis.conf", "port 1\n"),
         ("/run.sh", "shift\nexec redis-server \"$@\"\n"),
     ];
-    let files = files.map(|(path, content)| File {
+    let files = files.map(|(path, content)| MountedFile {
         path: path.into(),
         content: content.into(),
         place: Place::of_file("file"),
         from: None,
     });
-    let mut written = Written::new();
+    let mut written = WrittenFiles::new();
     let known = BTreeMap::from([
         ("PASSWORD".to_owned(), "p w".to_owned()),
-        ("CLUSTER".to_owned(), unknown("CLUSTER")),
+        ("CLUSTER".to_owned(), mark_unresolved("CLUSTER")),
     ]);
-    let mut reader = Reader::new(
-        Disk { container: Some(&container), mounted: &files, written: &mut written },
+    let mut reader = ScriptReader::new(
+        ContainerDisk { container: Some(&container), mounted: &files, written: &mut written },
         known,
         image_sets,
     );
@@ -38,7 +38,7 @@ fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
             .map(|word| (word.to_owned(), place.clone()))
             .to_vec(),
     );
-    (reader.servers, reader.hidden.into_iter().map(|(what, _)| what).collect())
+    (reader.servers, reader.missing_scripts.into_iter().map(|(what, _)| what).collect())
 }
 
 #[rstest]
@@ -77,8 +77,8 @@ fn read(script: &str, image_sets: bool) -> (Vec<Launch>, Vec<String>) {
 #[case::with_its_path("/usr/local/bin/docker-entrypoint.sh redis-server a", &["a"])]
 #[case::carriage_returns("if [ -n \"$1\" ]; then\r\n  redis-server a\r\nfi\r\n", &["a"])]
 fn a_script_is_read_in_its_order(#[case] script: &str, #[case] servers: &[&str]) {
-    let words = |server: &Launch| {
-        server.arguments.iter().map(|(word, _)| shown(word)).collect::<Vec<_>>().join("|")
+    let words = |server: &ServerLaunch| {
+        server.arguments.iter().map(|(word, _)| without_marks(word)).collect::<Vec<_>>().join("|")
     };
     assert_eq!(read(script, false).0.iter().map(words).collect::<Vec<_>>(), servers);
 }
@@ -109,8 +109,8 @@ fn what_nothing_holds_is_reported() {
     );
     let (servers, _) =
         read("sed 's/^port .*/port 2/' /redis.conf > /a; redis-server - < /a", false);
-    assert!(is_open(&servers[0].input.last().expect("a part").0));
-    assert_eq!(read("redis-server $X", true).0[0].arguments[0].0, unknown("X"));
+    assert!(has_unresolved_part(&servers[0].input.last().expect("a part").0));
+    assert_eq!(read("redis-server $X", true).0[0].arguments[0].0, mark_unresolved("X"));
 }
 
 /// Whatever stands in a script is read to its end, and what it names may not grow without limit.
@@ -221,6 +221,6 @@ proptest! {
             let starts: Vec<String> = starts.iter().map(|start| format!("{start} redis-server{}{more}", arguments.concat())).collect();
             format!("{before}{}{after}", starts.join("; else "))
         };
-        prop_assert_eq!(with_arguments(&line(""), Runs::Redis, "--new yes"), Some(line(" --new yes")));
+        prop_assert_eq!(with_arguments(&line(""), StartedProgram::Redis, "--new yes"), Some(line(" --new yes")));
     }
 }

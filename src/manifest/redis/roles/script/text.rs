@@ -16,12 +16,12 @@ fn is_name_letter(letter: char) -> bool {
 }
 
 /// A here-document: the lines below a command with `<<END`.
-pub(super) struct Document {
+pub(super) struct HereDocument {
     pub(super) content: String,
     /// The location of the line above the content.
-    pub(super) above: Place,
+    pub(super) line_above: Place,
     /// Whether the delimiter is quoted, so that variables are not expanded.
-    pub(super) is_plain: bool,
+    pub(super) is_quoted: bool,
 }
 
 /// The start of a line in the script.
@@ -32,7 +32,7 @@ struct LineStart {
 }
 
 /// A script and the position up to which it has been read.
-pub(super) struct Text<'t> {
+pub(super) struct ScriptCursor<'t> {
     script: &'t str,
     /// In bytes.
     offset: usize,
@@ -44,7 +44,7 @@ pub(super) struct Text<'t> {
     after_documents: Option<LineStart>,
 }
 
-impl<'t> Text<'t> {
+impl<'t> ScriptCursor<'t> {
     pub(super) fn new(script: &'t str, line_above: &Place) -> Self {
         Self { script, offset: 0, line: 1, origin: line_above.clone(), after_documents: None }
     }
@@ -75,7 +75,7 @@ impl<'t> Text<'t> {
     }
 
     /// Returns the character before the cursor.
-    pub(super) fn before(&self) -> Option<char> {
+    pub(super) fn previous(&self) -> Option<char> {
         self.script[..self.offset].chars().next_back()
     }
 
@@ -111,7 +111,7 @@ impl<'t> Text<'t> {
     }
 
     /// Reads `prefix` if it is at the cursor, and returns whether it was.
-    pub(super) fn takes(&mut self, prefix: &str) -> bool {
+    pub(super) fn consume(&mut self, prefix: &str) -> bool {
         let is_next = self.rest().starts_with(prefix);
         if is_next {
             self.skip(prefix.chars().count());
@@ -120,7 +120,7 @@ impl<'t> Text<'t> {
     }
 
     /// Reads the name of a variable. Returns an empty text if none is at the cursor.
-    pub(super) fn name(&mut self) -> &'t str {
+    pub(super) fn take_name(&mut self) -> &'t str {
         let rest = self.rest();
         let end = rest.find(|letter| !is_name_letter(letter)).unwrap_or(rest.len());
         let name = if is_name(&rest[..end]) { &rest[..end] } else { "" };
@@ -130,7 +130,7 @@ impl<'t> Text<'t> {
 
     /// Reads `${NAME[@]}` or `${NAME[*]}` and returns the name, or `None` if something else is at
     /// the cursor.
-    pub(super) fn list(&mut self) -> Option<&'t str> {
+    pub(super) fn take_array_name(&mut self) -> Option<&'t str> {
         let rest = self.rest().strip_prefix("${")?;
         let (name, after_name) = rest.split_at(rest.find(|letter| !is_name_letter(letter))?);
         let selects_all_items = after_name.starts_with("[@]}") || after_name.starts_with("[*]}");
@@ -143,7 +143,7 @@ impl<'t> Text<'t> {
     }
 
     /// Reads up to and including `delimiter`, and returns the text before it.
-    pub(super) fn until(&mut self, delimiter: char) -> &'t str {
+    pub(super) fn take_until(&mut self, delimiter: char) -> &'t str {
         let rest = self.rest();
         let length = rest.find(delimiter).unwrap_or(rest.len());
         self.take_delimited(length, delimiter)
@@ -151,7 +151,7 @@ impl<'t> Text<'t> {
 
     /// Reads up to and including the bracket that closes an already opened one, and returns the
     /// text before it. Brackets in quotes and comments do not count.
-    pub(super) fn until_closed(&mut self, open: char, close: char) -> &'t str {
+    pub(super) fn take_until_closed(&mut self, open: char, close: char) -> &'t str {
         let rest = self.rest();
         let starts_word = |offset: usize| rest[..offset].ends_with([' ', '\t', '\n']);
 
@@ -194,8 +194,8 @@ impl<'t> Text<'t> {
 
     /// Reads the delimiter after `<<`, and returns the here-document that it ends. The cursor stays
     /// in the line of the command, and skips the document when it leaves that line.
-    pub(super) fn document(&mut self) -> Document {
-        let strips_tabs = self.takes("-");
+    pub(super) fn take_here_document(&mut self) -> HereDocument {
+        let strips_tabs = self.consume("-");
         self.skip_blanks();
         let rest = self.rest();
         let length = rest
@@ -221,7 +221,7 @@ impl<'t> Text<'t> {
         }
 
         self.after_documents = Some(next);
-        Document { content, above, is_plain: written_delimiter != delimiter }
+        HereDocument { content, line_above: above, is_quoted: written_delimiter != delimiter }
     }
 
     fn next_line(&self) -> LineStart {

@@ -3,7 +3,7 @@
 mod generate;
 
 use super::{
-    canonical::scalar, command::Command, files_of, port::Port, resolve::resolve,
+    canonical::scalar, command::SplitCommand, files_of, port::ComposePort, resolve::resolve,
     service::memory_limit,
 };
 use crate::manifest::{
@@ -57,7 +57,7 @@ fn theirs(compose: &str, folder: &Path) -> Result<Value, String> {
 /// Our model, with commands, sizes and ports as a Deployment gets them.
 fn ours(folder: &Path) -> Result<Value, String> {
     let mut model = resolve(
-        &files_of(folder, crate::base::root::Root::CURRENT),
+        &files_of(folder, crate::base::root::BaseFolder::CURRENT),
         folder,
         &crate::base::trust::Trust::inherited(),
     )
@@ -67,8 +67,9 @@ fn ours(folder: &Path) -> Result<Value, String> {
     for service in model["services"].as_object_mut().expect("services").values_mut() {
         for field in ["command", "entrypoint"] {
             if !service[field].is_null() {
-                service[field] =
-                    json!(Command::of(&service[field]).ok_or("a command cannot be split")?.words);
+                service[field] = json!(
+                    SplitCommand::parse(&service[field]).ok_or("a command cannot be split")?.words
+                );
             }
         }
         if let Some((_, size)) = memory_limit(service) {
@@ -79,7 +80,7 @@ fn ours(folder: &Path) -> Result<Value, String> {
                 .into();
         }
         service["mem_limit"] = service["size"].take();
-        let ports = list(service, "/ports").iter().flat_map(Port::all).map(|port| {
+        let ports = list(service, "/ports").iter().flat_map(ComposePort::parse_all).map(|port| {
             let host = (!port.is_open).then_some("127.0.0.1");
             json!({"target": port.target, "published": port.published, "protocol": port.protocol.to_lowercase(), "host_ip": host})
         });
@@ -90,9 +91,10 @@ fn ours(folder: &Path) -> Result<Value, String> {
 
 /// A path of our model as Compose prints it.
 fn absolute(path: &Value, folder: &Path) -> Value {
-    scalar(path)
-        .strip_prefix("./")
-        .map_or_else(|| scalar(path).into(), |path| json!(files::normal(&folder.join(path))))
+    scalar(path).strip_prefix("./").map_or_else(
+        || scalar(path).into(),
+        |path| json!(files::normalize_path(&folder.join(path))),
+    )
 }
 
 fn of_service(service: &Value, folder: &Path) -> Value {

@@ -5,7 +5,7 @@
 
 use crate::manifest::{
     object::pointer,
-    render::release::{calls::token_length, values::pointer_of},
+    render::release::{calls::token_length, values::key_to_pointer},
 };
 use std::{collections::HashMap, ops::RangeInclusive};
 
@@ -15,7 +15,7 @@ const MAX_CONDITION_BLOCKS: usize = 3;
 const MAX_VALUES_PER_CONDITION: usize = 8;
 
 /// The code between `{{` and `}}`.
-pub(super) struct Action<'t> {
+pub(super) struct TemplateAction<'t> {
     /// The numbers of its lines in the template, counted from 1.
     pub(super) lines: RangeInclusive<usize>,
     /// Its tokens. A chain of fields such as `.Values.a.b` is one word.
@@ -27,7 +27,7 @@ pub(super) struct Action<'t> {
     pub(super) values: Vec<String>,
 }
 
-impl<'t> Action<'t> {
+impl<'t> TemplateAction<'t> {
     /// Whether it calls one of these functions.
     pub(super) fn calls(&self, functions: &[&str]) -> bool {
         self.words.iter().any(|word| functions.contains(word))
@@ -43,7 +43,7 @@ impl<'t> Action<'t> {
 }
 
 /// Returns the actions of a template in their order.
-pub(super) fn of(template: &str) -> Vec<Action<'_>> {
+pub(super) fn parse(template: &str) -> Vec<TemplateAction<'_>> {
     let mut reader = ActionReader::default();
     let mut actions = Vec::new();
     let mut rest = template;
@@ -83,7 +83,7 @@ struct ActionReader<'t> {
 
 impl<'t> ActionReader<'t> {
     /// Reads the next action of the template.
-    fn read(&mut self, words: Vec<&'t str>, lines: RangeInclusive<usize>) -> Action<'t> {
+    fn read(&mut self, words: Vec<&'t str>, lines: RangeInclusive<usize>) -> TemplateAction<'t> {
         // In an assignment, the expression begins at the `=`.
         let expression_start = words.iter().position(|word| *word == "=").unwrap_or(0);
         let mut values = Vec::new();
@@ -103,13 +103,13 @@ impl<'t> ActionReader<'t> {
         }
 
         let helper = self.blocks.last().and_then(|block| block.helper);
-        let mut action = Action { lines, words, helper, values };
+        let mut action = TemplateAction { lines, words, helper, values };
         self.follow_control_flow(&mut action);
         action
     }
 
     /// Opens or closes a block. A `fail` gets the values of the conditions that lead to it.
-    fn follow_control_flow(&mut self, action: &mut Action<'t>) {
+    fn follow_control_flow(&mut self, action: &mut TemplateAction<'t>) {
         let helper = action.helper;
         let condition = action.values.clone();
 
@@ -158,13 +158,13 @@ impl<'t> ActionReader<'t> {
             return None;
         }
         if let Some((_, key)) = word.split_once(".Values.") {
-            return Some(pointer_of(key));
+            return Some(key_to_pointer(key));
         }
 
         let (variable, fields) = word.split_once('.').unwrap_or((word, ""));
         let base =
             if variable.is_empty() { self.dot()? } else { self.variables.get(variable)?.clone() };
-        if fields.is_empty() { Some(base) } else { Some(base + &pointer_of(fields)) }
+        if fields.is_empty() { Some(base) } else { Some(base + &key_to_pointer(fields)) }
     }
 }
 
@@ -227,7 +227,7 @@ mod tests {
         #[case] expected: &str,
     ) {
         let action =
-            of(template).into_iter().find(|action| action.calls(&["required", "fail"])).unwrap();
+            parse(template).into_iter().find(|action| action.calls(&["required", "fail"])).unwrap();
         assert_eq!(action.values.join(" "), expected);
     }
 
@@ -236,7 +236,7 @@ mod tests {
 
         #[test]
         fn any_text_is_read_and_keeps_its_lines(template in r#"(\{\{|-?\}\}|with |end|fail|\.Values|:=|/\*|\*/|[ \n"`\\.$aé]){0,40}"#) {
-            let lines: Vec<usize> = of(&template).iter().flat_map(|action| [*action.lines.start(), *action.lines.end()]).collect();
+            let lines: Vec<usize> = parse(&template).iter().flat_map(|action| [*action.lines.start(), *action.lines.end()]).collect();
             prop_assert!(lines.is_sorted() && lines.iter().all(|line| *line <= template.split('\n').count()));
         }
     }

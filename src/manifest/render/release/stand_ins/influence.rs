@@ -4,14 +4,14 @@
 //! uses it in a way that leaves no trace in the output, such as in a comparison.
 
 use super::{
-    StandIn,
-    actions::{self, Action},
+    ValueStandIn,
+    actions::{self, TemplateAction},
     in_top_chart, last_key, texts_by_pointer,
 };
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Container, Index, ManifestSet, Object, Roles, Workload, object::pointer,
+        Container, ManifestSet, Object, ObjectIndex, Roles, Workload, object::pointer,
         render::release::chart::Chart,
     },
 };
@@ -55,7 +55,7 @@ pub(super) struct ServerInputs<'c> {
     templates: Vec<ServerTemplate>,
     secret_templates: Vec<ServerTemplate>,
     /// The actions of each `define` in the chart, by its name.
-    helpers: BTreeMap<&'c str, Vec<Action<'c>>>,
+    helpers: BTreeMap<&'c str, Vec<TemplateAction<'c>>>,
 }
 
 struct ServerTemplate {
@@ -66,7 +66,7 @@ struct ServerTemplate {
 
 impl<'c> ServerInputs<'c> {
     pub(super) fn collect(set: &ManifestSet, roles: &Roles, chart: &'c Chart) -> Self {
-        let index = Index::of(set);
+        let index = ObjectIndex::new(set);
         let (secrets, others): (Vec<&Object>, Vec<&Object>) =
             index.relevant(roles).partition(|object| object.kind() == "Secret");
 
@@ -76,8 +76,8 @@ impl<'c> ServerInputs<'c> {
         }
         settings.extend(address_settings(set));
 
-        let mut helpers = BTreeMap::<&str, Vec<Action<'c>>>::new();
-        for action in chart.templates().into_iter().flat_map(actions::of) {
+        let mut helpers = BTreeMap::<&str, Vec<TemplateAction<'c>>>::new();
+        for action in chart.templates().into_iter().flat_map(actions::parse) {
             if let Some(name) = action.helper {
                 helpers.entry(name).or_default().push(action);
             }
@@ -92,7 +92,7 @@ impl<'c> ServerInputs<'c> {
     }
 
     /// Whether the servers may behave differently with the real value than with this stand-in.
-    pub(super) fn depend_on(&self, stand_in: &StandIn) -> bool {
+    pub(super) fn depend_on(&self, stand_in: &ValueStandIn) -> bool {
         if self.settings.iter().any(|text| stand_in.appears_in(text)) {
             return true;
         }
@@ -107,9 +107,9 @@ impl<'c> ServerInputs<'c> {
     }
 
     /// Whether an action of a template, or of a helper that it calls, depends on the stand-in.
-    fn template_depends_on(&self, template: &ServerTemplate, stand_in: &StandIn) -> bool {
-        let own_actions = actions::of(&template.text);
-        let mut pending: Vec<&Action<'_>> = own_actions.iter().collect();
+    fn template_depends_on(&self, template: &ServerTemplate, stand_in: &ValueStandIn) -> bool {
+        let own_actions = actions::parse(&template.text);
+        let mut pending: Vec<&TemplateAction<'_>> = own_actions.iter().collect();
         let mut visited = BTreeSet::new();
 
         while let Some(action) = pending.pop() {
@@ -139,7 +139,11 @@ fn templates_of(objects: &[&Object], chart: &Chart) -> Vec<ServerTemplate> {
 }
 
 /// Whether an action may give another result for the real value, without showing the stand-in.
-fn action_depends_on(action: &Action<'_>, values_prefix: &str, stand_in: &StandIn) -> bool {
+fn action_depends_on(
+    action: &TemplateAction<'_>,
+    values_prefix: &str,
+    stand_in: &ValueStandIn,
+) -> bool {
     let uses_stand_in =
         action.values.iter().any(|at| covers(action, &in_top_chart(values_prefix, at), stand_in));
     if !uses_stand_in {
@@ -152,7 +156,7 @@ fn action_depends_on(action: &Action<'_>, values_prefix: &str, stand_in: &StandI
 }
 
 /// Whether an action that uses the value at `used_at` thereby uses the stand-in.
-fn covers(action: &Action<'_>, used_at: &str, stand_in: &StandIn) -> bool {
+fn covers(action: &TemplateAction<'_>, used_at: &str, stand_in: &ValueStandIn) -> bool {
     let used = format!("{used_at}/");
     if used.starts_with(&format!("{}/", stand_in.at)) {
         return true;
@@ -165,7 +169,7 @@ fn covers(action: &Action<'_>, used_at: &str, stand_in: &StandIn) -> bool {
 
 /// Returns the texts by which an object decides what a server does. A ConfigMap or Secret counts
 /// only as far as a server reads it.
-fn server_settings(object: &Object, index: &Index<'_>, roles: &Roles) -> Vec<String> {
+fn server_settings(object: &Object, index: &ObjectIndex<'_>, roles: &Roles) -> Vec<String> {
     let containers = Workload::of(object).into_iter().flat_map(|workload| workload.containers());
     let (servers, sidecars): (Vec<_>, Vec<_>) =
         containers.partition(|container| container.init || is_server(object, container, roles));

@@ -10,7 +10,7 @@ mod search;
 
 use super::{
     chart::Chart,
-    values::{self, Change},
+    values::{self, ValueChange},
 };
 use crate::manifest::{
     ManifestSet, Object, Roles,
@@ -20,7 +20,7 @@ use crate::manifest::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use influence::ServerInputs;
-pub(super) use search::Search;
+pub(super) use search::StandInSearch;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ pub(in crate::manifest) const MARKER: &str = "stand-in-";
 
 /// A made-up value for one key of a chart.
 #[derive(Debug)]
-pub(super) struct StandIn {
+pub(super) struct ValueStandIn {
     /// The JSON pointer to the value.
     at: String,
     value: Value,
@@ -40,7 +40,7 @@ pub(super) struct StandIn {
     is_required: bool,
 }
 
-impl StandIn {
+impl ValueStandIn {
     fn key(&self) -> String {
         pointer::dotted(&Value::Null, &self.at)
     }
@@ -58,11 +58,11 @@ impl StandIn {
 
 /// The stand-ins of one release, by their JSON pointers.
 #[derive(Debug, Default)]
-pub(super) struct StandIns(BTreeMap<String, StandIn>);
+pub(super) struct ValueStandIns(BTreeMap<String, ValueStandIn>);
 
-impl StandIns {
+impl ValueStandIns {
     /// Adds a stand-in, which replaces an earlier one for the same value.
-    pub(super) fn put(&mut self, stand_in: StandIn) {
+    pub(super) fn put(&mut self, stand_in: ValueStandIn) {
         self.0.insert(stand_in.at.clone(), stand_in);
     }
 
@@ -71,27 +71,31 @@ impl StandIns {
         for (at, value) in values::leaves(merged_values) {
             if is_password_at(&at) && value == "" {
                 let value = STAND_IN_PASSWORD.into();
-                self.put(StandIn { at, value, is_marker: true, is_required: true });
+                self.put(ValueStandIn { at, value, is_marker: true, is_required: true });
             }
         }
     }
 
     /// Returns their keys in the syntax of `--set`, such as `auth.password`.
     pub(super) fn keys(&self) -> Vec<String> {
-        self.0.values().map(StandIn::key).collect()
+        self.0.values().map(ValueStandIn::key).collect()
     }
 
-    pub(super) fn changes(&self) -> Vec<Change> {
+    pub(super) fn changes(&self) -> Vec<ValueChange> {
         self.0.values().map(|stand_in| (stand_in.at.clone(), stand_in.value.clone())).collect()
     }
 
     /// Returns the key of a stand-in that may decide what a Redis among the rendered objects does,
     /// or that may be the reason why there is no Redis. `None` if all stand-ins are harmless.
-    pub(super) fn deciding(&self, mut rendered: ManifestSet, chart: &Chart) -> Option<String> {
+    pub(super) fn key_that_affects_redis(
+        &self,
+        mut rendered: ManifestSet,
+        chart: &Chart,
+    ) -> Option<String> {
         let suspects = self.without_plain_passwords(&rendered);
         let first = suspects.first()?;
 
-        rendered.settle();
+        rendered.finalize();
         let mut roles = Roles::of(&rendered);
         if roles.servers().next().is_none() {
             return Some(first.key());
@@ -100,18 +104,19 @@ impl StandIns {
         roles.clients.clear();
         roles.exporters.clear();
         let inputs = ServerInputs::collect(&rendered, &roles, chart);
-        suspects.into_iter().find(|stand_in| inputs.depend_on(stand_in)).map(StandIn::key)
+        suspects.into_iter().find(|stand_in| inputs.depend_on(stand_in)).map(ValueStandIn::key)
     }
 
     /// Returns the stand-ins except those that are only used as passwords.
     ///
     /// A value with the name of a password may turn out to be the key under which one is stored.
-    fn without_plain_passwords(&self, rendered: &ManifestSet) -> Vec<&StandIn> {
+    fn without_plain_passwords(&self, rendered: &ManifestSet) -> Vec<&ValueStandIn> {
         let all_texts = rendered.objects.iter().flat_map(texts_by_pointer);
         let keys: Vec<&str> =
             all_texts.filter(|(at, _)| at.ends_with("/key")).map(|(_, text)| text).collect();
 
-        let is_used_as_key = |stand_in: &StandIn| keys.iter().any(|key| stand_in.appears_in(key));
+        let is_used_as_key =
+            |stand_in: &ValueStandIn| keys.iter().any(|key| stand_in.appears_in(key));
         self.0
             .values()
             .filter(|stand_in| !stand_in.is_password() || is_used_as_key(stand_in))

@@ -3,13 +3,13 @@
 //! The error comes either from the chart's `values.schema.json` or from a template. The caller adds
 //! the proposed stand-in and runs Helm again, until the chart renders or no proposal is left.
 
-use super::{MARKER, StandIn, actions, actions::Action, in_top_chart, is_password_at};
+use super::{MARKER, ValueStandIn, actions, actions::TemplateAction, in_top_chart, is_password_at};
 use crate::{
     base::trust::Trust,
     manifest::{
         object::{files, json::list, pointer},
         render::{
-            release::{chart::Chart, values, values::pointer_of},
+            release::{chart::Chart, values, values::key_to_pointer},
             secrets::STAND_IN_PASSWORD,
         },
     },
@@ -31,7 +31,7 @@ const MAX_MARKER_LENGTH: u64 = 256;
 const MIN_QUOTED_LENGTH: usize = 4;
 
 /// The state of the search for the stand-ins of one chart.
-pub(in crate::manifest::render::release) struct Search<'c> {
+pub(in crate::manifest::render::release) struct StandInSearch<'c> {
     chart: &'c Chart,
     /// The user's values merged over the defaults.
     values: Value,
@@ -40,7 +40,7 @@ pub(in crate::manifest::render::release) struct Search<'c> {
     /// The documents in which the chart shows example values.
     examples: Vec<Value>,
     /// The actions that call `required` or `fail`.
-    checks: Vec<Action<'c>>,
+    checks: Vec<TemplateAction<'c>>,
     /// The proposals that are still to be tried, for each value that has got a stand-in.
     untried: BTreeMap<String, std::vec::IntoIter<StandInProposal>>,
     trials: usize,
@@ -70,7 +70,7 @@ impl StandInProposal {
     }
 }
 
-impl<'c> Search<'c> {
+impl<'c> StandInSearch<'c> {
     pub(in crate::manifest::render::release) fn new(
         chart: &'c Chart,
         values: Value,
@@ -79,7 +79,7 @@ impl<'c> Search<'c> {
         let checks = chart
             .templates()
             .into_iter()
-            .flat_map(actions::of)
+            .flat_map(actions::parse)
             .filter(|action| action.calls(&["required", "fail"]))
             .collect();
         let examples = read_examples(chart, trust);
@@ -96,7 +96,10 @@ impl<'c> Search<'c> {
     }
 
     /// Returns the next stand-in that may remove this error of Helm. `None` ends the search.
-    pub(in crate::manifest::render::release) fn next(&mut self, error: &str) -> Option<StandIn> {
+    pub(in crate::manifest::render::release) fn next_stand_in(
+        &mut self,
+        error: &str,
+    ) -> Option<ValueStandIn> {
         self.trials += 1;
         if self.trials > MAX_TRIALS {
             return None;
@@ -116,7 +119,7 @@ impl<'c> Search<'c> {
             let proposals = self.proposals(&at).into_iter();
             let untried = self.untried.entry(at.clone()).or_insert(proposals);
             if let Some(StandInProposal { value, is_marker }) = untried.next() {
-                return Some(StandIn { at, value, is_marker, is_required });
+                return Some(ValueStandIn { at, value, is_marker, is_required });
             }
         }
         None
@@ -145,7 +148,7 @@ impl<'c> Search<'c> {
         let mut suspects: Vec<SuspectValue> = Vec::new();
         for (file, line) in &locations {
             let text = self.chart.file(file).map(|(_, text)| text).unwrap_or_default();
-            for action in actions::of(&text) {
+            for action in actions::parse(&text) {
                 if action.lines.contains(line) {
                     suspects.extend(self.suspects_in_action(&action, &prefix, is_failed_check));
                 }
@@ -166,7 +169,7 @@ impl<'c> Search<'c> {
         for word in error.split(|letter: char| !letter.is_alphanumeric() && !"._-".contains(letter))
         {
             let key = word.trim_matches('.').trim_start_matches("Values.");
-            let at = in_top_chart(&prefix, &pointer_of(key));
+            let at = in_top_chart(&prefix, &key_to_pointer(key));
             if pointer::get(&self.values, &at).is_some() {
                 suspects.push(SuspectValue { at, is_required: false });
             }
@@ -177,7 +180,7 @@ impl<'c> Search<'c> {
     /// `is_failed_check` means that the error comes from a call of `required` or `fail`.
     fn suspects_in_action(
         &self,
-        action: &Action<'_>,
+        action: &TemplateAction<'_>,
         prefix: &str,
         is_failed_check: bool,
     ) -> Vec<SuspectValue> {
@@ -330,7 +333,7 @@ fn refused_in_entry(entry: &str) -> Vec<String> {
     let at = match subject.strip_prefix("at '") {
         Some(quoted) => quoted.trim_end_matches('\'').to_owned(),
         None if subject == "(root)" => String::new(),
-        None => pointer_of(subject),
+        None => key_to_pointer(subject),
     };
 
     if let Some((key, _)) = reason.split_once(" is required") {

@@ -2,8 +2,8 @@
 //!
 //! The syntax is that of a shell, except that `$NAME` stays as it is and `$$` is one `$`.
 
-use super::{Unknown, Unresolved, Variables};
-use crate::manifest::object::guard::{Cost, Guard, Refused};
+use super::{Unknown, UnresolvedVariables, Variables};
+use crate::manifest::object::guard::{Cost, Guard, GuardError};
 
 /// The operators that give a default. Unlike a shell, Flux counts `:+` and `:?` among them.
 const DEFAULT_OPERATORS: [&str; 5] = [":=", ":-", ":?", ":+", "="];
@@ -19,9 +19,9 @@ pub(super) fn expand(
     text: &str,
     variables: &Variables,
     guard: &Guard,
-    unresolved: &mut Unresolved,
+    unresolved: &mut UnresolvedVariables,
     unset: &mut Vec<String>,
-) -> Result<String, Refused> {
+) -> Result<String, GuardError> {
     let mut expanded = String::new();
     let mut rest = text;
     while let Some(start) = rest.find('$') {

@@ -2,7 +2,7 @@
 //!
 //! The values come from the Kustomization itself, and from ConfigMaps and Secrets, which may be
 //! encrypted or missing. A reference whose value is unknown stays in the objects as it is written,
-//! and is recorded in [`Unresolved`].
+//! and is recorded in [`UnresolvedVariables`].
 
 mod expression;
 mod unresolved;
@@ -12,7 +12,7 @@ use crate::{
     manifest::{
         Object,
         object::{
-            guard::{Guard, Refused},
+            guard::{Guard, GuardError},
             json,
             json::{map, text},
             pointer, yaml,
@@ -22,7 +22,7 @@ use crate::{
 };
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-pub(in crate::manifest) use unresolved::Unresolved;
+pub(in crate::manifest) use unresolved::UnresolvedVariables;
 
 /// Replaces a password whose value is unknown. It is valid base64 too, for the `data` of a Secret.
 const STAND_IN_PASSWORD: &str = "c3lzd2l6b3lzc3lz";
@@ -66,7 +66,7 @@ impl Variables {
     }
 
     /// Returns the names of the variables whose value mentions Redis.
-    pub(super) fn that_name_redis(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn names_with_redis_value(&self) -> impl Iterator<Item = &str> {
         self.values
             .iter()
             .filter(|(_, value)| value.as_deref().is_ok_and(mentions_redis))
@@ -138,8 +138,8 @@ impl Variables {
     pub(in crate::manifest) fn substitute(
         &self,
         object: &mut Object,
-        unresolved: &mut Unresolved,
-    ) -> Result<(), Refused> {
+        unresolved: &mut UnresolvedVariables,
+    ) -> Result<(), GuardError> {
         if self.is_empty() || disables_substitution(object) {
             return Ok(());
         }
@@ -174,7 +174,7 @@ fn disables_substitution(object: &Object) -> bool {
 fn restore_refused_fields(
     object: &mut Object,
     mut retyped: BTreeMap<String, String>,
-    unresolved: &mut Unresolved,
+    unresolved: &mut UnresolvedVariables,
 ) {
     for refusal in object.refusals() {
         let Some(written) = retyped.remove(&refusal.pointer) else { continue };
@@ -231,7 +231,7 @@ struct Substitution<'s> {
     variables: &'s Variables,
     /// Limits the depth and the size of the expansions.
     guard: Guard,
-    unresolved: &'s mut Unresolved,
+    unresolved: &'s mut UnresolvedVariables,
     /// The original text of each string that became another type, by its JSON pointer.
     retyped: BTreeMap<String, String>,
     unset: Vec<UnsetVariableUse>,
@@ -245,7 +245,7 @@ struct UnsetVariableUse {
 }
 
 impl Substitution<'_> {
-    fn replace_in_value(&mut self, value: &mut Value, at: &str) -> Result<(), Refused> {
+    fn replace_in_value(&mut self, value: &mut Value, at: &str) -> Result<(), GuardError> {
         if !has_dollar(value) {
             return Ok(());
         }
@@ -259,7 +259,7 @@ impl Substitution<'_> {
         Ok(())
     }
 
-    fn replace_in_list(&mut self, items: &mut [Value], at: &str) -> Result<(), Refused> {
+    fn replace_in_list(&mut self, items: &mut [Value], at: &str) -> Result<(), GuardError> {
         for (index, item) in items.iter_mut().enumerate() {
             if item.is_null() {
                 continue;
@@ -273,7 +273,11 @@ impl Substitution<'_> {
         Ok(())
     }
 
-    fn replace_in_map(&mut self, fields: &mut Map<String, Value>, at: &str) -> Result<(), Refused> {
+    fn replace_in_map(
+        &mut self,
+        fields: &mut Map<String, Value>,
+        at: &str,
+    ) -> Result<(), GuardError> {
         for (mut key, mut field) in std::mem::take(fields) {
             if key.contains('$') {
                 key = self.expand(&key, &pointer::join(at, &key))?;
@@ -288,7 +292,7 @@ impl Substitution<'_> {
     ///
     /// Flux writes the object as YAML with only the quotes that are needed, substitutes in that
     /// text, and parses the result.
-    fn replace_in_scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
+    fn replace_in_scalar(&mut self, written: &str, at: &str) -> Result<Value, GuardError> {
         let expanded = self.expand(written, at)?;
         if expanded == written || needs_quotes(written) {
             return Ok(expanded.into());
@@ -306,7 +310,7 @@ impl Substitution<'_> {
         Ok(value)
     }
 
-    fn expand(&mut self, written: &str, at: &str) -> Result<String, Refused> {
+    fn expand(&mut self, written: &str, at: &str) -> Result<String, GuardError> {
         let mut unset = Vec::new();
         let expanded =
             expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
@@ -325,7 +329,7 @@ mod tests {
     use rstest::rstest;
     use serde_json::json;
 
-    fn substituted(written: &str) -> Result<Value, Refused> {
+    fn substituted(written: &str) -> Result<Value, GuardError> {
         let mut variables = Variables::default();
         let data = json!({"A": "a.b.c", "OFF": "false", "Q": "\"", "LOCKED": "ENC[a]", "PASSWORD": "ENC[b]"});
         variables.add_source(&Object::made(
@@ -337,7 +341,7 @@ mod tests {
             Place::default(),
         );
         variables
-            .substitute(&mut object, &mut Unresolved::default())
+            .substitute(&mut object, &mut UnresolvedVariables::default())
             .map(|()| object.json["spec"].take())
     }
 
@@ -358,7 +362,8 @@ mod tests {
 
     #[test]
     fn a_variable_is_unset_without_a_value_and_a_default() {
-        let (mut variables, mut unresolved) = (Variables::default(), Unresolved::default());
+        let (mut variables, mut unresolved) =
+            (Variables::default(), UnresolvedVariables::default());
         variables.set("EMPTY", &json!(""));
         let mut object = Object::made(
             json!({"kind": "A", "spec": "a ${A} ${B:=b} $${C} ${EMPTY} ${D^^} ${E=e}"}),
@@ -370,10 +375,10 @@ mod tests {
 
     #[test]
     fn nested_references_have_a_limit() {
-        assert_eq!(substituted(&("${B:=".repeat(99) + &"}".repeat(99))), Err(Refused::TooDeep));
+        assert_eq!(substituted(&("${B:=".repeat(99) + &"}".repeat(99))), Err(GuardError::TooDeep));
         assert!(matches!(
             substituted(&("${A//./".repeat(30) + &"}".repeat(30))),
-            Err(Refused::TooLarge(_))
+            Err(GuardError::TooLarge(_))
         ));
     }
 

@@ -7,7 +7,7 @@ use super::{Unknown, expression::split_name};
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, ManifestSet, Object, ObjectKey, Place, Roles,
+        ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles,
         object::{json, pointer},
     },
 };
@@ -19,7 +19,7 @@ const VERSION_ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1un
 
 /// The Flux variables of a manifest set that did not get a value.
 #[derive(Debug, Default)]
-pub(in crate::manifest) struct Unresolved {
+pub(in crate::manifest) struct UnresolvedVariables {
     /// The references that stayed in the objects, as they are written.
     references: BTreeMap<String, Unknown>,
     /// The variables that became empty, each with its first use.
@@ -48,7 +48,7 @@ struct StringField<'o> {
     text: &'o str,
 }
 
-impl Unresolved {
+impl UnresolvedVariables {
     pub(super) fn insert(&mut self, reference: &str, unknown: Unknown) {
         self.references.insert(reference.to_owned(), unknown);
     }
@@ -60,7 +60,7 @@ impl Unresolved {
 
     /// Gives an obstacle to each server whose workload, configuration or claim has an unresolved
     /// reference.
-    pub(in crate::manifest) fn mark(&self, set: &mut ManifestSet) {
+    pub(in crate::manifest) fn add_obstacles(&self, set: &mut ManifestSet) {
         if self.references.is_empty() {
             return;
         }
@@ -75,8 +75,8 @@ impl Unresolved {
     }
 
     fn obstacles_by_workload(&self, set: &ManifestSet) -> BTreeMap<ObjectKey, VariableObstacle> {
-        let index = Index::of(set);
-        let roles = Roles::of_index(&index);
+        let index = ObjectIndex::new(set);
+        let roles = Roles::from_index(&index);
 
         let mut obstacles = BTreeMap::new();
         for server in roles.servers() {
@@ -90,7 +90,7 @@ impl Unresolved {
     }
 
     /// `None` if the workload depends on no unresolved reference.
-    fn obstacle(&self, workload: &Object, index: &Index<'_>) -> Option<VariableObstacle> {
+    fn obstacle(&self, workload: &Object, index: &ObjectIndex<'_>) -> Option<VariableObstacle> {
         let uses = self.uses_by(workload, index);
         let first = uses.first()?;
 
@@ -106,7 +106,7 @@ impl Unresolved {
 
     /// Returns the unresolved references that matter to a workload, in itself and in the objects
     /// that it names.
-    fn uses_by(&self, workload: &Object, index: &Index<'_>) -> Vec<ReferenceUse<'_>> {
+    fn uses_by(&self, workload: &Object, index: &ObjectIndex<'_>) -> Vec<ReferenceUse<'_>> {
         let mut fields = string_fields(workload);
         for object in objects_named_by(workload, index) {
             fields.extend(string_fields(object));
@@ -129,7 +129,7 @@ impl Unresolved {
 }
 
 /// Returns the ConfigMaps, Secrets and claims whose name is anywhere in the spec of a workload.
-fn objects_named_by<'s>(workload: &Object, index: &Index<'s>) -> Vec<&'s Object> {
+fn objects_named_by<'s>(workload: &Object, index: &ObjectIndex<'s>) -> Vec<&'s Object> {
     let mut names = Vec::new();
     json::every_text(&workload.json["spec"], &mut names);
 

@@ -3,10 +3,10 @@
 
 use super::{
     super::{
-        Call, Halt,
-        cp::{down, shell, up},
+        CallError, ToolCall,
+        cp::{copy_from_container, copy_to_container, exec_shell_script},
     },
-    copy::{is_own_data, resolved},
+    copy::{is_own_data, resolve_links},
 };
 use crate::targets::ContainerRef;
 use std::{
@@ -21,7 +21,7 @@ const MAX_BYTES: u64 = 256 << 20;
 const MAX_FILES: u64 = 5000;
 
 /// A folder of this machine that is bound into a container.
-pub(super) struct Bind {
+pub(super) struct BoundFolder {
     local: PathBuf,
     /// The mount path in the container.
     target: String,
@@ -30,16 +30,16 @@ pub(super) struct Bind {
     initial_checksums: BTreeMap<String, String>,
 }
 
-impl Bind {
+impl BoundFolder {
     /// Checks that `source` can be bound, and creates the folder if it is missing.
     pub(super) fn new(
-        call: &Call,
+        call: &ToolCall,
         source: &str,
         target: &str,
         is_read_only: bool,
-    ) -> Result<Self, Halt> {
-        let refused = |why: &str| Halt::refused(format!("run -v {source}:{target}"), why);
-        let local = resolved(&call.cwd.join(source));
+    ) -> Result<Self, CallError> {
+        let refused = |why: &str| CallError::refused(format!("run -v {source}:{target}"), why);
+        let local = resolve_links(&call.cwd.join(source));
 
         if contains_own_data(call, &local) || is_own_data(call, &local) {
             return Err(refused(
@@ -52,7 +52,7 @@ impl Bind {
         }
 
         // Docker creates a folder that is missing.
-        let io_error = |error: io::Error| Halt::error(format!("{source}: {error}"));
+        let io_error = |error: io::Error| CallError::error(format!("{source}: {error}"));
         fs::create_dir_all(&local).map_err(io_error)?;
         if is_too_large(&local).map_err(io_error)? {
             return Err(refused(
@@ -67,23 +67,27 @@ impl Bind {
     /// Copies the folder's content into the container, and remembers its checksums.
     pub(super) async fn copy_in(
         &mut self,
-        call: &Call,
+        call: &ToolCall,
         container: &ContainerRef,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), CallError> {
         let metadata = fs::metadata(&self.local)
-            .map_err(|error| Halt::error(format!("{}: {error}", self.local.display())))?;
-        up(call, container, &self.local.join("."), &metadata, &self.target).await?;
+            .map_err(|error| CallError::error(format!("{}: {error}", self.local.display())))?;
+        copy_to_container(call, container, &self.local.join("."), &metadata, &self.target).await?;
         self.initial_checksums = self.checksums(call, container).await?;
         Ok(())
     }
 
     /// Copies new and changed files back to this machine. Fails if a file was deleted.
-    pub(super) async fn copy_out(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+    pub(super) async fn copy_out(
+        &self,
+        call: &ToolCall,
+        container: &ContainerRef,
+    ) -> Result<(), CallError> {
         let before = &self.initial_checksums;
         let after = self.checksums(call, container).await?;
 
         if self.is_read_only && after != *before {
-            return Err(Halt::error(format!(
+            return Err(CallError::error(format!(
                 "{}: the command wrote to a folder that is bound with `ro`",
                 self.target
             )));
@@ -92,13 +96,19 @@ impl Bind {
             let why = format!(
                 "its command deleted {deleted} in a bound folder; do that outside the container"
             );
-            return Err(Halt::refused("run", why));
+            return Err(CallError::refused("run", why));
         }
 
         for (file, checksum) in &after {
             if before.get(file) != Some(checksum) {
                 let destination = self.checked_destination(call, file)?;
-                down(call, container, &format!("{}/{file}", self.target), &destination).await?;
+                copy_from_container(
+                    call,
+                    container,
+                    &format!("{}/{file}", self.target),
+                    &destination,
+                )
+                .await?;
             }
         }
         Ok(())
@@ -106,23 +116,23 @@ impl Bind {
 
     /// Returns the local path for a file of the container. Refuses a path in the data of the user's
     /// own Redis, or outside the bound folder.
-    fn checked_destination(&self, call: &Call, file: &str) -> Result<PathBuf, Halt> {
+    fn checked_destination(&self, call: &ToolCall, file: &str) -> Result<PathBuf, CallError> {
         let destination = self.local.join(file);
         if is_own_data(call, &destination) {
             let why =
                 format!("it would write {}, the data of your own Redis", destination.display());
-            return Err(Halt::refused("run", why));
+            return Err(CallError::refused("run", why));
         }
 
         let only_descends = Path::new(file)
             .components()
             .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-        if !only_descends || !resolved(&destination).starts_with(&self.local) {
+        if !only_descends || !resolve_links(&destination).starts_with(&self.local) {
             let why = format!(
                 "it would write {}, which a link leads out of the bound folder",
                 destination.display()
             );
-            return Err(Halt::refused("run", why));
+            return Err(CallError::refused("run", why));
         }
         Ok(destination)
     }
@@ -130,13 +140,13 @@ impl Bind {
     /// Returns the checksums of the folder's files in the container, by relative path.
     async fn checksums(
         &self,
-        call: &Call,
+        call: &ToolCall,
         container: &ContainerRef,
-    ) -> Result<BTreeMap<String, String>, Halt> {
+    ) -> Result<BTreeMap<String, String>, CallError> {
         let script = r#"cd "$1" && find . -type f -exec md5sum {} +"#;
-        let output = shell(call, container, script, [&self.target, ""], b"").await?;
+        let output = exec_shell_script(call, container, script, [&self.target, ""], b"").await?;
         if output.code != 0 {
-            return Err(Halt::Here(format!(
+            return Err(CallError::HostProblem(format!(
                 "the files of {} cannot be listed: {}",
                 self.target,
                 String::from_utf8_lossy(&output.stderr).trim()
@@ -153,9 +163,9 @@ impl Bind {
 }
 
 /// Whether an existing data folder of the user's own Redis is inside `local`.
-fn contains_own_data(call: &Call, local: &Path) -> bool {
+fn contains_own_data(call: &ToolCall, local: &Path) -> bool {
     let data_folders = call.scope.set.bound_data_folders();
-    data_folders.iter().any(|folder| folder.exists() && resolved(folder).starts_with(local))
+    data_folders.iter().any(|folder| folder.exists() && resolve_links(folder).starts_with(local))
 }
 
 fn is_too_large(top: &Path) -> io::Result<bool> {

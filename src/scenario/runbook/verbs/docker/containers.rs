@@ -1,16 +1,16 @@
 //! Resolves the service and container names in a Docker command to the pods that stand for them.
 
-use super::super::{Call, Halt, access, flags::Args};
+use super::super::{CallError, ToolCall, access, flags::Args};
 use crate::{
     manifest::Object,
     survival::fault::key_of,
-    targets::{ContainerRef, TargetError, is_of, status::ContainerStatus},
+    targets::{ContainerRef, TargetError, pod_belongs_to, status::ContainerStatus},
 };
 use serde_json::Value;
 
 /// Whether the names in a command refer to containers or to services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Naming {
+pub(super) enum DockerNameKind {
     /// Plain `docker` takes container names, such as `shop-redis-1`.
     Containers,
     /// `docker compose` takes service names, such as `redis`.
@@ -18,7 +18,7 @@ pub(super) enum Naming {
 }
 
 /// One container of a Compose service.
-pub(super) struct Container {
+pub(super) struct ComposeContainer {
     /// The name that Docker would give the container.
     pub(super) name: String,
     /// The container's number within its service, starting at 1.
@@ -30,14 +30,14 @@ pub(super) struct Container {
     pub(super) reference: ContainerRef,
 }
 
-impl Container {
+impl ComposeContainer {
     /// Returns the status at the time when the container was looked up.
     pub(super) fn status(&self) -> ContainerStatus<'_> {
-        ContainerStatus::of(&self.pod, &self.reference.container)
+        ContainerStatus::for_container(&self.pod, &self.reference.container)
     }
 
     /// Fetches the pod again. Returns null if it no longer exists.
-    pub(super) async fn current_pod(&self, call: &Call) -> Result<Value, TargetError> {
+    pub(super) async fn current_pod(&self, call: &ToolCall) -> Result<Value, TargetError> {
         Ok(call.target.get(&key_of(&self.pod)).await?.unwrap_or_default())
     }
 
@@ -46,29 +46,29 @@ impl Container {
         access::number(&self.pod, "/spec/securityContext/runAsUser")
     }
 
-    fn name_in_command(&self, naming: Naming) -> &str {
+    fn name_in_command(&self, naming: DockerNameKind) -> &str {
         match naming {
-            Naming::Containers => &self.name,
-            Naming::Services => self.service.written_name(),
+            DockerNameKind::Containers => &self.name,
+            DockerNameKind::Services => self.service.written_name(),
         }
     }
 }
 
 /// Returns the containers that the arguments name. Without a name, Compose acts on all containers.
-pub(super) async fn chosen(
-    call: &Call,
-    naming: Naming,
+pub(super) async fn from_args(
+    call: &ToolCall,
+    naming: DockerNameKind,
     args: &Args,
-) -> Result<Vec<Container>, Halt> {
-    if args.words.is_empty() {
+) -> Result<Vec<ComposeContainer>, CallError> {
+    if args.positional.is_empty() {
         return match naming {
-            Naming::Services => all(call).await,
-            Naming::Containers => Err(Halt::error("name at least one container")),
+            DockerNameKind::Services => all(call).await,
+            DockerNameKind::Containers => Err(CallError::error("name at least one container")),
         };
     }
 
     let mut containers = Vec::new();
-    for name in &args.words {
+    for name in &args.positional {
         containers.extend(named(call, naming, name, args).await?);
     }
     Ok(containers)
@@ -76,11 +76,11 @@ pub(super) async fn chosen(
 
 /// Returns the containers that match this name and `--index`. Fails if there are none.
 pub(super) async fn named(
-    call: &Call,
-    naming: Naming,
+    call: &ToolCall,
+    naming: DockerNameKind,
     name: &str,
     args: &Args,
-) -> Result<Vec<Container>, Halt> {
+) -> Result<Vec<ComposeContainer>, CallError> {
     require_startable(call, name)?;
 
     let mut containers = all(call).await?;
@@ -101,21 +101,21 @@ pub(super) async fn named(
     // Docker itself fails for a removed container. Any other name is a limit of the scenario.
     for service in services(call).await? {
         let has_name = match naming {
-            Naming::Services => service.written_name() == name,
-            Naming::Containers => service.container_name(1) == name,
+            DockerNameKind::Services => service.written_name() == name,
+            DockerNameKind::Containers => service.container_name(1) == name,
         };
         if has_name && wants_containers(&service) && pods_of(call, &service).await?.is_empty() {
-            return Err(Halt::error(format!("no such container: {name}")));
+            return Err(CallError::error(format!("no such container: {name}")));
         }
     }
     Err(unknown_container(name, &known_names))
 }
 
 /// Refuses the name of a service that the config file does not let start.
-fn require_startable(call: &Call, name: &str) -> Result<(), Halt> {
+fn require_startable(call: &ToolCall, name: &str) -> Result<(), CallError> {
     let objects = &call.scope.set.objects;
     match objects.iter().find(|object| object.is_of_compose() && object.written_name() == name) {
-        Some(service) => call.may_start(std::slice::from_ref(service)),
+        Some(service) => call.check_not_excluded(std::slice::from_ref(service)),
         None => Ok(()),
     }
 }
@@ -125,15 +125,15 @@ pub(super) fn wants_containers(service: &Object) -> bool {
     service.json["spec"]["replicas"] != 0
 }
 
-fn unknown_container(name: &str, known_names: &str) -> Halt {
-    Halt::Refused(format!(
+fn unknown_container(name: &str, known_names: &str) -> CallError {
+    CallError::Refused(format!(
         "the scenario has no container for {name}, or no image for it; name one of these: \
          {known_names}"
     ))
 }
 
 /// Returns the deployed services, whether or not they have containers. Fails if there are none.
-pub(super) async fn services(call: &Call) -> Result<Vec<Object>, Halt> {
+pub(super) async fn services(call: &ToolCall) -> Result<Vec<Object>, CallError> {
     let mut deployed = Vec::new();
     for service in call.scope.set.objects.iter().filter(|object| object.is_of_compose()) {
         let may_start = !call.scope.not_started.contains(&service.key());
@@ -143,7 +143,7 @@ pub(super) async fn services(call: &Call) -> Result<Vec<Object>, Halt> {
     }
 
     if deployed.is_empty() {
-        return Err(Halt::Refused(
+        return Err(CallError::Refused(
             "the scenario has no containers yet; begin it with: Given Redis runs".into(),
         ));
     }
@@ -151,7 +151,10 @@ pub(super) async fn services(call: &Call) -> Result<Vec<Object>, Halt> {
 }
 
 /// Returns the services with these names. Without a name, Compose acts on all services.
-pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<Object>, Halt> {
+pub(super) async fn services_named(
+    call: &ToolCall,
+    names: &[String],
+) -> Result<Vec<Object>, CallError> {
     let deployed = services(call).await?;
     if names.is_empty() {
         return Ok(deployed);
@@ -170,8 +173,8 @@ pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<
         };
 
         let pods = pods_of(call, service).await?;
-        if pods.iter().any(|pod| ContainerStatus::only(pod).lacks_image()) {
-            return Err(Halt::Refused(format!(
+        if pods.iter().any(|pod| ContainerStatus::first_main(pod).lacks_image()) {
+            return Err(CallError::Refused(format!(
                 "the scenario has no image for {name}; name a program or an archive for it under \
                  `images:`"
             )));
@@ -182,13 +185,16 @@ pub(super) async fn services_named(call: &Call, names: &[String]) -> Result<Vec<
 }
 
 /// Returns the containers of all deployed services, except those without an image.
-pub(super) async fn all(call: &Call) -> Result<Vec<Container>, Halt> {
+pub(super) async fn all(call: &ToolCall) -> Result<Vec<ComposeContainer>, CallError> {
     let deployed = services(call).await?;
-    of(call, &deployed).await
+    for_services(call, &deployed).await
 }
 
 /// Returns the containers of these services, except those without an image.
-pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container>, Halt> {
+pub(super) async fn for_services(
+    call: &ToolCall,
+    services: &[Object],
+) -> Result<Vec<ComposeContainer>, CallError> {
     let mut containers = Vec::new();
     for service in services {
         let pods = pods_of(call, service).await?;
@@ -198,7 +204,7 @@ pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container
                 pod: access::name(&pod).into(),
                 container: service.name().into(),
             };
-            containers.push(Container {
+            containers.push(ComposeContainer {
                 name: service.container_name(number),
                 number,
                 service: service.clone(),
@@ -213,9 +219,11 @@ pub(super) async fn of(call: &Call, services: &[Object]) -> Result<Vec<Container
 }
 
 /// Returns the service's pods that are not being deleted, sorted by name.
-pub(super) async fn pods_of(call: &Call, service: &Object) -> Result<Vec<Value>, TargetError> {
+pub(super) async fn pods_of(call: &ToolCall, service: &Object) -> Result<Vec<Value>, TargetError> {
     let mut pods = call.target.list("Pod", Some(service.namespace())).await?;
-    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null() && is_of(pod, &service.key()));
+    pods.retain(|pod| {
+        pod["metadata"]["deletionTimestamp"].is_null() && pod_belongs_to(pod, &service.key())
+    });
     pods.sort_by(|a, b| access::name(a).cmp(access::name(b)));
     Ok(pods)
 }

@@ -3,16 +3,16 @@
 
 use super::{
     super::{
-        Call, Halt,
+        CallError, ToolCall,
         access::{list, text},
-        cp::{down, last_part, shell, up},
-        exec::ended,
+        cp::{copy_from_container, copy_to_container, exec_shell_script, name_at_destination},
+        exec::exit_code_to_result,
         flags::Args,
     },
-    containers::{self, Container, Naming},
-    helper::Helper,
+    containers::{self, ComposeContainer, DockerNameKind},
+    helper::IdlePod,
 };
-use crate::{manifest::guard::real, targets::ContainerRef};
+use crate::{manifest::guard::canonical_path, targets::ContainerRef};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -37,12 +37,19 @@ struct FileTransfer {
 }
 
 /// Runs `docker cp` or `docker compose cp`.
-pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let [from, to] = args.words.as_slice() else {
-        return Err(Halt::error("cp needs a source and a destination"));
+pub(super) async fn run(
+    call: &ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let [from, to] = args.positional.as_slice() else {
+        return Err(CallError::error("cp needs a source and a destination"));
     };
     if from == "-" || to == "-" {
-        return Err(Halt::refused("cp -", "archives are not supported; name a file or a folder"));
+        return Err(CallError::refused(
+            "cp -",
+            "archives are not supported; name a file or a folder",
+        ));
     }
 
     let (name, transfer) = match (split_container_path(from), split_container_path(to)) {
@@ -53,7 +60,7 @@ pub(super) async fn run(call: &Call, naming: Naming, args: &Args) -> Result<(), 
             (name, FileTransfer::new(call.cwd.join(from), remote, CopyDirection::Upload))
         }
         _ => {
-            return Err(Halt::error(
+            return Err(CallError::error(
                 "exactly one of source and destination must be in a container",
             ));
         }
@@ -84,7 +91,7 @@ impl FileTransfer {
     }
 
     /// Copies in the container itself if that is possible, and otherwise in a helper pod.
-    async fn run(&self, call: &Call, container: &Container) -> Result<(), Halt> {
+    async fn run(&self, call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
         let has_permission = container.user() == 0 || self.direction == CopyDirection::Download;
         if has_permission && container.status().is_running() {
             return self.run_in(call, &container.reference).await;
@@ -96,61 +103,70 @@ impl FileTransfer {
                  path on one",
                 container.name
             );
-            return Err(Halt::refused(format!("cp {}", self.remote), why));
+            return Err(CallError::refused(format!("cp {}", self.remote), why));
         };
 
-        let helper = Helper::start(call, &container.reference.namespace, pod_spec).await?;
+        let helper = IdlePod::start(call, &container.reference.namespace, pod_spec).await?;
         let result = self.run_in(call, &helper.container).await;
         helper.remove(call).await?;
         result
     }
 
-    async fn run_in(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+    async fn run_in(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         match self.direction {
             CopyDirection::Upload => self.copy_to(call, container).await,
             CopyDirection::Download => self.copy_from(call, container).await,
         }
     }
 
-    async fn copy_to(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+    async fn copy_to(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         let source = self.local.to_string_lossy();
         let metadata = tokio::fs::metadata(&self.local)
             .await
-            .map_err(|error| Halt::error(format!("{source}: {error}")))?;
+            .map_err(|error| CallError::error(format!("{source}: {error}")))?;
 
         if metadata.is_file() {
             // Docker replaces an existing file, so that it belongs to root afterwards.
             let script = r#"if [ -d "$1" ]; then rm -f "$1/$2"; else rm -f "$1"; fi"#;
-            let removal =
-                shell(call, container, script, [&self.remote, last_part(&source)], b"").await?;
-            if ended(removal.code).is_err() {
-                return Err(Halt::error(String::from_utf8_lossy(&removal.stderr).trim()));
+            let removal = exec_shell_script(
+                call,
+                container,
+                script,
+                [&self.remote, name_at_destination(&source)],
+                b"",
+            )
+            .await?;
+            if exit_code_to_result(removal.code).is_err() {
+                return Err(CallError::error(String::from_utf8_lossy(&removal.stderr).trim()));
             }
         }
 
-        up(call, container, &self.local, &metadata, &self.remote).await
+        copy_to_container(call, container, &self.local, &metadata, &self.remote).await
     }
 
-    async fn copy_from(&self, call: &Call, container: &ContainerRef) -> Result<(), Halt> {
+    async fn copy_from(&self, call: &ToolCall, container: &ContainerRef) -> Result<(), CallError> {
         if let Some(folder) = self.local.parent()
             && !folder.is_dir()
         {
-            return Err(Halt::error(format!("the directory {} does not exist", folder.display())));
+            return Err(CallError::error(format!(
+                "the directory {} does not exist",
+                folder.display()
+            )));
         }
 
         let destination = if self.local.is_dir() {
-            self.local.join(last_part(&self.remote))
+            self.local.join(name_at_destination(&self.remote))
         } else {
             self.local.clone()
         };
         if is_own_data(call, &destination) {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 "cp",
                 "it would write to the data of your own Redis; copy to another folder",
             ));
         }
 
-        down(call, container, &self.remote, &destination).await?;
+        copy_from_container(call, container, &self.remote, &destination).await?;
         self.copy_modification_time(call, container, &destination).await
     }
 
@@ -158,38 +174,42 @@ impl FileTransfer {
     /// backup. Does nothing for a folder.
     async fn copy_modification_time(
         &self,
-        call: &Call,
+        call: &ToolCall,
         container: &ContainerRef,
         destination: &Path,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), CallError> {
         let script = r#"[ -f "$1" ] && stat -c %Y "$1""#;
-        let stat = shell(call, container, script, [&self.remote, ""], b"").await?;
+        let stat = exec_shell_script(call, container, script, [&self.remote, ""], b"").await?;
         let Ok(seconds) = String::from_utf8_lossy(&stat.stdout).trim().parse() else {
             return Ok(());
         };
 
         let io_error =
-            |error: std::io::Error| Halt::error(format!("{}: {error}", destination.display()));
+            |error: std::io::Error| CallError::error(format!("{}: {error}", destination.display()));
         let file = fs::File::open(destination).map_err(io_error)?;
         file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).map_err(io_error)
     }
 }
 
 /// Whether a path on this machine is in a folder that holds the data of the user's own Redis.
-pub(super) fn is_own_data(call: &Call, path: &Path) -> bool {
-    let path = resolved(path);
-    call.scope.set.bound_data_folders().iter().any(|folder| path.starts_with(real(folder)))
+pub(super) fn is_own_data(call: &ToolCall, path: &Path) -> bool {
+    let path = resolve_links(path);
+    call.scope
+        .set
+        .bound_data_folders()
+        .iter()
+        .any(|folder| path.starts_with(canonical_path(folder)))
 }
 
 /// Resolves the symbolic links in a path, even if its last components do not exist.
-pub(super) fn resolved(path: &Path) -> PathBuf {
+pub(super) fn resolve_links(path: &Path) -> PathBuf {
     let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(path);
     let missing = path.strip_prefix(existing).unwrap_or(path);
-    real(existing).join(missing).components().collect()
+    canonical_path(existing).join(missing).components().collect()
 }
 
 /// Returns the innermost volume mount of the container that contains this path.
-fn mount_containing<'c>(container: &'c Container, path: &Path) -> Option<&'c Value> {
+fn mount_containing<'c>(container: &'c ComposeContainer, path: &Path) -> Option<&'c Value> {
     list(&container.service.json, "/spec/template/spec/containers/0/volumeMounts")
         .iter()
         .filter(|mount| path.starts_with(text(mount, "/mountPath")))
@@ -198,7 +218,7 @@ fn mount_containing<'c>(container: &'c Container, path: &Path) -> Option<&'c Val
 
 /// Returns the `spec` of a pod that runs as root and mounts the claim that holds this path. Returns
 /// `None` if the path is not on a claim.
-fn pod_with_volume(container: &Container, path: &Path) -> Option<Value> {
+fn pod_with_volume(container: &ComposeContainer, path: &Path) -> Option<Value> {
     let spec = &container.service.json["spec"]["template"]["spec"];
     let mount = mount_containing(container, path)?;
     let volume = list(spec, "/volumes").iter().find(|volume| {

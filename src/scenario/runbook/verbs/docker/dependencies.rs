@@ -5,19 +5,21 @@ use crate::manifest::Object;
 
 /// Whether `service` names `other` in its `depends_on`.
 pub(super) fn needs(service: &Object, other: &Object) -> bool {
-    service.life().is_some_and(|life| life.depends_on.contains_key(other.written_name()))
+    service
+        .compose_lifecycle()
+        .is_some_and(|life| life.depends_on.contains_key(other.written_name()))
 }
 
 /// Whether a restart of `service` also restarts `other`, because `other` depends on it with
 /// `restart: true`.
 pub(super) fn also_restarts(service: &Object, other: &Object) -> bool {
-    let Some(life) = other.life() else { return false };
+    let Some(life) = other.compose_lifecycle() else { return false };
     life.depends_on.get(service.written_name()).is_some_and(|dependency| dependency.restarts)
 }
 
 /// Appends to `services` each of the `candidates` that they pull in, directly or indirectly.
 /// `pulls_in(service, candidate)` decides that for one pair.
-pub(super) fn extended(
+pub(super) fn with_related_services(
     mut services: Vec<Object>,
     candidates: &[Object],
     pulls_in: fn(&Object, &Object) -> bool,
@@ -36,7 +38,7 @@ pub(super) fn extended(
 
 /// Splits the services into groups that start together. Each group comes after the groups that it
 /// depends on. Services stop in the opposite order.
-pub(super) fn in_order(mut services: Vec<Object>) -> Vec<Vec<Object>> {
+pub(super) fn startup_groups(mut services: Vec<Object>) -> Vec<Vec<Object>> {
     let mut groups = Vec::new();
     while !services.is_empty() {
         let (waiting, startable): (Vec<Object>, Vec<Object>) = services

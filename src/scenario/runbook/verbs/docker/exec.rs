@@ -2,8 +2,8 @@
 //! forwards its input and output.
 
 use super::{
-    super::{Call, Halt, Tag, exec::ended, flags::Args},
-    containers::{self, Naming},
+    super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args},
+    containers::{self, DockerNameKind},
 };
 use crate::{
     manifest::{ManifestSet, Object},
@@ -14,20 +14,24 @@ use crate::{
 const WORDS_BEFORE_HOST: [&str; 3] = ["-h", "replicaof", "slaveof"];
 
 /// Runs `docker exec` or `docker compose exec`.
-pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let (name, command) = match args.words.split_first() {
+pub(super) async fn exec(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let (name, command) = match args.positional.split_first() {
         Some((name, command)) if !command.is_empty() => (name, command),
-        _ => return Err(Halt::error("exec needs a container and a command")),
+        _ => return Err(CallError::error("exec needs a container and a command")),
     };
 
     let container = containers::named(call, naming, name, args).await?.remove(0);
     if !container.status().is_running() {
-        return Err(Halt::error(format!("container {} is not running", container.name)));
+        return Err(CallError::error(format!("container {} is not running", container.name)));
     }
-    if let Some(user) = args.one("user")
+    if let Some(user) = args.value("user")
         && user.replace("root", "0") != container.user().to_string()
     {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("exec --user {user}"),
             "a command runs only as the user of its service; leave the flag out",
         ));
@@ -35,26 +39,26 @@ pub(super) async fn exec(call: &mut Call, naming: Naming, args: &Args) -> Result
 
     call.lifecycle.entered.push(container.service.key());
     let output = execute(call, naming, args, &container.reference, command).await?;
-    show(call, output).await
+    forward_output(call, output).await
 }
 
 /// Runs a command with the input, terminal, working directory and variables that the flags give it.
 pub(super) async fn execute(
-    call: &mut Call,
-    naming: Naming,
+    call: &mut ToolCall,
+    naming: DockerNameKind,
     args: &Args,
     container: &ContainerRef,
     command: &[String],
-) -> Result<ExecOutput, Halt> {
-    let is_interactive_by_default = naming == Naming::Services;
-    let is_interactive = args.is("interactive", is_interactive_by_default)?;
-    let stdin = if is_interactive { call.all_input().await? } else { Vec::new() };
+) -> Result<ExecOutput, CallError> {
+    let is_interactive_by_default = naming == DockerNameKind::Services;
+    let is_interactive = args.switch_or("interactive", is_interactive_by_default)?;
+    let stdin = if is_interactive { call.read_stdin().await? } else { Vec::new() };
 
     // Compose ignores `-t`. It allocates a terminal only if its own output goes to one, and a
     // script cannot read such output.
-    let has_terminal = naming == Naming::Containers && args.is("tty", false)?;
+    let has_terminal = naming == DockerNameKind::Containers && args.switch_or("tty", false)?;
     if has_terminal && !stdin.is_empty() {
-        return Err(Halt::Says("the input device is not a TTY".into()));
+        return Err(CallError::Message("the input device is not a TTY".into()));
     }
 
     let mut words = workdir_and_env_prefix(args)?;
@@ -81,22 +85,22 @@ fn kubernetes_host<'a>(set: &'a ManifestSet, host: &'a str) -> &'a str {
 }
 
 /// Forwards the output and the exit code of a command to the caller.
-pub(super) async fn show(call: &Call, output: ExecOutput) -> Result<(), Halt> {
-    call.out(output.stdout).await?;
-    call.say(Tag::Err, output.stderr).await?;
-    ended(output.code).map_err(|halt| Halt::Silent(halt.code()))
+pub(super) async fn forward_output(call: &ToolCall, output: ExecOutput) -> Result<(), CallError> {
+    call.write_stdout(output.stdout).await?;
+    call.send_frame(FrameTag::Err, output.stderr).await?;
+    exit_code_to_result(output.code).map_err(|halt| CallError::Silent(halt.code()))
 }
 
 /// Returns the words to put before a command so that `--workdir` and `--env` take effect.
-fn workdir_and_env_prefix(args: &Args) -> Result<Vec<&str>, Halt> {
+fn workdir_and_env_prefix(args: &Args) -> Result<Vec<&str>, CallError> {
     let mut words = Vec::new();
-    if let Some(folder) = args.one("workdir") {
+    if let Some(folder) = args.value("workdir") {
         words.extend(["sh", "-c", r#"cd "$0" && exec "$@""#, folder]);
     }
 
-    for variable in args.all("env") {
+    for variable in args.values("env") {
         if !variable.contains('=') {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 format!("--env {variable}"),
                 format!("it needs a value; write {variable}=\"${variable}\""),
             ));

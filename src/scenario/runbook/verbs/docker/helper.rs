@@ -2,13 +2,13 @@
 //! Compose project.
 
 use super::{
-    super::{Call, Halt, access::text},
+    super::{CallError, ToolCall, access::text},
     lifecycle::TIMEOUT,
 };
 use crate::{
     base::wait::{Look, Until},
     manifest::{Object, ObjectKey, Place},
-    survival::fault::{FaultError, is_gone},
+    survival::fault::{FaultError, await_pod_gone},
     targets::{Applied, ContainerRef, TargetError},
 };
 use serde_json::{Value, json};
@@ -20,16 +20,20 @@ use std::{
 const CONTAINER_NAME: &str = "helper";
 
 /// A running pod whose only container sleeps. The caller must call [`Self::remove`].
-pub(super) struct Helper {
+pub(super) struct IdlePod {
     key: ObjectKey,
     pub(super) container: ContainerRef,
     /// The target's report on applying the pod.
     pub(super) applied: Applied,
 }
 
-impl Helper {
+impl IdlePod {
     /// Starts a pod with this `spec`, and waits until its container runs.
-    pub(super) async fn start(call: &Call, namespace: &str, spec: Value) -> Result<Self, Halt> {
+    pub(super) async fn start(
+        call: &ToolCall,
+        namespace: &str,
+        spec: Value,
+    ) -> Result<Self, CallError> {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(1);
         let name = format!("docker-{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
         let image = text(&spec, "/containers/0/image").to_owned();
@@ -45,7 +49,7 @@ impl Helper {
 
         if !helper.applied.without_program.is_empty() {
             helper.remove(call).await?;
-            return Err(Halt::Here(format!(
+            return Err(CallError::HostProblem(format!(
                 "the image {image} is not available; name a program or an archive for it under \
                  `images:`"
             )));
@@ -58,7 +62,7 @@ impl Helper {
         Ok(helper)
     }
 
-    async fn poll_process(&self, call: &Call) -> Result<Look<()>, FaultError> {
+    async fn poll_process(&self, call: &ToolCall) -> Result<Look<()>, FaultError> {
         match call.target.process(&self.container).await {
             Err(missing @ TargetError::Missing(_)) => Ok(Look::NotYet(missing.to_string())),
             Err(error) => Err(error.into()),
@@ -67,10 +71,10 @@ impl Helper {
     }
 
     /// Deletes the pod without a grace period, and waits until it is gone.
-    pub(super) async fn remove(&self, call: &Call) -> Result<(), Halt> {
+    pub(super) async fn remove(&self, call: &ToolCall) -> Result<(), CallError> {
         let Some(pod) = call.target.get(&self.key).await? else { return Ok(()) };
         call.target.delete(&self.key, Some(Duration::ZERO)).await?;
-        Ok(is_gone(call.target.as_ref(), &pod).await?)
+        Ok(await_pod_gone(call.target.as_ref(), &pod).await?)
     }
 }
 

@@ -2,17 +2,17 @@
 //! keeps its files and its volumes.
 
 use super::{
-    super::{Call, Halt, flags::Args},
-    containers::{self, Container, Naming},
-    dependencies::{also_restarts, extended, in_order, needs},
+    super::{CallError, ToolCall, flags::Args},
+    containers::{self, ComposeContainer, DockerNameKind},
+    dependencies::{also_restarts, needs, startup_groups, with_related_services},
     variables,
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect},
+        assumption::{Assumption, VerdictEffect},
         wait::{Look, Until},
     },
-    manifest::{Object, Roles, compose::Condition},
+    manifest::{Object, Roles, compose::DependencyCondition},
     survival::fault::{
         FaultError, await_container, grace_period, start_container, stop_container,
         terminate_container,
@@ -32,16 +32,16 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a container is stopped.
 #[derive(Clone, Copy)]
-pub(super) enum Ending {
+pub(super) enum StopMethod {
     /// SIGKILL at once.
     Kill,
     /// SIGTERM, then SIGKILL after this timeout. `None` means the service's `stop_grace_period`.
     Stop(Option<Duration>),
 }
 
-impl Ending {
+impl StopMethod {
     /// Returns a graceful stop with the timeout of `--timeout` or `--time`.
-    pub(super) fn of(args: &Args) -> Result<Self, Halt> {
+    pub(super) fn from_args(args: &Args) -> Result<Self, CallError> {
         let Some(seconds) = args.number("timeout")?.or(args.number("time")?) else {
             return Ok(Self::Stop(None));
         };
@@ -52,7 +52,7 @@ impl Ending {
     }
 
     /// Returns the time between SIGTERM and SIGKILL, or `None` if no SIGTERM is sent.
-    fn grace(self, container: &Container) -> Option<Duration> {
+    fn grace(self, container: &ComposeContainer) -> Option<Duration> {
         match self {
             Self::Kill => None,
             Self::Stop(timeout) => Some(timeout.unwrap_or_else(|| grace_period(&container.pod))),
@@ -61,101 +61,117 @@ impl Ending {
 }
 
 /// Runs `docker stop` or `docker compose stop`.
-pub(super) async fn stop(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let method = Ending::of(args)?;
-    if naming == Naming::Services {
-        let services = selected(call, args).await?;
+pub(super) async fn stop(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let method = StopMethod::from_args(args)?;
+    if naming == DockerNameKind::Services {
+        let services = select_services(call, args).await?;
         return stop_services(call, services, method).await;
     }
 
-    let containers = containers::chosen(call, naming, args).await?;
+    let containers = containers::from_args(call, naming, args).await?;
     stop_all(call, &containers, method).await?;
     print_names(call, &containers).await
 }
 
 /// Runs `docker kill` or `docker compose kill`. As in Docker, a killed container is not restarted,
 /// whatever its restart policy.
-pub(super) async fn kill(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    if let Some(signal) = args.one("signal")
+pub(super) async fn kill(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    if let Some(signal) = args.value("signal")
         && !["KILL", "SIGKILL", "9"].contains(&signal.to_uppercase().as_str())
     {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("kill --signal {signal}"),
             "only SIGKILL is supported; for SIGTERM use `stop`",
         ));
     }
 
-    if naming == Naming::Services {
-        let services = selected(call, args).await?;
-        let containers = containers::of(call, &services).await?;
-        return stop_all(call, &containers, Ending::Kill).await;
+    if naming == DockerNameKind::Services {
+        let services = select_services(call, args).await?;
+        let containers = containers::for_services(call, &services).await?;
+        return stop_all(call, &containers, StopMethod::Kill).await;
     }
 
-    let containers = containers::chosen(call, naming, args).await?;
+    let containers = containers::from_args(call, naming, args).await?;
     if let Some(stopped) = containers.iter().find(|container| !container.status().is_running()) {
-        return Err(Halt::error(format!(
+        return Err(CallError::error(format!(
             "cannot kill container {}: it is not running",
             stopped.name
         )));
     }
-    stop_all(call, &containers, Ending::Kill).await?;
+    stop_all(call, &containers, StopMethod::Kill).await?;
     print_names(call, &containers).await
 }
 
 /// Runs `docker start` or `docker compose start`. Compose also starts the services' dependencies.
-pub(super) async fn start(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    if naming == Naming::Containers {
-        let containers = containers::chosen(call, naming, args).await?;
+pub(super) async fn start(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    if naming == DockerNameKind::Containers {
+        let containers = containers::from_args(call, naming, args).await?;
         start_all(call, &containers, Order::Start).await?;
         return print_names(call, &containers).await;
     }
 
-    let requested = selected(call, args).await?;
+    let requested = select_services(call, args).await?;
     let deployed = containers::services(call).await?;
-    let services = extended(requested, &deployed, needs);
-    if containers::of(call, &services).await?.is_empty() {
-        return Err(Halt::error(
+    let services = with_related_services(requested, &deployed, needs);
+    if containers::for_services(call, &services).await?.is_empty() {
+        return Err(CallError::error(
             "the service has no container to start; `docker compose up -d` creates one",
         ));
     }
 
-    for group in in_order(services) {
+    for group in startup_groups(services) {
         await_conditions(call, &group).await?;
-        let containers = containers::of(call, &group).await?;
+        let containers = containers::for_services(call, &group).await?;
         start_all(call, &containers, Order::Start).await?;
     }
     Ok(())
 }
 
 /// Runs `docker restart` or `docker compose restart`.
-pub(super) async fn restart(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let method = Ending::of(args)?;
-    if naming == Naming::Containers {
-        let containers = containers::chosen(call, naming, args).await?;
+pub(super) async fn restart(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let method = StopMethod::from_args(args)?;
+    if naming == DockerNameKind::Containers {
+        let containers = containers::from_args(call, naming, args).await?;
         restart_all(call, &containers, method).await?;
         return print_names(call, &containers).await;
     }
 
-    let mut services = selected(call, args).await?;
-    if !args.is("no-deps", false)? {
+    let mut services = select_services(call, args).await?;
+    if !args.switch_or("no-deps", false)? {
         let deployed = containers::services(call).await?;
-        services = extended(services, &deployed, also_restarts);
+        services = with_related_services(services, &deployed, also_restarts);
     }
 
-    for group in in_order(services) {
-        let containers = containers::of(call, &group).await?;
+    for group in startup_groups(services) {
+        let containers = containers::for_services(call, &group).await?;
         restart_all(call, &containers, method).await?;
     }
     Ok(())
 }
 
 /// Runs `docker compose up`.
-pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
-    let mut services = selected(call, args).await?;
+pub(super) async fn up(call: &mut ToolCall, args: &Args) -> Result<(), CallError> {
+    let mut services = select_services(call, args).await?;
 
     let mut recreated = Vec::new();
-    if args.is("force-recreate", false)? {
-        stop_services(call, services.clone(), Ending::of(args)?).await?;
+    if args.switch_or("force-recreate", false)? {
+        stop_services(call, services.clone(), StopMethod::from_args(args)?).await?;
         recreated.clone_from(&services);
     }
 
@@ -167,19 +183,19 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
         call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
     }
 
-    let follows_dependencies = !args.is("no-deps", false)?;
+    let follows_dependencies = !args.switch_or("no-deps", false)?;
     if follows_dependencies {
         let deployed = containers::services(call).await?;
-        services = extended(services, &deployed, needs);
+        services = with_related_services(services, &deployed, needs);
     }
 
-    let ignored_variables = variables::unread(call, &services);
+    let ignored_variables = variables::assumptions_for_ignored(call, &services);
     call.applied.assumed.extend(ignored_variables);
     bring_up(call, services.clone(), &recreated, follows_dependencies).await?;
 
-    if args.is("wait", false)? {
-        for container in containers::of(call, &services).await? {
-            await_condition(call, &container, Condition::Healthy).await?;
+    if args.switch_or("wait", false)? {
+        for container in containers::for_services(call, &services).await? {
+            await_condition(call, &container, DependencyCondition::Healthy).await?;
         }
     }
     Ok(())
@@ -187,8 +203,8 @@ pub(super) async fn up(call: &mut Call, args: &Args) -> Result<(), Halt> {
 
 /// Whether `up` has nothing to do: the services have containers, all of them run, and no service
 /// has had its containers removed.
-async fn are_already_up(call: &Call, services: &[Object]) -> Result<bool, Halt> {
-    let containers = containers::of(call, services).await?;
+async fn are_already_up(call: &ToolCall, services: &[Object]) -> Result<bool, CallError> {
+    let containers = containers::for_services(call, services).await?;
     let all_run = containers.iter().all(|container| container.status().is_running());
     if containers.is_empty() || !all_run {
         return Ok(false);
@@ -207,18 +223,18 @@ async fn are_already_up(call: &Call, services: &[Object]) -> Result<bool, Halt> 
 /// Starts the services in dependency order, and creates the containers that they lack. The services
 /// in `recreated` get new containers.
 pub(super) async fn bring_up(
-    call: &mut Call,
+    call: &mut ToolCall,
     services: Vec<Object>,
     recreated: &[Object],
     awaits_conditions: bool,
-) -> Result<(), Halt> {
-    for group in in_order(services) {
+) -> Result<(), CallError> {
+    for group in startup_groups(services) {
         if awaits_conditions {
             await_conditions(call, &group).await?;
         }
 
         for service in &group {
-            let containers = containers::of(call, std::slice::from_ref(service)).await?;
+            let containers = containers::for_services(call, std::slice::from_ref(service)).await?;
             if containers.is_empty() {
                 create_containers(call, service).await?;
             } else {
@@ -233,25 +249,28 @@ pub(super) async fn bring_up(
 
 /// Returns the services that the arguments name, or all services if they name none. In that case,
 /// records an assumption for each service that the config file does not let start.
-pub(super) async fn selected(call: &mut Call, args: &Args) -> Result<Vec<Object>, Halt> {
-    if args.words.is_empty() {
+pub(super) async fn select_services(
+    call: &mut ToolCall,
+    args: &Args,
+) -> Result<Vec<Object>, CallError> {
+    if args.positional.is_empty() {
         let why = "was not stopped or restarted with the others; add it to `start` in the config \
                    file, or name the services";
         for service in call.scope.not_started.iter().filter_map(|key| call.scope.set.get(key)) {
             call.applied.assumed.push(Assumption::not_asked(service.subject(), why));
         }
     }
-    containers::services_named(call, &args.words).await
+    containers::services_named(call, &args.positional).await
 }
 
 /// Stops each service before the services that it depends on.
 pub(super) async fn stop_services(
-    call: &mut Call,
+    call: &mut ToolCall,
     services: Vec<Object>,
-    method: Ending,
-) -> Result<(), Halt> {
-    for group in in_order(services).into_iter().rev() {
-        let containers = containers::of(call, &group).await?;
+    method: StopMethod,
+) -> Result<(), CallError> {
+    for group in startup_groups(services).into_iter().rev() {
+        let containers = containers::for_services(call, &group).await?;
         stop_all(call, &containers, method).await?;
     }
     Ok(())
@@ -259,10 +278,10 @@ pub(super) async fn stop_services(
 
 /// Stops the containers concurrently.
 pub(super) async fn stop_all(
-    call: &mut Call,
-    containers: &[Container],
-    method: Ending,
-) -> Result<(), Halt> {
+    call: &mut ToolCall,
+    containers: &[ComposeContainer],
+    method: StopMethod,
+) -> Result<(), CallError> {
     call.lifecycle.stopped.extend(containers.iter().map(|container| container.reference.clone()));
 
     let target = call.target.as_ref();
@@ -274,7 +293,11 @@ pub(super) async fn stop_all(
 }
 
 /// Starts the containers concurrently, and waits for the Redis servers among them to listen.
-async fn start_all(call: &mut Call, containers: &[Container], order: Order) -> Result<(), Halt> {
+async fn start_all(
+    call: &mut ToolCall,
+    containers: &[ComposeContainer],
+    order: Order,
+) -> Result<(), CallError> {
     call.lifecycle.started.extend(containers.iter().map(|container| container.reference.clone()));
 
     let call = &*call;
@@ -288,16 +311,18 @@ async fn start_all(call: &mut Call, containers: &[Container], order: Order) -> R
 }
 
 async fn restart_all(
-    call: &mut Call,
-    containers: &[Container],
-    method: Ending,
-) -> Result<(), Halt> {
+    call: &mut ToolCall,
+    containers: &[ComposeContainer],
+    method: StopMethod,
+) -> Result<(), CallError> {
     match stop_all(call, containers, method).await {
         Ok(()) => {}
         // A cluster cannot keep a container stopped.
-        Err(Halt::Target(TargetError::Unsupported(_))) => {
+        Err(CallError::Target(TargetError::Unsupported(_))) => {
             for container in containers {
-                call.applied.assumed.extend(container.service.files_lost_on_cluster(Effect::Helps));
+                call.applied
+                    .assumed
+                    .extend(container.service.files_lost_on_cluster(VerdictEffect::Helps));
                 restart_on_cluster(call, container, method).await?;
             }
         }
@@ -308,10 +333,10 @@ async fn restart_all(
 
 /// Terminates the container, and waits until the kubelet has started it again.
 async fn restart_on_cluster(
-    call: &Call,
-    container: &Container,
-    method: Ending,
-) -> Result<(), Halt> {
+    call: &ToolCall,
+    container: &ComposeContainer,
+    method: StopMethod,
+) -> Result<(), CallError> {
     let target = call.target.as_ref();
     let grace = method.grace(container).unwrap_or_default();
     match terminate_container(target, &container.reference, grace).await {
@@ -326,7 +351,7 @@ async fn restart_on_cluster(
 }
 
 /// Scales the service up to its declared number of replicas, and waits for the new containers.
-async fn create_containers(call: &Call, service: &Object) -> Result<(), Halt> {
+async fn create_containers(call: &ToolCall, service: &Object) -> Result<(), CallError> {
     let replicas = &service.json["spec"]["replicas"];
     call.target.patch(&service.key(), &json!({ "spec": { "replicas": replicas } })).await?;
 
@@ -336,18 +361,18 @@ async fn create_containers(call: &Call, service: &Object) -> Result<(), Halt> {
         .met(description, || poll_created(call, service))
         .await?;
 
-    for container in containers::of(call, std::slice::from_ref(service)).await? {
+    for container in containers::for_services(call, std::slice::from_ref(service)).await? {
         await_port(call, &container).await?;
     }
     Ok(())
 }
 
 /// Checks whether each replica of the service has a container, or a reason why it cannot start.
-async fn poll_created(call: &Call, service: &Object) -> Result<Look<()>, FaultError> {
+async fn poll_created(call: &ToolCall, service: &Object) -> Result<Look<()>, FaultError> {
     let pods = containers::pods_of(call, service).await?;
     let count = pods
         .iter()
-        .map(ContainerStatus::only)
+        .map(ContainerStatus::first_main)
         .filter(|status| !status.id.is_empty() || status.obstacle(true, 0).is_some())
         .count();
 
@@ -360,9 +385,13 @@ async fn poll_created(call: &Call, service: &Object) -> Result<Look<()>, FaultEr
 }
 
 /// Waits until the dependencies of these services meet their conditions in `depends_on`.
-pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result<(), Halt> {
+pub(super) async fn await_conditions(
+    call: &ToolCall,
+    services: &[Object],
+) -> Result<(), CallError> {
     let containers = containers::all(call).await?;
-    let dependencies = services.iter().filter_map(Object::life).flat_map(|life| life.depends_on);
+    let dependencies =
+        services.iter().filter_map(Object::compose_lifecycle).flat_map(|life| life.depends_on);
 
     for (name, dependency) in dependencies {
         for container in &containers {
@@ -370,8 +399,8 @@ pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result
                 continue;
             }
             let has_exited = await_condition(call, container, dependency.condition).await?;
-            if has_exited && dependency.condition == Condition::Healthy {
-                return Err(Halt::error(format!("container {} exited (0)", container.name)));
+            if has_exited && dependency.condition == DependencyCondition::Healthy {
+                return Err(CallError::error(format!("container {} exited (0)", container.name)));
             }
         }
     }
@@ -379,12 +408,12 @@ pub(super) async fn await_conditions(call: &Call, services: &[Object]) -> Result
 }
 
 /// Waits until the container meets the condition or exits. Returns whether it has exited with 0,
-/// and fails for any other exit code. An exit is ignored for [`Condition::Started`].
+/// and fails for any other exit code. An exit is ignored for [`DependencyCondition::Started`].
 async fn await_condition(
-    call: &Call,
-    container: &Container,
-    condition: Condition,
-) -> Result<bool, Halt> {
+    call: &ToolCall,
+    container: &ComposeContainer,
+    condition: DependencyCondition,
+) -> Result<bool, CallError> {
     let waited = await_container(
         call.target.as_ref(),
         &container.reference,
@@ -395,15 +424,15 @@ async fn await_condition(
     .await;
     match waited {
         Ok(()) => {}
-        Err(FaultError::Unproved(_)) if condition == Condition::Healthy => {
-            return Err(Halt::error(format!("container {} is unhealthy", container.name)));
+        Err(FaultError::Unproved(_)) if condition == DependencyCondition::Healthy => {
+            return Err(CallError::error(format!("container {} is unhealthy", container.name)));
         }
         Err(error) => return Err(error.into()),
     }
 
     let pod = container.current_pod(call).await?;
-    let status = ContainerStatus::of(&pod, &container.reference.container);
-    if condition == Condition::Started || status.is_running() {
+    let status = ContainerStatus::for_container(&pod, &container.reference.container);
+    if condition == DependencyCondition::Started || status.is_running() {
         return Ok(false);
     }
 
@@ -411,23 +440,23 @@ async fn await_condition(
         None => Ok(false),
         Some(exit) if exit.code == 0 => Ok(true),
         Some(exit) => {
-            Err(Halt::error(format!("container {} exited ({})", container.name, exit.code)))
+            Err(CallError::error(format!("container {} exited ({})", container.name, exit.code)))
         }
     }
 }
 
 /// Whether the container meets the condition, or has stopped so that waiting cannot help.
-fn is_decided(condition: Condition, status: &ContainerStatus<'_>) -> bool {
+fn is_decided(condition: DependencyCondition, status: &ContainerStatus<'_>) -> bool {
     match condition {
-        Condition::Started => true,
-        Condition::Healthy => status.ready || !status.is_running(),
-        Condition::Completed => !status.is_running(),
+        DependencyCondition::Started => true,
+        DependencyCondition::Healthy => status.ready || !status.is_running(),
+        DependencyCondition::Completed => !status.is_running(),
     }
 }
 
 /// If the container runs Redis, waits briefly until it listens. The real Docker is slow enough for
 /// Redis to listen before the runbook's next command.
-async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
+async fn await_port(call: &ToolCall, container: &ComposeContainer) -> Result<(), CallError> {
     let roles = Roles::of(&call.scope.set);
     let port = roles
         .servers()
@@ -445,7 +474,11 @@ async fn await_port(call: &Call, container: &Container) -> Result<(), Halt> {
     }
 }
 
-async fn poll_port(call: &Call, container: &Container, port: u16) -> Result<Look<()>, TargetError> {
+async fn poll_port(
+    call: &ToolCall,
+    container: &ComposeContainer,
+    port: u16,
+) -> Result<Look<()>, TargetError> {
     let command = ["cat", "/proc/net/tcp", "/proc/net/tcp6"];
     let sockets = call.target.exec(&container.reference, &command, b"").await?.stdout;
 
@@ -457,9 +490,12 @@ async fn poll_port(call: &Call, container: &Container, port: u16) -> Result<Look
 }
 
 /// Prints the name of each container, as plain `docker` does after it has acted on it.
-pub(super) async fn print_names(call: &Call, containers: &[Container]) -> Result<(), Halt> {
+pub(super) async fn print_names(
+    call: &ToolCall,
+    containers: &[ComposeContainer],
+) -> Result<(), CallError> {
     for container in containers {
-        call.line(&container.name).await?;
+        call.print_line(&container.name).await?;
     }
     Ok(())
 }

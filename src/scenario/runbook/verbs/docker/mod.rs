@@ -15,9 +15,9 @@ mod removal;
 mod run;
 mod variables;
 
-use super::{Call, Halt, flags::Args};
+use super::{CallError, ToolCall, flags::Args};
 use crate::{manifest::Object, survival::fault::FaultError};
-use containers::Naming;
+use containers::DockerNameKind;
 use std::path::Path;
 
 /// Every verb with its flags. `name|n` has a short form, and a flag that ends in `=` takes a value.
@@ -41,7 +41,7 @@ pub(super) const VERBS: &[(&str, &str)] = &[
 ];
 
 /// Replaces entries of [`VERBS`] for `docker compose`. These verbs lack flags that another verb of
-/// Compose has, so [`ONLY_OF_DOCKER`] cannot list those flags.
+/// Compose has, so [`DOCKER_ONLY_FLAGS`] cannot list those flags.
 const COMPOSE_OVERRIDES: &[(&str, &str)] =
     &[("cp", "index="), ("ps", "quiet|q all|a services status= filter= format=")];
 
@@ -49,7 +49,7 @@ const COMPOSE_OVERRIDES: &[(&str, &str)] =
 pub(super) const COMPOSE_FLAGS: &str = "file|f= project-name|p= env-file= profile= ansi= progress=";
 
 /// The flags of [`VERBS`] that plain `docker` does not know.
-pub(super) const ONLY_OF_COMPOSE: &[&str] = &[
+pub(super) const COMPOSE_ONLY_FLAGS: &[&str] = &[
     "no-TTY",
     "no-tty",
     "index",
@@ -62,11 +62,11 @@ pub(super) const ONLY_OF_COMPOSE: &[&str] = &[
 ];
 
 /// The flags of [`VERBS`] that `docker compose` does not know.
-pub(super) const ONLY_OF_DOCKER: &[&str] = &["volumes-from", "network", "time"];
+pub(super) const DOCKER_ONLY_FLAGS: &[&str] = &["volumes-from", "network", "time"];
 
 /// A parsed command line whose verb and flags are supported.
 struct DockerCommand {
-    naming: Naming,
+    naming: DockerNameKind,
     /// `docker` or `docker compose`.
     program: &'static str,
     /// The flags between `docker compose` and its verb.
@@ -77,24 +77,24 @@ struct DockerCommand {
 
 impl DockerCommand {
     /// Parses the arguments of `docker`, or of `docker-compose` if `is_compose` is set.
-    fn parse(is_compose: bool, words: &[String]) -> Result<Self, Halt> {
+    fn parse(is_compose: bool, words: &[String]) -> Result<Self, CallError> {
         let (naming, words) = match words {
-            _ if is_compose => (Naming::Services, words),
-            [first, rest @ ..] if first == "compose" => (Naming::Services, rest),
-            [first, rest @ ..] if first == "container" => (Naming::Containers, rest),
-            _ => (Naming::Containers, words),
+            _ if is_compose => (DockerNameKind::Services, words),
+            [first, rest @ ..] if first == "compose" => (DockerNameKind::Services, rest),
+            [first, rest @ ..] if first == "container" => (DockerNameKind::Containers, rest),
+            _ => (DockerNameKind::Containers, words),
         };
         let program = match naming {
-            Naming::Services => "docker compose",
-            Naming::Containers => "docker",
+            DockerNameKind::Services => "docker compose",
+            DockerNameKind::Containers => "docker",
         };
 
-        let project_flags = if naming == Naming::Services && words != ["--version"] {
-            Args::of_docker(program, words, COMPOSE_FLAGS, true)?
+        let project_flags = if naming == DockerNameKind::Services && words != ["--version"] {
+            Args::parse_docker(program, words, COMPOSE_FLAGS, true)?
         } else {
-            Args::of_words(words)
+            Args::from_positional(words)
         };
-        let Some((verb, verb_words)) = project_flags.words.split_first() else {
+        let Some((verb, verb_words)) = project_flags.positional.split_first() else {
             return Err(unknown_command(program));
         };
 
@@ -110,29 +110,32 @@ impl DockerCommand {
 
     /// Refuses the forms of a supported verb that cannot work in a scenario. `name` is the program
     /// with its verb.
-    fn refuse_unsupported_usage(&self, name: &str) -> Result<(), Halt> {
+    fn refuse_unsupported_usage(&self, name: &str) -> Result<(), CallError> {
         let args = &self.args;
         let is_up = self.verb == "up";
 
-        if is_up && !args.is("detach", false)? && !args.is("wait", false)? {
-            return Err(Halt::refused(name, "it would not return; add `-d`"));
+        if is_up && !args.switch_or("detach", false)? && !args.switch_or("wait", false)? {
+            return Err(CallError::refused(name, "it would not return; add `-d`"));
         }
-        if name == "docker compose rm" && !args.is("force", false)? {
-            return Err(Halt::refused(name, "it would ask before it removes anything; add `-f`"));
+        if name == "docker compose rm" && !args.switch_or("force", false)? {
+            return Err(CallError::refused(
+                name,
+                "it would ask before it removes anything; add `-f`",
+            ));
         }
         if name == "docker compose ps"
-            && args.all("filter").any(|filter| filter.starts_with("name="))
+            && args.values("filter").any(|filter| filter.starts_with("name="))
         {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 format!("{name} --filter name"),
                 "only `docker` has this filter; name the service",
             ));
         }
 
         let other_env_file =
-            self.project_flags.all("env-file").find(|file| !Path::new(file).ends_with(".env"));
+            self.project_flags.values("env-file").find(|file| !Path::new(file).ends_with(".env"));
         if is_up && let Some(file) = other_env_file {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 format!("{} --env-file {file} up", self.program),
                 "the scenario has read `.env`; leave the flag out",
             ));
@@ -142,34 +145,43 @@ impl DockerCommand {
 }
 
 /// Parses the words after the verb. `name` is the program with its verb, for messages.
-fn parse_verb_args(naming: Naming, name: &str, verb: &str, words: &[String]) -> Result<Args, Halt> {
+fn parse_verb_args(
+    naming: DockerNameKind,
+    name: &str,
+    verb: &str,
+    words: &[String],
+) -> Result<Args, CallError> {
     if ["version", "--version"].contains(&verb) {
         return Ok(Args::default());
     }
-    if naming == Naming::Containers && ["up", "down"].contains(&verb) {
+    if naming == DockerNameKind::Containers && ["up", "down"].contains(&verb) {
         return Err(unknown_command(name));
     }
 
     let overrides: &[(&str, &str)] = match naming {
-        Naming::Services => COMPOSE_OVERRIDES,
-        Naming::Containers => &[],
+        DockerNameKind::Services => COMPOSE_OVERRIDES,
+        DockerNameKind::Containers => &[],
     };
     let Some(&(_, flags)) = overrides.iter().chain(VERBS).find(|(known, _)| *known == verb) else {
         return Err(unknown_command(name));
     };
 
     let takes_command = ["exec", "run"].contains(&verb);
-    Args::of_docker(name, words, flags, takes_command)
+    Args::parse_docker(name, words, flags, takes_command)
 }
 
 /// The real `docker` fails at a flag that only `docker compose` has, and the other way round.
-fn refuse_flags_of_other_program(naming: Naming, command: &str, args: &Args) -> Result<(), Halt> {
+fn refuse_flags_of_other_program(
+    naming: DockerNameKind,
+    command: &str,
+    args: &Args,
+) -> Result<(), CallError> {
     let (foreign_flags, other_program) = match naming {
-        Naming::Containers => (ONLY_OF_COMPOSE, "docker compose"),
-        Naming::Services => (ONLY_OF_DOCKER, "docker"),
+        DockerNameKind::Containers => (COMPOSE_ONLY_FLAGS, "docker compose"),
+        DockerNameKind::Services => (DOCKER_ONLY_FLAGS, "docker"),
     };
-    match foreign_flags.iter().find(|flag| args.one(flag).is_some()) {
-        Some(flag) => Err(Halt::refused(
+    match foreign_flags.iter().find(|flag| args.value(flag).is_some()) {
+        Some(flag) => Err(CallError::refused(
             format!("{command} --{flag}"),
             format!("only `{other_program}` has this flag; leave it out"),
         )),
@@ -177,16 +189,16 @@ fn refuse_flags_of_other_program(naming: Naming, command: &str, args: &Args) -> 
     }
 }
 
-fn unknown_command(command: &str) -> Halt {
+fn unknown_command(command: &str) -> CallError {
     let verbs: Vec<&str> = VERBS.iter().map(|(verb, _)| *verb).collect();
-    Halt::refused(command, format!("a procedure can use {}", verbs.join(", ")))
+    CallError::refused(command, format!("a procedure can use {}", verbs.join(", ")))
 }
 
 /// Returns the reason why a command in a script would be refused, without running it. Returns
 /// `None` if it is supported, or if the refused part has a variable, which may expand to anything.
 pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) -> Option<String> {
     match DockerCommand::parse(is_compose, words) {
-        Err(Halt::Refused(reason)) if !reason.contains('$') => {
+        Err(CallError::Refused(reason)) if !reason.contains('$') => {
             Some(reason.replacen("was refused", "is not supported", 1))
         }
         _ => None,
@@ -194,16 +206,16 @@ pub(in crate::scenario::runbook) fn refusal(is_compose: bool, words: &[String]) 
 }
 
 /// Runs a call of `docker`, or of `docker-compose` if `is_compose` is set.
-pub(super) async fn carry_out(
-    call: &mut Call,
+pub(super) async fn run_docker(
+    call: &mut ToolCall,
     is_compose: bool,
     words: &[String],
-) -> Result<(), Halt> {
+) -> Result<(), CallError> {
     let DockerCommand { naming, program, project_flags, verb, args } =
         DockerCommand::parse(is_compose, words)?;
 
     if !call.scope.set.objects.iter().any(Object::is_of_compose) {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("{program} {verb}"),
             "the scenario runs no Compose project; use `kubectl`",
         ));
@@ -224,25 +236,27 @@ pub(super) async fn carry_out(
         "rm" => Box::pin(removal::rm(call, naming, &args)).await,
         "down" => Box::pin(removal::down(call, &args)).await,
         // Scripts ask for the version to choose between `docker compose` and `docker-compose`.
-        _ => call.line(format!("{program} of redis-conformance")).await,
+        _ => call.print_line(format!("{program} of redis-conformance")).await,
     }
 }
 
 /// Refuses a `-p` or `-f` that names another project than the one that the scenario runs.
-fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), Halt> {
+fn require_own_project(objects: &[Object], flags: &Args) -> Result<(), CallError> {
     let Some(project) = objects.iter().find_map(Object::project_name) else { return Ok(()) };
 
-    if let Some(other) = flags.one("project-name")
+    if let Some(other) = flags.value("project-name")
         && other != project
     {
         let why = format!(
             "the project of this scenario is {project}; set `name: {other}` in its Compose file"
         );
-        return Err(Halt::refused(format!("docker compose -p {other}"), why));
+        return Err(CallError::refused(format!("docker compose -p {other}"), why));
     }
 
-    if let Some(other) = flags.all("file").find(|file| !is_project_file(objects, Path::new(file))) {
-        return Err(Halt::refused(
+    if let Some(other) =
+        flags.values("file").find(|file| !is_project_file(objects, Path::new(file)))
+    {
+        return Err(CallError::refused(
             format!("docker compose -f {other}"),
             "the scenario does not run this file; add it to `manifests`",
         ));
@@ -255,22 +269,23 @@ fn is_project_file(objects: &[Object], file: &Path) -> bool {
     objects.iter().flat_map(Object::compose_files).any(|own| own.file_name() == file.file_name())
 }
 
-impl From<FaultError> for Halt {
+impl From<FaultError> for CallError {
     fn from(error: FaultError) -> Self {
         match error {
             FaultError::Target(error) => error.into(),
-            other => Self::Here(other.to_string()),
+            other => Self::HostProblem(other.to_string()),
         }
     }
 }
 
 /// Runs `docker logs` or `docker compose logs`.
-async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+async fn logs(call: &ToolCall, naming: DockerNameKind, args: &Args) -> Result<(), CallError> {
     // Docker treats any value that is not a count as `all`.
-    let tail = args.one("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
-    let has_prefix = naming == Naming::Services && !args.is("no-log-prefix", false)?;
+    let tail = args.value("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
+    let has_prefix =
+        naming == DockerNameKind::Services && !args.switch_or("no-log-prefix", false)?;
 
-    for container in containers::chosen(call, naming, args).await? {
+    for container in containers::from_args(call, naming, args).await? {
         // Docker has one log for all starts of a container. A target keeps only the last two.
         let restarts = container.status().restarts;
         let mut log = if restarts > 0 {
@@ -287,7 +302,7 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
                 "only the last two starts of {} have a log; add --tail {line_count}",
                 container.name
             );
-            return Err(Halt::refused("logs", why));
+            return Err(CallError::refused("logs", why));
         }
 
         let prefix = if has_prefix { format!("{}  | ", container.name) } else { String::new() };
@@ -296,7 +311,7 @@ async fn logs(call: &Call, naming: Naming, args: &Args) -> Result<(), Halt> {
             .skip(line_count.saturating_sub(tail))
             .flat_map(|line| [prefix.as_str(), line, "\n"])
             .collect();
-        call.out(output).await?;
+        call.write_stdout(output).await?;
     }
     Ok(())
 }

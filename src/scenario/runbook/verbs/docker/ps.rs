@@ -1,11 +1,11 @@
 //! Implements `docker ps` and `docker compose ps`. The name of a container also serves as its id.
 
 use super::{
-    super::{Call, Halt, access::text, flags::Args},
-    containers::{self, Container, Naming},
+    super::{CallError, ToolCall, access::text, flags::Args},
+    containers::{self, ComposeContainer, DockerNameKind},
 };
 use crate::{
-    base::assumption::{Assumption, Kind, Topic},
+    base::assumption::{Assumption, AssumptionKind, VerdictTopic},
     manifest::{Object, Roles},
 };
 
@@ -20,41 +20,45 @@ const COMPOSE_COLUMNS: [(&str, &str); 4] =
 const UNSUPPORTED_IN_NAME: [char; 6] = ['*', '[', '(', '|', '\\', '+'];
 
 /// Lists the containers that pass the filters, as a table or by the template of `--format`.
-pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let services = containers::services_named(call, &args.words).await?;
+pub(super) async fn run(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let services = containers::services_named(call, &args.positional).await?;
     let mut listed = Vec::new();
-    for container in containers::of(call, &services).await? {
+    for container in containers::for_services(call, &services).await? {
         if passes_filters(&container, args)? {
             listed.push(container);
         }
     }
 
-    if args.words.is_empty() {
+    if args.positional.is_empty() {
         record_missing_services(call).await?;
     }
 
     let Some(template) = line_template(args)? else {
-        return call.out(render_table(&listed, naming)).await;
+        return call.write_stdout(render_table(&listed, naming)).await;
     };
     for container in &listed {
-        call.line(render_line(template, container)?).await?;
+        call.print_line(render_line(template, container)?).await?;
     }
     Ok(())
 }
 
 /// Returns the template for each container's line, or `None` for the default table.
-fn line_template(args: &Args) -> Result<Option<&str>, Halt> {
-    if args.is("quiet", false)? {
+fn line_template(args: &Args) -> Result<Option<&str>, CallError> {
+    if args.switch_or("quiet", false)? {
         return Ok(Some("{{.ID}}"));
     }
-    if args.is("services", false)? {
+    if args.switch_or("services", false)? {
         return Ok(Some("{{.Service}}"));
     }
 
-    match args.one("format") {
+    match args.value("format") {
         None | Some("table") => Ok(None),
         Some(format) if format.contains("{{") => Ok(Some(format.trim_start_matches("table "))),
-        Some(format) => Err(Halt::refused(
+        Some(format) => Err(CallError::refused(
             format!("ps --format {format}"),
             "only a template such as {{.Names}} is supported",
         )),
@@ -63,14 +67,14 @@ fn line_template(args: &Args) -> Result<Option<&str>, Halt> {
 
 /// Records an assumption for each service beside Redis that has no container in the scenario. A
 /// script that looks for such a service fails through no fault of its own.
-async fn record_missing_services(call: &mut Call) -> Result<(), Halt> {
+async fn record_missing_services(call: &mut ToolCall) -> Result<(), CallError> {
     let containers = containers::all(call).await?;
     let has_container = |service: &Object| {
         containers.iter().any(|container| container.service.key() == service.key())
     };
 
     let roles = Roles::of(&call.scope.set);
-    for service in call.scope.set.beside_redis(&roles) {
+    for service in call.scope.set.non_redis_workloads(&roles) {
         if has_container(service) {
             continue;
         }
@@ -78,24 +82,25 @@ async fn record_missing_services(call: &mut Call) -> Result<(), Halt> {
             "`ps` does not list {}, which has no container here; name the services that it needs",
             service.subject()
         );
-        let assumption = Assumption::hindering(Kind::WithoutContainer, service.subject(), message);
-        call.applied.assumed.push(assumption.about(Topic::MissingFile));
+        let assumption =
+            Assumption::hindering(AssumptionKind::WithoutContainer, service.subject(), message);
+        call.applied.assumed.push(assumption.about(VerdictTopic::MissingFile));
     }
     Ok(())
 }
 
 /// Whether the container is listed under `--filter`, `--status` and `--all`.
-fn passes_filters(container: &Container, args: &Args) -> Result<bool, Halt> {
-    let mut states: Vec<&str> = args.all("status").collect();
+fn passes_filters(container: &ComposeContainer, args: &Args) -> Result<bool, CallError> {
+    let mut states: Vec<&str> = args.values("status").collect();
     let mut name_patterns = Vec::new();
-    for filter in args.all("filter") {
+    for filter in args.values("filter") {
         match filter.split_once('=') {
             Some(("status", state)) => states.push(state),
             Some(("name", pattern)) if !pattern.contains(UNSUPPORTED_IN_NAME) => {
                 name_patterns.push(pattern);
             }
             _ => {
-                return Err(Halt::refused(
+                return Err(CallError::refused(
                     format!("ps --filter {filter}"),
                     "only `name=` with a part of a name and `status=` are supported",
                 ));
@@ -106,7 +111,7 @@ fn passes_filters(container: &Container, args: &Args) -> Result<bool, Halt> {
     let has_name = name_patterns.is_empty()
         || name_patterns.iter().any(|pattern| name_matches(&container.name, pattern));
     let is_in_state = if states.is_empty() {
-        args.is("all", false)? || state(container) != "exited"
+        args.switch_or("all", false)? || state(container) != "exited"
     } else {
         states.contains(&state(container))
     };
@@ -119,12 +124,12 @@ fn name_matches(name: &str, pattern: &str) -> bool {
     anchored.contains(pattern) || anchored.replace('/', "").contains(pattern)
 }
 
-fn state(container: &Container) -> &'static str {
+fn state(container: &ComposeContainer) -> &'static str {
     if container.status().is_running() { "running" } else { "exited" }
 }
 
 /// Returns an empty string if the container has no health check or does not run.
-fn health(container: &Container) -> &'static str {
+fn health(container: &ComposeContainer) -> &'static str {
     let status = container.status();
     let has_health_check = !container.pod["spec"]["containers"][0]["readinessProbe"].is_null();
     if !has_health_check || !status.is_running() {
@@ -137,7 +142,7 @@ fn health(container: &Container) -> &'static str {
 }
 
 /// Returns the `STATUS` column, such as `Up 5 seconds (healthy)` or `Exited (0)`.
-fn status_text(container: &Container) -> String {
+fn status_text(container: &ComposeContainer) -> String {
     let status = container.status();
     let Some(started_at) = status.running_since() else {
         let exit_code = status.exit().or(status.last_exit).map_or(0, |exit| exit.code);
@@ -154,7 +159,7 @@ fn status_text(container: &Container) -> String {
 }
 
 /// Returns the value of a template field, or `None` if the field is not supported.
-fn field_value(container: &Container, field: &str) -> Option<String> {
+fn field_value(container: &ComposeContainer, field: &str) -> Option<String> {
     Some(match field {
         "ID" | "Name" | "Names" => container.name.clone(),
         "Image" => text(&container.pod, "/spec/containers/0/image").to_owned(),
@@ -167,7 +172,7 @@ fn field_value(container: &Container, field: &str) -> Option<String> {
 }
 
 /// Replaces each `{{.Field}}` in the template with the container's value.
-fn render_line(template: &str, container: &Container) -> Result<String, Halt> {
+fn render_line(template: &str, container: &ComposeContainer) -> Result<String, CallError> {
     let template = template.replace("\\t", "\t");
     let mut parts = template.split("{{");
     let mut line = parts.next().unwrap_or_default().to_owned();
@@ -180,7 +185,7 @@ fn render_line(template: &str, container: &Container) -> Result<String, Halt> {
             line.push_str(&value);
             line.push_str(literal);
         } else {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 format!("ps --format {template}"),
                 "it has the fields ID, Name, Names, Image, Service, State, Health and Status",
             ));
@@ -189,10 +194,10 @@ fn render_line(template: &str, container: &Container) -> Result<String, Halt> {
     Ok(line)
 }
 
-fn render_table(containers: &[Container], naming: Naming) -> String {
+fn render_table(containers: &[ComposeContainer], naming: DockerNameKind) -> String {
     let columns = match naming {
-        Naming::Containers => DOCKER_COLUMNS,
-        Naming::Services => COMPOSE_COLUMNS,
+        DockerNameKind::Containers => DOCKER_COLUMNS,
+        DockerNameKind::Services => COMPOSE_COLUMNS,
     };
 
     let mut lines = vec![columns.map(|(header, _)| header).join("   ")];

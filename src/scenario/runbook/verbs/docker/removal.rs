@@ -3,35 +3,35 @@
 
 use super::{
     super::{
-        Call, Halt,
+        CallError, ToolCall,
         access::{list, text},
         flags::Args,
     },
-    containers::{self, Container, Naming},
-    lifecycle::{Ending, TIMEOUT, print_names, selected, stop_all, stop_services},
+    containers::{self, ComposeContainer, DockerNameKind},
+    lifecycle::{StopMethod, TIMEOUT, print_names, select_services, stop_all, stop_services},
 };
 use crate::{
     base::{
-        assumption::{Assumption, Effect, Kind},
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
         wait::{Look, Until},
     },
     manifest::{ManifestSet, Object, ObjectKey},
-    survival::fault::{FaultError, is_gone},
+    survival::fault::{FaultError, await_pod_gone},
 };
 use serde_json::json;
 
 /// Runs `docker compose down`.
-pub(super) async fn down(call: &mut Call, args: &Args) -> Result<(), Halt> {
-    let removes_volumes = args.is("volumes", false)?;
-    if removes_volumes && !args.words.is_empty() {
-        return Err(Halt::refused(
+pub(super) async fn down(call: &mut ToolCall, args: &Args) -> Result<(), CallError> {
+    let removes_volumes = args.switch_or("volumes", false)?;
+    if removes_volumes && !args.positional.is_empty() {
+        return Err(CallError::refused(
             "docker compose down --volumes",
             "it works only for the whole project; name no service",
         ));
     }
 
-    let services = selected(call, args).await?;
-    stop_services(call, services.clone(), Ending::of(args)?).await?;
+    let services = select_services(call, args).await?;
+    stop_services(call, services.clone(), StopMethod::from_args(args)?).await?;
     remove_containers(call, &services).await?;
 
     if removes_volumes {
@@ -43,27 +43,31 @@ pub(super) async fn down(call: &mut Call, args: &Args) -> Result<(), Halt> {
 }
 
 /// Runs `docker rm` or `docker compose rm`.
-pub(super) async fn rm(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
+pub(super) async fn rm(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
     let containers = containers_to_remove(call, naming, args).await?;
 
     let mut services: Vec<Object> =
         containers.iter().map(|container| container.service.clone()).collect();
     services.dedup_by_key(|service| service.key());
-    if containers::of(call, &services).await?.len() > containers.len() {
-        return Err(Halt::refused(
+    if containers::for_services(call, &services).await?.len() > containers.len() {
+        return Err(CallError::refused(
             "rm",
             "it would leave a part of a service's containers; remove all or none",
         ));
     }
 
     let method = match naming {
-        Naming::Containers => Ending::Kill,
-        Naming::Services => Ending::Stop(None),
+        DockerNameKind::Containers => StopMethod::Kill,
+        DockerNameKind::Services => StopMethod::Stop(None),
     };
     stop_all(call, &containers, method).await?;
     remove_containers(call, &services).await?;
 
-    if naming == Naming::Containers {
+    if naming == DockerNameKind::Containers {
         print_names(call, &containers).await?;
     }
     Ok(())
@@ -72,24 +76,24 @@ pub(super) async fn rm(call: &mut Call, naming: Naming, args: &Args) -> Result<(
 /// Returns the containers that `rm` acts on. Plain `docker` fails at a running container unless it
 /// has `--force`. Compose skips a running container unless it has `--stop`.
 async fn containers_to_remove(
-    call: &mut Call,
-    naming: Naming,
+    call: &mut ToolCall,
+    naming: DockerNameKind,
     args: &Args,
-) -> Result<Vec<Container>, Halt> {
-    if naming == Naming::Services {
-        let services = selected(call, args).await?;
-        let mut containers = containers::of(call, &services).await?;
-        if !args.is("stop", false)? {
+) -> Result<Vec<ComposeContainer>, CallError> {
+    if naming == DockerNameKind::Services {
+        let services = select_services(call, args).await?;
+        let mut containers = containers::for_services(call, &services).await?;
+        if !args.switch_or("stop", false)? {
             containers.retain(|container| !container.status().is_running());
         }
         return Ok(containers);
     }
 
-    let containers = containers::chosen(call, naming, args).await?;
-    if !args.is("force", false)?
+    let containers = containers::from_args(call, naming, args).await?;
+    if !args.switch_or("force", false)?
         && let Some(running) = containers.iter().find(|container| container.status().is_running())
     {
-        return Err(Halt::error(format!(
+        return Err(CallError::error(format!(
             "cannot remove container {}: it is running; stop it first",
             running.name
         )));
@@ -98,9 +102,9 @@ async fn containers_to_remove(
 }
 
 /// Scales the services to zero, and waits until their pods are gone.
-async fn remove_containers(call: &mut Call, services: &[Object]) -> Result<(), Halt> {
+async fn remove_containers(call: &mut ToolCall, services: &[Object]) -> Result<(), CallError> {
     // Record the containers as started, because a removed container no longer counts as stopped.
-    let containers = containers::of(call, services).await?;
+    let containers = containers::for_services(call, services).await?;
     call.lifecycle.started.extend(containers.into_iter().map(|container| container.reference));
 
     for service in services {
@@ -110,14 +114,15 @@ async fn remove_containers(call: &mut Call, services: &[Object]) -> Result<(), H
                  lacks it",
                 service.subject()
             );
-            let assumption = Assumption::new(Kind::LostFiles, Effect::Helps, file, message);
+            let assumption =
+                Assumption::new(AssumptionKind::LostFiles, VerdictEffect::Helps, file, message);
             call.applied.assumed.push(assumption);
         }
 
         let pods = containers::pods_of(call, service).await?;
         call.target.patch(&service.key(), &json!({ "spec": { "replicas": 0 } })).await?;
         for pod in &pods {
-            is_gone(call.target.as_ref(), pod).await?;
+            await_pod_gone(call.target.as_ref(), pod).await?;
         }
     }
     Ok(())
@@ -134,7 +139,7 @@ fn project_claims(set: &ManifestSet) -> Vec<&Object> {
 
 /// Returns the names of the claims that stand for the external volumes of a service.
 fn external_claim_names(service: &Object) -> Vec<&str> {
-    let Some(life) = service.life() else { return Vec::new() };
+    let Some(life) = service.compose_lifecycle() else { return Vec::new() };
     let pod_spec = &service.json["spec"]["template"]["spec"];
 
     let mut names = Vec::new();
@@ -154,7 +159,7 @@ fn external_claim_names(service: &Object) -> Vec<&str> {
 }
 
 /// Replaces the claim with an empty one, because the next `up` would create the volume again.
-async fn recreate_claim(call: &Call, claim: &Object) -> Result<(), Halt> {
+async fn recreate_claim(call: &ToolCall, claim: &Object) -> Result<(), CallError> {
     let key = claim.key();
     if call.target.get(&key).await?.is_none() {
         return Ok(());
@@ -170,7 +175,7 @@ async fn recreate_claim(call: &Call, claim: &Object) -> Result<(), Halt> {
     Ok(())
 }
 
-async fn poll_claim_deleted(call: &Call, key: &ObjectKey) -> Result<Look<()>, FaultError> {
+async fn poll_claim_deleted(call: &ToolCall, key: &ObjectKey) -> Result<Look<()>, FaultError> {
     match call.target.get(key).await? {
         None => Ok(Look::Ready(())),
         Some(_) => Ok(Look::NotYet("it is in use".into())),

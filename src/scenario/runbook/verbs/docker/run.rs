@@ -3,20 +3,20 @@
 
 use super::{
     super::{
-        Call, Halt,
+        CallError, ToolCall,
         access::{list, text},
         flags::Args,
     },
-    binds::Bind,
-    containers::{self, Naming},
-    dependencies::{extended, needs},
-    exec::{execute, show},
-    helper::Helper,
+    binds::BoundFolder,
+    containers::{self, DockerNameKind},
+    dependencies::{needs, with_related_services},
+    exec::{execute, forward_output},
+    helper::IdlePod,
     lifecycle::{await_conditions, bring_up},
 };
 use crate::{
     base::{
-        assumption::{Assumption, Kind, Topic},
+        assumption::{Assumption, AssumptionKind, VerdictTopic},
         products,
     },
     manifest::{ImageRef, ManifestSet, Object, compose::HOST_GATEWAY, expand, pointer},
@@ -29,15 +29,19 @@ use std::{net::Ipv4Addr, sync::Arc};
 const COMMAND_NOT_FOUND: i32 = 127;
 
 /// Runs the command in a new container of an image or a service, and forwards its output.
-pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<(), Halt> {
-    let Some((name, arguments)) = args.words.split_first() else {
-        return Err(Halt::error("run needs an image or a service"));
+pub(super) async fn run(
+    call: &mut ToolCall,
+    naming: DockerNameKind,
+    args: &Args,
+) -> Result<(), CallError> {
+    let Some((name, arguments)) = args.positional.split_first() else {
+        return Err(CallError::error("run needs an image or a service"));
     };
 
     let set = Arc::clone(&call.scope.set);
     let mut spec = match naming {
-        Naming::Containers => pod_spec_for_image(&set, name, args)?,
-        Naming::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
+        DockerNameKind::Containers => pod_spec_for_image(&set, name, args)?,
+        DockerNameKind::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
     };
     let command = command_line(&spec["containers"][0], arguments, args)?;
     set_user(&mut spec, args)?;
@@ -45,7 +49,7 @@ pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<
 
     let first_service = set.objects.iter().find(|object| object.is_of_compose());
     let namespace = first_service.map_or("default", Object::namespace);
-    let helper = Helper::start(call, namespace, spec).await?;
+    let helper = IdlePod::start(call, namespace, spec).await?;
     let result = run_with_binds(call, &helper, &mut binds, naming, args, &command).await;
     helper.remove(call).await?;
 
@@ -53,23 +57,23 @@ pub(super) async fn run(call: &mut Call, naming: Naming, args: &Args) -> Result<
     if output.code == COMMAND_NOT_FOUND
         && let Some(image) = helper.applied.stand_ins.first()
     {
-        return Err(Halt::Here(format!(
+        return Err(CallError::HostProblem(format!(
             "the stand-in for {image} may lack a program: {}",
             String::from_utf8_lossy(&output.stderr).trim()
         )));
     }
-    show(call, output).await
+    forward_output(call, output).await
 }
 
 /// Copies the bound folders into the helper pod, runs the command, and copies the changes back.
 async fn run_with_binds(
-    call: &mut Call,
-    helper: &Helper,
-    binds: &mut [Bind],
-    naming: Naming,
+    call: &mut ToolCall,
+    helper: &IdlePod,
+    binds: &mut [BoundFolder],
+    naming: DockerNameKind,
     args: &Args,
     command: &[String],
-) -> Result<ExecOutput, Halt> {
+) -> Result<ExecOutput, CallError> {
     for bind in binds.iter_mut() {
         bind.copy_in(call, &helper.container).await?;
     }
@@ -81,9 +85,9 @@ async fn run_with_binds(
 }
 
 /// Returns the pod `spec` for `docker run IMAGE`.
-fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, Halt> {
+fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, CallError> {
     let networks = network_names(set);
-    let dns_policy = match args.one("network") {
+    let dns_policy = match args.value("network") {
         // Service names do not resolve on Docker's default network. Likewise, no name server
         // answers a pod with this policy.
         None | Some("bridge" | "none") => {
@@ -92,7 +96,7 @@ fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Val
         }
         Some(network) if networks.iter().any(|name| name == network) => "ClusterFirst",
         Some(other) => {
-            return Err(Halt::refused(
+            return Err(CallError::refused(
                 format!("run --network {other}"),
                 format!("name one of these: {}", networks.join(", ")),
             ));
@@ -109,11 +113,11 @@ fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Val
 
 /// Refuses IP addresses in the command and its variables. In Docker, a container outside the
 /// project's networks cannot reach their addresses, but a pod could.
-fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
-    let command = args.words.iter().skip(1).map(String::as_str);
+fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), CallError> {
+    let command = args.positional.iter().skip(1).map(String::as_str);
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '.';
 
-    for word in command.chain(args.all("env")) {
+    for word in command.chain(args.values("env")) {
         for part in word.split(is_separator) {
             let Ok(address) = part.parse::<Ipv4Addr>() else { continue };
             let is_allowed =
@@ -124,7 +128,7 @@ fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
                      one of: {}",
                     networks.join(", ")
                 );
-                return Err(Halt::refused("run", why));
+                return Err(CallError::refused("run", why));
             }
         }
     }
@@ -135,7 +139,7 @@ fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), Halt> {
 fn network_names(set: &ManifestSet) -> Vec<String> {
     let mut names = Vec::new();
     for service in &set.objects {
-        let Some(life) = service.life() else { continue };
+        let Some(life) = service.compose_lifecycle() else { continue };
         let project = service.project_name().unwrap_or_default();
         for (key, explicit_name) in life.wiring.networks {
             names.push(explicit_name.unwrap_or_else(|| format!("{project}_{key}")));
@@ -149,13 +153,18 @@ fn network_names(set: &ManifestSet) -> Vec<String> {
 
 /// Returns the pod `spec` for `docker compose run SERVICE`. Like Compose, it first starts the
 /// services that this one depends on.
-async fn pod_spec_for_service(call: &mut Call, name: &str, args: &Args) -> Result<Value, Halt> {
+async fn pod_spec_for_service(
+    call: &mut ToolCall,
+    name: &str,
+    args: &Args,
+) -> Result<Value, CallError> {
     let service = containers::services_named(call, &[name.to_owned()]).await?.remove(0);
 
-    if !args.is("no-deps", false)? {
+    if !args.switch_or("no-deps", false)? {
         let deployed = containers::services(call).await?;
         // The first entry is the service itself.
-        let dependencies = extended(vec![service.clone()], &deployed, needs).split_off(1);
+        let dependencies =
+            with_related_services(vec![service.clone()], &deployed, needs).split_off(1);
         bring_up(call, dependencies, &[], true).await?;
         await_conditions(call, std::slice::from_ref(&service)).await?;
     }
@@ -167,8 +176,8 @@ async fn pod_spec_for_service(call: &mut Call, name: &str, args: &Args) -> Resul
             "the folders that {subject} binds are copies here, and its files do not reach this \
              machine; bind one with `run -v`"
         );
-        let assumption = Assumption::hindering(Kind::Ignored, subject, message);
-        call.applied.assumed.push(assumption.about(Topic::MissingFile));
+        let assumption = Assumption::hindering(AssumptionKind::Ignored, subject, message);
+        call.applied.assumed.push(assumption.about(VerdictTopic::MissingFile));
     }
 
     let mut spec = service.json["spec"]["template"]["spec"].clone();
@@ -177,8 +186,12 @@ async fn pod_spec_for_service(call: &mut Call, name: &str, args: &Args) -> Resul
 }
 
 /// Returns the entry point followed by its arguments.
-fn command_line(container: &Value, arguments: &[String], args: &Args) -> Result<Vec<String>, Halt> {
-    let entrypoint_flag = args.one("entrypoint");
+fn command_line(
+    container: &Value,
+    arguments: &[String],
+    args: &Args,
+) -> Result<Vec<String>, CallError> {
+    let entrypoint_flag = args.value("entrypoint");
     let mut words = match entrypoint_flag {
         Some(entrypoint) => split_entrypoint(entrypoint)?,
         None => declared_entrypoint(container)?,
@@ -191,7 +204,7 @@ fn command_line(container: &Value, arguments: &[String], args: &Args) -> Result<
     }
 
     if starts_server(&words) {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("run {}", text(container, "/image")),
             "it would not end; give it a command, or start a service with `docker compose up -d`",
         ));
@@ -200,9 +213,9 @@ fn command_line(container: &Value, arguments: &[String], args: &Args) -> Result<
 }
 
 /// Splits the value of `--entrypoint` into words. Quoting is not supported.
-fn split_entrypoint(entrypoint: &str) -> Result<Vec<String>, Halt> {
+fn split_entrypoint(entrypoint: &str) -> Result<Vec<String>, CallError> {
     if entrypoint.contains(['"', '\'']) {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("run --entrypoint {entrypoint}"),
             "give only the program there, and its arguments at the end",
         ));
@@ -212,14 +225,14 @@ fn split_entrypoint(entrypoint: &str) -> Result<Vec<String>, Halt> {
 
 /// Returns the entry point that the container declares. It may be empty only for an image whose own
 /// entry point passes any command on, and can therefore be left out.
-fn declared_entrypoint(container: &Value) -> Result<Vec<String>, Halt> {
+fn declared_entrypoint(container: &Value) -> Result<Vec<String>, CallError> {
     let words = declared_words(container, "/command");
 
     let image = text(container, "/image");
     let reference = ImageRef::parse(image);
     let passes_commands_on = reference.is_official() || is_shell(&reference);
     if words.is_empty() && !passes_commands_on {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("run {image}"),
             "the entry point of its image is unknown; add `--entrypoint`",
         ));
@@ -246,13 +259,13 @@ fn starts_server(command: &[String]) -> bool {
 }
 
 /// Applies `--user UID[:GID]` to the pod.
-fn set_user(spec: &mut Value, args: &Args) -> Result<(), Halt> {
-    let Some(user) = args.one("user") else { return Ok(()) };
+fn set_user(spec: &mut Value, args: &Args) -> Result<(), CallError> {
+    let Some(user) = args.value("user") else { return Ok(()) };
 
     let numbers = user.replace("root", "0");
     let (uid, gid) = numbers.split_once(':').unwrap_or((&numbers, "0"));
     let (Ok(uid), Ok(gid)) = (uid.parse::<u32>(), gid.parse::<u32>()) else {
-        return Err(Halt::refused(
+        return Err(CallError::refused(
             format!("run --user {user}"),
             "only its image knows this name; give the number",
         ));
@@ -265,29 +278,30 @@ fn set_user(spec: &mut Value, args: &Args) -> Result<(), Halt> {
 
 /// Adds the mounts of `--volumes-from` and `--volume`. Returns the bound folders among them.
 async fn mount_volumes(
-    call: &Call,
+    call: &ToolCall,
     spec: &mut Value,
-    naming: Naming,
+    naming: DockerNameKind,
     args: &Args,
-) -> Result<Vec<Bind>, Halt> {
-    for name in args.all("volumes-from") {
-        let container = containers::named(call, Naming::Containers, name, args).await?.remove(0);
+) -> Result<Vec<BoundFolder>, CallError> {
+    for name in args.values("volumes-from") {
+        let container =
+            containers::named(call, DockerNameKind::Containers, name, args).await?.remove(0);
         mount_service_volumes(spec, &container.service)?;
     }
 
     let mut binds = Vec::new();
-    for volume in args.all("volume") {
+    for volume in args.values("volume") {
         let parts: Vec<&str> = volume.split(':').collect();
         let (source, target, options) = match parts[..] {
             [source, target] => (source, target, ""),
             [source, target, options] => (source, target, options),
-            _ => return Err(Halt::refused(format!("run -v {volume}"), "write SOURCE:TARGET")),
+            _ => return Err(CallError::refused(format!("run -v {volume}"), "write SOURCE:TARGET")),
         };
         let is_read_only = options.split(',').any(|option| option == "ro");
 
         let is_folder = source.starts_with(['/', '.']);
         if is_folder {
-            binds.push(Bind::new(call, source, target, is_read_only)?);
+            binds.push(BoundFolder::new(call, source, target, is_read_only)?);
             add_mount(spec, json!({ "emptyDir": {} }), json!({ "mountPath": target }));
         } else {
             let claim_name = claim_for_volume(&call.scope.set, source, naming)?;
@@ -299,7 +313,7 @@ async fn mount_volumes(
 }
 
 /// Adds all mounts of a service, for `--volumes-from`.
-fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), Halt> {
+fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), CallError> {
     let service_spec = &service.json["spec"]["template"]["spec"];
     let volumes = list(service_spec, "/volumes");
 
@@ -313,7 +327,7 @@ fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), Halt>
                 text(mount, "/mountPath"),
                 service.subject()
             );
-            return Err(Halt::refused("run --volumes-from", why));
+            return Err(CallError::refused("run --volumes-from", why));
         }
         add_mount(spec, volume.clone(), mount.clone());
     }
@@ -322,10 +336,14 @@ fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), Halt>
 
 /// Returns the name of the claim that stands for a named volume. Refuses an unknown name: Docker
 /// would create an empty volume for it, which no procedure intends.
-fn claim_for_volume<'s>(set: &'s ManifestSet, name: &str, naming: Naming) -> Result<&'s str, Halt> {
+fn claim_for_volume<'s>(
+    set: &'s ManifestSet,
+    name: &str,
+    naming: DockerNameKind,
+) -> Result<&'s str, CallError> {
     let project = set.objects.iter().find_map(Object::project_name).unwrap_or_default();
     let prefixed_name = format!("{project}_{name}");
-    let may_omit_prefix = naming == Naming::Services;
+    let may_omit_prefix = naming == DockerNameKind::Services;
 
     for claim in &set.objects {
         let Some(volume) = claim.docker_volume() else { continue };
@@ -336,7 +354,7 @@ fn claim_for_volume<'s>(set: &'s ManifestSet, name: &str, naming: Naming) -> Res
     }
 
     let known: Vec<&str> = set.objects.iter().filter_map(Object::docker_volume).collect();
-    Err(Halt::refused(
+    Err(CallError::refused(
         format!("run -v {name}"),
         format!("the project has no such volume; name one of these: {}", known.join(", ")),
     ))

@@ -3,7 +3,7 @@
 //! The scenario has already read its Compose project without them, so they have no effect. The
 //! report states that as an assumption.
 
-use super::super::Call;
+use super::super::ToolCall;
 use crate::{
     base::{assumption::Assumption, root::Under as _},
     manifest::{Object, is_manifest_name},
@@ -25,7 +25,7 @@ const ALWAYS_SET: [&str; 9] = [
 
 /// Returns an assumption for each variable that the block has set or changed, and that the Compose
 /// files of these services mention.
-pub(super) fn unread(call: &Call, services: &[Object]) -> Vec<Assumption> {
+pub(super) fn assumptions_for_ignored(call: &ToolCall, services: &[Object]) -> Vec<Assumption> {
     let compose_text = read_compose_files(call, services);
     let mentioned: BTreeSet<&str> = compose_text
         .split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
@@ -49,7 +49,7 @@ pub(super) fn unread(call: &Call, services: &[Object]) -> Vec<Assumption> {
 
 /// Returns the joined text of the files that define these services. Skips files that cannot or may
 /// not be read.
-fn read_compose_files(call: &Call, services: &[Object]) -> String {
+fn read_compose_files(call: &ToolCall, services: &[Object]) -> String {
     let mut files = BTreeSet::new();
     for service in services {
         files.extend(service.places.values().map(|place| &place.file));

@@ -1,20 +1,25 @@
 //! Evaluates a parsed JSONPath template against an object. The error messages follow those of
 //! `kubectl`, which is written in Go.
 
-use super::{Compare, Node, Side, SliceBounds, Step, printed};
+use super::{Compare, FilterOperand, JsonPathNode, JsonPathStep, SliceBounds, format_json_value};
 use serde_json::Value;
 use std::cmp::Ordering;
 
 /// Appends to `output` the text that the nodes print for this object.
-pub(super) fn render(nodes: &[Node], object: &Value, output: &mut String) -> Result<(), String> {
+pub(super) fn render(
+    nodes: &[JsonPathNode],
+    object: &Value,
+    output: &mut String,
+) -> Result<(), String> {
     for node in nodes {
         match node {
-            Node::Text(text) => output.push_str(text),
-            Node::Path(steps) => {
-                let values: Vec<_> = find(steps, object)?.into_iter().map(printed).collect();
+            JsonPathNode::Text(text) => output.push_str(text),
+            JsonPathNode::Path(steps) => {
+                let values: Vec<_> =
+                    find(steps, object)?.into_iter().map(format_json_value).collect();
                 output.push_str(&values.join(" "));
             }
-            Node::Range { path, body } => {
+            JsonPathNode::Range { path, body } => {
                 for item in find(path, object)? {
                     render(body, item, output)?;
                 }
@@ -25,7 +30,10 @@ pub(super) fn render(nodes: &[Node], object: &Value, output: &mut String) -> Res
 }
 
 /// Returns the values at a path.
-pub(super) fn find<'v>(steps: &[Step], object: &'v Value) -> Result<Vec<&'v Value>, String> {
+pub(super) fn find<'v>(
+    steps: &[JsonPathStep],
+    object: &'v Value,
+) -> Result<Vec<&'v Value>, String> {
     let mut values = vec![object];
     for step in steps {
         values = apply_step(step, &values)?;
@@ -33,11 +41,11 @@ pub(super) fn find<'v>(steps: &[Step], object: &'v Value) -> Result<Vec<&'v Valu
     Ok(values)
 }
 
-fn apply_step<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, String> {
+fn apply_step<'v>(step: &JsonPathStep, values: &[&'v Value]) -> Result<Vec<&'v Value>, String> {
     let mut results = Vec::new();
 
     // The results of a union are ordered by path first; all others are ordered by value.
-    if let Step::Union(paths) = step {
+    if let JsonPathStep::Union(paths) = step {
         for path in paths {
             for value in values {
                 results.extend(find(path, value)?);
@@ -48,12 +56,14 @@ fn apply_step<'v>(step: &Step, values: &[&'v Value]) -> Result<Vec<&'v Value>, S
 
     for value in values {
         match step {
-            Step::Field(name) => results.extend(value.get(name)),
-            Step::Every => results.extend(children(value)),
-            Step::Descend => collect_recursively(value, &mut results),
-            Step::Slice(bounds) => results.extend(slice(value, *bounds)?),
-            Step::Filter { left, right } => results.extend(filter(value, left, right.as_ref())?),
-            Step::Union(_) => {}
+            JsonPathStep::Field(name) => results.extend(value.get(name)),
+            JsonPathStep::Wildcard => results.extend(children(value)),
+            JsonPathStep::Descend => collect_recursively(value, &mut results),
+            JsonPathStep::Slice(bounds) => results.extend(slice(value, *bounds)?),
+            JsonPathStep::Filter { left, right } => {
+                results.extend(filter(value, left, right.as_ref())?)
+            }
+            JsonPathStep::Union(_) => {}
         }
     }
     Ok(results)
@@ -142,11 +152,14 @@ fn check_bounds(start: i64, end: i64, length: i64) -> Result<(), String> {
 /// Returns the items of an array that pass a filter.
 fn filter<'v>(
     value: &'v Value,
-    left: &Side,
-    right: Option<&(Compare, Side)>,
+    left: &FilterOperand,
+    right: Option<&(Compare, FilterOperand)>,
 ) -> Result<Vec<&'v Value>, String> {
     let Some(items) = array_items(value) else {
-        return Err(format!("{} is not array or slice and cannot be filtered", printed(value)));
+        return Err(format!(
+            "{} is not array or slice and cannot be filtered",
+            format_json_value(value)
+        ));
     };
 
     let mut passed = Vec::new();
@@ -161,8 +174,8 @@ fn filter<'v>(
 /// A filter without a right operand only tests that the left one exists.
 fn passes_filter(
     item: &Value,
-    left: &Side,
-    right: Option<&(Compare, Side)>,
+    left: &FilterOperand,
+    right: Option<&(Compare, FilterOperand)>,
 ) -> Result<bool, String> {
     let Some(left) = operand_value(item, left)? else { return Ok(false) };
     let Some((compare, right)) = right else { return Ok(true) };
@@ -180,9 +193,12 @@ fn passes_filter(
 }
 
 /// Returns `None` if the operand is a path that finds nothing in the item.
-fn operand_value<'v>(item: &'v Value, operand: &'v Side) -> Result<Option<&'v Value>, String> {
+fn operand_value<'v>(
+    item: &'v Value,
+    operand: &'v FilterOperand,
+) -> Result<Option<&'v Value>, String> {
     match operand {
-        Side::Constant(value) => Ok(Some(value)),
-        Side::Path(steps) => Ok(find(steps, item)?.first().copied()),
+        FilterOperand::Constant(value) => Ok(Some(value)),
+        FilterOperand::Path(steps) => Ok(find(steps, item)?.first().copied()),
     }
 }

@@ -12,34 +12,34 @@ use std::cmp::Ordering;
 
 /// A parsed template.
 #[derive(Debug)]
-pub(super) struct Template(Vec<Node>);
+pub(super) struct JsonPathTemplate(Vec<JsonPathNode>);
 
 /// One part of a template.
 #[derive(Debug)]
-enum Node {
+enum JsonPathNode {
     /// Text that is printed as it is.
     Text(String),
     /// `{.a.b}`: prints the values at the path.
-    Path(Vec<Step>),
+    Path(Vec<JsonPathStep>),
     /// `{range .a[*]}…{end}`: renders the body for each value at the path.
-    Range { path: Vec<Step>, body: Vec<Node> },
+    Range { path: Vec<JsonPathStep>, body: Vec<JsonPathNode> },
 }
 
 /// One segment of a path.
 #[derive(Debug)]
-enum Step {
+enum JsonPathStep {
     /// `.name`.
     Field(String),
     /// `.*` and `[*]`.
-    Every,
+    Wildcard,
     /// `..`: the value itself and all values nested in it.
     Descend,
     /// `[n]` and `[a:b:c]`.
     Slice(SliceBounds),
     /// `['a','b']` and `[0,2]`.
-    Union(Vec<Vec<Step>>),
+    Union(Vec<Vec<JsonPathStep>>),
     /// `[?(@.a=="b")]`, or without a right operand `[?(@.a)]`.
-    Filter { left: Side, right: Option<(Compare, Side)> },
+    Filter { left: FilterOperand, right: Option<(Compare, FilterOperand)> },
 }
 
 /// The array items that a slice selects. A negative index counts from the end.
@@ -53,18 +53,18 @@ enum SliceBounds {
 
 /// An operand in a filter.
 #[derive(Debug)]
-enum Side {
-    Path(Vec<Step>),
+enum FilterOperand {
+    Path(Vec<JsonPathStep>),
     Constant(Value),
 }
 
 /// A comparison operator, as a test on the ordering of its two operands.
 type Compare = fn(Ordering) -> bool;
 
-impl Template {
+impl JsonPathTemplate {
     /// Parses the value of `-o jsonpath=`: text with paths in braces.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        parse::template(text).map(Self)
+        parse::parse_template(text).map(Self)
     }
 
     /// Parses a single path whose braces and leading dot are optional, as in
@@ -87,7 +87,7 @@ impl Template {
     pub(super) fn find<'v>(&self, object: &'v Value) -> Result<Vec<&'v Value>, String> {
         let mut values = Vec::new();
         for node in &self.0 {
-            if let Node::Path(steps) = node {
+            if let JsonPathNode::Path(steps) = node {
                 values.extend(eval::find(steps, object)?);
             }
         }
@@ -97,7 +97,7 @@ impl Template {
 
 /// Formats a value as a template prints it: null as nothing, a string without quotes, and
 /// everything else as JSON with sorted keys.
-pub(super) fn printed(value: &Value) -> String {
+pub(super) fn format_json_value(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
@@ -181,7 +181,7 @@ mod tests {
     #[case("", "")]
     fn a_template_prints_what_kubectl_prints(#[case] template: &str, #[case] expected: &str) {
         assert_eq!(
-            Template::parse(template).and_then(|template| template.render(&list())),
+            JsonPathTemplate::parse(template).and_then(|template| template.render(&list())),
             Ok(expected.to_owned())
         );
     }
@@ -201,13 +201,15 @@ mod tests {
     #[case("{.items[a]}", "invalid array index a")]
     #[case("{.items[0] nonsense}", "unrecognized character in action: U+006E 'n'")]
     fn what_gives_nothing_is_reported(#[case] template: &str, #[case] expected: &str) {
-        let result = Template::parse(template).and_then(|template| template.render(&list()));
+        let result =
+            JsonPathTemplate::parse(template).and_then(|template| template.render(&list()));
         assert_eq!(result.expect_err("it gives nothing").to_string(), expected);
     }
 
     #[test]
     fn nothing_of_nothing_is_out_of_bounds() {
-        let template = Template::parse("{.items[0].metadata.name}").expect("it can be read");
+        let template =
+            JsonPathTemplate::parse("{.items[0].metadata.name}").expect("it can be read");
         let error =
             template.render(&json!({ "items": [] })).expect_err("there is none").to_string();
         assert_eq!(error, "array index out of bounds: index 0, length 0");
@@ -220,7 +222,7 @@ mod tests {
     #[case("{status.phase}")]
     fn a_relaxed_path_needs_no_braces(#[case] path: &str) {
         let object = json!({ "status": { "phase": "Bound" } });
-        let template = Template::parse_relaxed(path).expect("it can be read");
+        let template = JsonPathTemplate::parse_relaxed(path).expect("it can be read");
         assert_eq!(template.find(&object), Ok(vec![&json!("Bound")]));
     }
 }

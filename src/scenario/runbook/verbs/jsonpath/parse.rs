@@ -1,7 +1,7 @@
 //! Parses the text of a JSONPath template. As in `kubectl`'s error messages, an "action" is the
 //! part between a pair of braces.
 
-use super::{Compare, Node, Side, SliceBounds, Step};
+use super::{Compare, FilterOperand, JsonPathNode, JsonPathStep, SliceBounds};
 use serde_json::Value;
 use std::{cmp::Ordering, mem};
 
@@ -27,13 +27,13 @@ fn syntax_error<T>(message: impl Into<String>) -> Result<T, String> {
 
 /// A `{range …}` whose `{end}` has not been read yet.
 struct OpenRange {
-    path: Vec<Step>,
+    path: Vec<JsonPathStep>,
     /// The nodes before the range, in the list that the range will become part of.
-    outer_nodes: Vec<Node>,
+    outer_nodes: Vec<JsonPathNode>,
 }
 
 /// Parses a whole template.
-pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
+pub(super) fn parse_template(text: &str) -> Result<Vec<JsonPathNode>, String> {
     // The nodes of the innermost open range, or of the template itself if no range is open.
     let mut nodes = Vec::new();
     let mut open_ranges: Vec<OpenRange> = Vec::new();
@@ -41,7 +41,7 @@ pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
     let mut rest = text;
     while let Some((literal, after_brace)) = rest.split_once('{') {
         if !literal.is_empty() {
-            nodes.push(Node::Text(literal.to_owned()));
+            nodes.push(JsonPathNode::Text(literal.to_owned()));
         }
         let close = find_closing(after_brace, '}')?;
         let action = after_brace[..close].trim();
@@ -52,14 +52,14 @@ pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
                 return syntax_error("not in range, nothing to end");
             };
             let body = mem::replace(&mut nodes, range.outer_nodes);
-            nodes.push(Node::Range { path: range.path, body });
+            nodes.push(JsonPathNode::Range { path: range.path, body });
         } else if let Some(path) = action.strip_prefix("range ") {
             let path = parse_whole_path(path.trim())?;
             open_ranges.push(OpenRange { path, outer_nodes: mem::take(&mut nodes) });
         } else if action.starts_with(QUOTES) {
-            nodes.push(Node::Text(unquote(action)?));
+            nodes.push(JsonPathNode::Text(unquote(action)?));
         } else {
-            nodes.push(Node::Path(parse_whole_path(action)?));
+            nodes.push(JsonPathNode::Path(parse_whole_path(action)?));
         }
     }
 
@@ -67,7 +67,7 @@ pub(super) fn template(text: &str) -> Result<Vec<Node>, String> {
         return syntax_error("unclosed range: {end} is missing");
     }
     if !rest.is_empty() {
-        nodes.push(Node::Text(rest.to_owned()));
+        nodes.push(JsonPathNode::Text(rest.to_owned()));
     }
     Ok(nodes)
 }
@@ -153,7 +153,7 @@ fn unquote(text: &str) -> Result<String, String> {
 }
 
 /// Parses a text that contains a path and nothing else.
-fn parse_whole_path(text: &str) -> Result<Vec<Step>, String> {
+fn parse_whole_path(text: &str) -> Result<Vec<JsonPathStep>, String> {
     let (steps, rest) = parse_path(text)?;
     match rest.trim_start().chars().next() {
         None => Ok(steps),
@@ -165,12 +165,12 @@ fn parse_whole_path(text: &str) -> Result<Vec<Step>, String> {
 }
 
 /// Parses the path at the start of the text. Returns it and the rest of the text.
-fn parse_path(text: &str) -> Result<(Vec<Step>, &str), String> {
+fn parse_path(text: &str) -> Result<(Vec<JsonPathStep>, &str), String> {
     let mut steps = Vec::new();
     let mut rest = text.strip_prefix(['$', '@']).unwrap_or(text);
     loop {
         if let Some(after_dots) = rest.strip_prefix("..") {
-            steps.push(Step::Descend);
+            steps.push(JsonPathStep::Descend);
             let (field, after_field) = parse_field(after_dots);
             steps.extend(field);
             rest = after_field;
@@ -190,7 +190,7 @@ fn parse_path(text: &str) -> Result<(Vec<Step>, &str), String> {
 
 /// Parses the field name at the start of the text, in which a backslash escapes the next character.
 /// Returns the step, or `None` for an empty name, and the rest of the text.
-fn parse_field(text: &str) -> (Option<Step>, &str) {
+fn parse_field(text: &str) -> (Option<JsonPathStep>, &str) {
     let mut name = String::new();
     let mut end = text.len();
     let mut letters = text.char_indices();
@@ -208,29 +208,29 @@ fn parse_field(text: &str) -> (Option<Step>, &str) {
 
     let step = match name.as_str() {
         "" => None,
-        "*" => Some(Step::Every),
-        _ => Some(Step::Field(name)),
+        "*" => Some(JsonPathStep::Wildcard),
+        _ => Some(JsonPathStep::Field(name)),
     };
     (step, &text[end..])
 }
 
 /// Parses the text between `[` and `]`: a wildcard, a filter, a slice or a union.
-fn parse_brackets(content: &str) -> Result<Step, String> {
+fn parse_brackets(content: &str) -> Result<JsonPathStep, String> {
     if content == "*" {
-        return Ok(Step::Every);
+        return Ok(JsonPathStep::Wildcard);
     }
     if let Some(condition) = content.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
         return parse_filter(condition);
     }
     if !content.contains(',') && !content.starts_with(QUOTES) {
-        return parse_slice(content).map(Step::Slice);
+        return parse_slice(content).map(JsonPathStep::Slice);
     }
 
     let members = content.split(',').map(str::trim).map(parse_union_member);
-    Ok(Step::Union(members.collect::<Result<_, _>>()?))
+    Ok(JsonPathStep::Union(members.collect::<Result<_, _>>()?))
 }
 
-fn parse_union_member(member: &str) -> Result<Vec<Step>, String> {
+fn parse_union_member(member: &str) -> Result<Vec<JsonPathStep>, String> {
     let Some(after_quote) = member.strip_prefix(QUOTES) else {
         return Ok(vec![parse_brackets(member)?]);
     };
@@ -277,11 +277,11 @@ fn invalid_index(slice: &str) -> String {
 }
 
 /// Parses the text between `?(` and `)`.
-fn parse_filter(condition: &str) -> Result<Step, String> {
+fn parse_filter(condition: &str) -> Result<JsonPathStep, String> {
     let (left, rest) = parse_operand(condition.trim())?;
     let rest = rest.trim_start();
     if rest.is_empty() {
-        return Ok(Step::Filter { left, right: None });
+        return Ok(JsonPathStep::Filter { left, right: None });
     }
 
     let operator = OPERATORS.into_iter().find(|(sign, _)| rest.starts_with(sign));
@@ -293,15 +293,15 @@ fn parse_filter(condition: &str) -> Result<Step, String> {
     if !rest.trim().is_empty() {
         return syntax_error("unterminated filter");
     }
-    Ok(Step::Filter { left, right: Some((compare, right)) })
+    Ok(JsonPathStep::Filter { left, right: Some((compare, right)) })
 }
 
 /// Parses the path, quoted string, number or boolean at the start of the text. Returns it and the
 /// rest of the text.
-fn parse_operand(text: &str) -> Result<(Side, &str), String> {
+fn parse_operand(text: &str) -> Result<(FilterOperand, &str), String> {
     if text.starts_with(['@', '$', '.']) {
         let (steps, rest) = parse_path(text)?;
-        return Ok((Side::Path(steps), rest));
+        return Ok((FilterOperand::Path(steps), rest));
     }
 
     if let Some(quote) = text.chars().next()
@@ -312,7 +312,7 @@ fn parse_operand(text: &str) -> Result<(Side, &str), String> {
         };
         // Include both quotes.
         let (quoted, rest) = text.split_at(content_length + 2);
-        return Ok((Side::Constant(Value::String(unquote(quoted)?)), rest));
+        return Ok((FilterOperand::Constant(Value::String(unquote(quoted)?)), rest));
     }
 
     let end = text
@@ -320,7 +320,9 @@ fn parse_operand(text: &str) -> Result<(Side, &str), String> {
         .unwrap_or(text.len());
     let (literal, rest) = text.split_at(end);
     match serde_json::from_str(literal) {
-        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => Ok((Side::Constant(constant), rest)),
+        Ok(constant @ (Value::Number(_) | Value::Bool(_))) => {
+            Ok((FilterOperand::Constant(constant), rest))
+        }
         _ => syntax_error(format!("unrecognized filter operand {literal}")),
     }
 }

@@ -1,6 +1,6 @@
 //! Derives the variants that restrict access to Redis: a password, a network policy, TLS.
 
-use super::edit::{Program, add_options, field, put, set_variable};
+use super::edit::{Program, add_options, field, set_variable, upsert_by_name};
 use crate::{
     manifest::{
         ManifestSet, Object, Roles, Workload,
@@ -9,8 +9,8 @@ use crate::{
     },
     plan::built_in::BuiltIns,
     scenario::steps::{
-        Failure, Step,
-        stage::{services::ports_of, workload::Redis},
+        Failure, StepResult,
+        stage::{services::first_service_port, workload::RedisUnderTest},
     },
 };
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
 
 /// Whether the container's Service has the port of a server that a built-in document describes.
 fn is_known_server(set: &ManifestSet, id: &ContainerId, built_ins: BuiltIns) -> bool {
-    let Some((_, port)) = ports_of(set, &id.workload) else { return false };
+    let Some((_, port)) = first_service_port(set, &id.workload) else { return false };
     built_ins.systems().any(|system| system.client_ports.contains(&port))
 }
 
@@ -44,9 +44,9 @@ fn is_known_server(set: &ManifestSet, id: &ContainerId, built_ins: BuiltIns) -> 
 /// there is none.
 pub(in crate::scenario::steps) fn client_workloads<'set>(
     set: &'set ManifestSet,
-    redis: &Redis,
+    redis: &RedisUnderTest,
     built_ins: BuiltIns,
-) -> Step<Vec<Workload<'set>>> {
+) -> StepResult<Vec<Workload<'set>>> {
     let mut clients = clients(set, built_ins);
     clients.retain(|id| id.workload != redis.workload);
 
@@ -62,8 +62,8 @@ pub(in crate::scenario::steps) fn client_workloads<'set>(
 }
 
 /// Gives Redis a password, unless it has one, and passes it to the clients and exporters.
-pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
-    let redis = Redis::in_set(set, None)?.role;
+pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?.role;
     if redis.password.is_some_and(|password| password.value.is_some()) {
         return Ok(());
     }
@@ -83,8 +83,8 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
 
 /// Adds a NetworkPolicy that admits only the clients of Redis. Policies add up, so a tree that
 /// already limits the ingress of Redis is tested with its own policy.
-pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> Step {
-    let redis = Redis::in_set(set, None)?;
+pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?;
     let limits_ingress = |policy: &Object| Direction::Ingress.is_limited_by(&policy.json);
     if redis.role.policies.iter().filter_map(|key| set.get(key)).any(limits_ingress) {
         return Ok(());
@@ -121,8 +121,8 @@ fn policy_peer(client: &Workload<'_>, policy_namespace: &str) -> Value {
 
 /// Moves Redis and Sentinel to TLS on their own ports, together with their probes, scripts and
 /// exporters.
-pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
-    let redis = Redis::in_set(set, None)?;
+pub(super) fn enable_tls(set: &mut ManifestSet) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?;
     if redis.role.server.tls.is_some() {
         return Ok(());
     }
@@ -154,7 +154,7 @@ pub(super) fn enable_tls(set: &mut ManifestSet) -> Step {
     Ok(())
 }
 
-fn add_tls_options(set: &mut ManifestSet, server: &Server, program: Program) -> Step {
+fn add_tls_options(set: &mut ManifestSet, server: &Server, program: Program) -> StepResult {
     let options = format!(
         "--port 0 --tls-port {} --tls-cert-file {TLS_FOLDER}/tls.crt --tls-key-file \
          {TLS_FOLDER}/tls.key --tls-ca-cert-file {TLS_FOLDER}/ca.crt --tls-replication yes \
@@ -167,19 +167,26 @@ fn add_tls_options(set: &mut ManifestSet, server: &Server, program: Program) -> 
 
 /// Mounts the certificates in every container of a pod spec, and makes its `redis-cli` use them.
 fn enable_tls_in_pod(pod: &mut Value) {
-    put(&mut pod["volumes"], json!({ "name": TLS_VOLUME, "secret": { "secretName": TLS_SECRET } }));
+    upsert_by_name(
+        &mut pod["volumes"],
+        json!({ "name": TLS_VOLUME, "secret": { "secretName": TLS_SECRET } }),
+    );
 
     for list in ["initContainers", "containers"] {
         let Some(Value::Array(containers)) = pod.get_mut(list) else { continue };
         for container in containers {
             let mount = json!({ "name": TLS_VOLUME, "mountPath": TLS_FOLDER });
-            put(&mut container["volumeMounts"], mount);
+            upsert_by_name(&mut container["volumeMounts"], mount);
             add_tls_to_redis_cli(container);
         }
     }
 }
 
-fn enable_tls_in_exporter(set: &mut ManifestSet, exporter: &ContainerId, redis_port: u16) -> Step {
+fn enable_tls_in_exporter(
+    set: &mut ManifestSet,
+    exporter: &ContainerId,
+    redis_port: u16,
+) -> StepResult {
     let address = format!("rediss://localhost:{redis_port}");
     let ca_file = format!("{TLS_FOLDER}/ca.crt");
     set_variable(set, exporter, "REDIS_ADDR", &address)?;

@@ -1,13 +1,13 @@
 //! Confirms that a derived variant took effect. Until then a failure may be the fault of our
 //! change, and is no violation.
 
-use super::{APPENDFSYNC_ALWAYS, NEED_CONFIRMATION, NO_PERSISTENCE, SINGLE};
+use super::{APPENDFSYNC_ALWAYS, NEED_CONFIRMATION, NO_PERSISTENCE, NO_REPLICAS_REQUIRED};
 use crate::{
-    base::assumption::{Assumption, Effect, Kind},
-    scenario::steps::{Failure, Step, World, stage::Stage},
+    base::assumption::{Assumption, AssumptionKind, VerdictEffect},
+    scenario::steps::{Failure, StepResult, World, stage::ScenarioStage},
 };
 
-impl Stage {
+impl ScenarioStage {
     /// Records that the scenario runs a derived variant, and notes what the variant changes. Does
     /// nothing for a variant that needs no confirmation.
     pub(in crate::scenario::steps) fn runs_derived(&mut self, name: &str) {
@@ -20,20 +20,25 @@ impl Stage {
             "the variant {name} that was derived from the manifests may not work (add your own as \
              overlays/{name})"
         );
-        self.assumed.withdraw(Kind::UnconfirmedVariant);
-        self.assumed.add(Assumption::new(Kind::UnconfirmedVariant, Effect::Hinders, name, text));
+        self.assumed.withdraw(AssumptionKind::UnconfirmedVariant);
+        self.assumed.add(Assumption::new(
+            AssumptionKind::UnconfirmedVariant,
+            VerdictEffect::Hinders,
+            name,
+            text,
+        ));
     }
 }
 
 impl World {
     /// Checks that a derived variant took effect, once Redis is ready. If it did, later failures
     /// count as violations.
-    pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> Step {
-        let record = self.stage.assumed.last(Kind::UnconfirmedVariant);
+    pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> StepResult {
+        let record = self.stage.assumed.last(AssumptionKind::UnconfirmedVariant);
         let variant = record.map(|record| record.subject.clone());
         match variant.as_deref() {
             Some("password") => self.password_is_required().await?,
-            Some("single") => self.confirm_settings(SINGLE).await?,
+            Some("single") => self.confirm_settings(NO_REPLICAS_REQUIRED).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
             // The remaining steps test the change itself, so the doubt stays.
             Some("no-persistence") => return self.confirm_settings(NO_PERSISTENCE).await,
@@ -43,7 +48,7 @@ impl World {
             _ => return Ok(()),
         }
 
-        self.stage.assumed.withdraw(Kind::UnconfirmedVariant);
+        self.stage.assumed.withdraw(AssumptionKind::UnconfirmedVariant);
         Ok(())
     }
 }

@@ -1,11 +1,11 @@
 //! Edits the containers of a set: their environment, and the command that starts Redis or Sentinel.
 
-pub(in crate::scenario::steps) use crate::manifest::roles::Runs as Program;
-pub(crate) use crate::plan::mutants::change::put;
+pub(in crate::scenario::steps) use crate::manifest::roles::StartedProgram as Program;
+pub(crate) use crate::plan::mutants::change::upsert_by_name;
 use crate::{
     manifest::{ManifestSet, roles::ContainerId},
     plan::mutants::change,
-    scenario::steps::{Failure, Step},
+    scenario::steps::{Failure, StepResult},
 };
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub(super) fn field<'set>(
     set: &'set mut ManifestSet,
     id: &ContainerId,
     pointer: &str,
-) -> Step<&'set mut Value> {
+) -> StepResult<&'set mut Value> {
     set.field_mut(id, pointer)
         .ok_or_else(|| Failure::broken(format!("{} has no {pointer}", id.workload)))
 }
@@ -24,8 +24,8 @@ pub(super) fn set_variable(
     id: &ContainerId,
     name: &str,
     value: &str,
-) -> Step {
-    found(change::set_variable(set, id, name, value), id)
+) -> StepResult {
+    require_container(change::set_variable(set, id, name, value), id)
 }
 
 pub(in crate::scenario::steps) fn add_options(
@@ -33,12 +33,12 @@ pub(in crate::scenario::steps) fn add_options(
     id: &ContainerId,
     program: Program,
     options: &[&str],
-) -> Step {
-    found(set.add_options(id, program, options).is_some(), id)
+) -> StepResult {
+    require_container(set.add_options(id, program, options).is_some(), id)
 }
 
 /// Fails if an edit did not find its container.
-pub(super) fn found(is_found: bool, id: &ContainerId) -> Step {
+pub(super) fn require_container(is_found: bool, id: &ContainerId) -> StepResult {
     if is_found {
         Ok(())
     } else {

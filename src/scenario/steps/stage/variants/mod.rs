@@ -11,12 +11,12 @@ use crate::{
     manifest::{ManifestSet, Roles, json},
     plan::{
         built_in::BuiltIns,
-        mutants::change::{self, NO_PERSISTENCE, SINGLE},
+        mutants::change::{self, NO_PERSISTENCE, NO_REPLICAS_REQUIRED},
         spec::declare,
     },
     scenario::steps::{
-        Failure, Step, World,
-        stage::{Stage, workload::Redis},
+        Failure, StepResult, World,
+        stage::{ScenarioStage, workload::RedisUnderTest},
     },
 };
 use cucumber::given;
@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// A function that turns a set into one of its variants.
-type VariantEdit = fn(&mut ManifestSet, BuiltIns) -> Step;
+type VariantEdit = fn(&mut ManifestSet, BuiltIns) -> StepResult;
 
 /// The derivable variants that need no confirmation, by name.
 const DERIVED: &[(&str, VariantEdit)] = &[
@@ -71,7 +71,7 @@ const NEED_CONFIRMATION: &[VariantToConfirm] = &[
     VariantToConfirm {
         name: "single",
         description: "has 1 replica and min-replicas-to-write 0; it cannot fail over",
-        edit: |set, _| scale(set, 1).and_then(|()| configure(set, SINGLE)),
+        edit: |set, _| scale(set, 1).and_then(|()| configure(set, NO_REPLICAS_REQUIRED)),
     },
     VariantToConfirm {
         name: "no-persistence",
@@ -91,16 +91,16 @@ const APPENDFSYNC_ALWAYS: &[(&str, &str)] = &[("appendonly", "yes"), ("appendfsy
 pub(in crate::scenario::steps) fn configure(
     set: &mut ManifestSet,
     settings: &[(&str, &str)],
-) -> Step {
-    let id = Redis::in_set(set, None)?.role.server.id;
+) -> StepResult {
+    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
     if settings.is_empty() {
         return Ok(());
     }
-    edit::found(change::configure(set, &id, settings), &id)
+    edit::require_container(change::configure(set, &id, settings), &id)
 }
 
-fn scale(set: &mut ManifestSet, replicas: u64) -> Step {
-    let id = Redis::in_set(set, None)?.role.server.id;
+fn scale(set: &mut ManifestSet, replicas: u64) -> StepResult {
+    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
     edit::field(set, &id, "/spec")?["replicas"] = json!(replicas);
     Ok(())
 }
@@ -117,7 +117,11 @@ pub(crate) fn derivable() -> impl Iterator<Item = &'static str> {
 }
 
 /// Derives the variant of this name from the set. Fails if it is not derivable.
-pub(crate) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step<ManifestSet> {
+pub(crate) fn derive(
+    name: &str,
+    set: &ManifestSet,
+    built_ins: BuiltIns,
+) -> StepResult<ManifestSet> {
     let Some((_, apply_edit)) = all_edits().find(|(known, _)| *known == name) else {
         return Err(Failure::absent(format!("the manifests have no overlay {name}")));
     };
@@ -127,14 +131,17 @@ pub(crate) fn derive(name: &str, set: &ManifestSet, built_ins: BuiltIns) -> Step
 }
 
 /// Returns the pod spec of Redis.
-fn pod_spec<'set>(set: &'set mut ManifestSet, redis: &Redis) -> Step<&'set mut Value> {
+fn pod_spec<'set>(
+    set: &'set mut ManifestSet,
+    redis: &RedisUnderTest,
+) -> StepResult<&'set mut Value> {
     edit::field(set, &redis.role.server.id, &format!("{}/spec", redis.template))
 }
 
 /// Replaces the data volume with an emptyDir, as in the document's *before* example. If there is no
 /// data volume, mounts an emptyDir.
-fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
-    let redis = Redis::in_set(set, None)?;
+fn data_on_an_empty_dir(set: &mut ManifestSet) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?;
     if change::data_on_empty_dir(set, &redis.role) {
         Ok(())
     } else {
@@ -144,8 +151,8 @@ fn data_on_an_empty_dir(set: &mut ManifestSet) -> Step {
 
 /// Sets the storage class of the claim that holds the data. If Redis uses no claim, sets that of
 /// the first claim in its namespace.
-fn set_storage_class(set: &mut ManifestSet, class: &str) -> Step {
-    let redis = Redis::in_set(set, None)?;
+fn set_storage_class(set: &mut ManifestSet, class: &str) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?;
     let claim = set
         .objects
         .iter_mut()
@@ -164,9 +171,9 @@ fn set_storage_class(set: &mut ManifestSet, class: &str) -> Step {
 
 /// Turns persistence on as the document says, and adds what that needs to work: an `fsGroup` that
 /// may write, and a strategy that never runs two Redis on one claim.
-fn persist(set: &mut ManifestSet) -> Step {
+fn persist(set: &mut ManifestSet) -> StepResult {
     persist_literally(set)?;
-    let redis = Redis::in_set(set, None)?;
+    let redis = RedisUnderTest::in_set(set, None)?;
     pod_spec(set, &redis)?["securityContext"]["fsGroup"] = json!(1000);
     if redis.workload.kind == "Deployment" {
         edit::field(set, &redis.role.server.id, "/spec")?["strategy"] =
@@ -177,7 +184,7 @@ fn persist(set: &mut ManifestSet) -> Step {
 
 /// Changes nothing, and fails unless the set has a long-running client. A tree without an overlay
 /// for clients may have its own.
-fn require_clients(set: &mut ManifestSet) -> Step {
+fn require_clients(set: &mut ManifestSet) -> StepResult {
     if Roles::of(set).clients.iter().any(|client| !client.ends) {
         return Ok(());
     }
@@ -185,7 +192,7 @@ fn require_clients(set: &mut ManifestSet) -> Step {
 }
 
 /// Mounts a volume at the data directory of Redis, in place of what is mounted there.
-fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
+fn mount(set: &mut ManifestSet, redis: &RedisUnderTest, volume: Value) -> StepResult {
     let id = &redis.role.server.id;
     let directory = redis.role.data.dir.as_str();
 
@@ -193,15 +200,15 @@ fn mount(set: &mut ManifestSet, redis: &Redis, volume: Value) -> Step {
     if let Some(mounts) = mounts.as_array_mut() {
         mounts.retain(|mount| json::text(mount, "/mountPath").trim_end_matches('/') != directory);
     }
-    edit::put(mounts, json!({ "name": volume["name"], "mountPath": directory }));
-    edit::put(&mut pod_spec(set, redis)?["volumes"], volume);
+    edit::upsert_by_name(mounts, json!({ "name": volume["name"], "mountPath": directory }));
+    edit::upsert_by_name(&mut pod_spec(set, redis)?["volumes"], volume);
     Ok(())
 }
 
 /// Turns persistence on with only the change that the document describes:
 /// `--appendonly yes` and a claim.
-pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> Step {
-    let redis = Redis::in_set(set, None)?;
+pub(in crate::scenario::steps) fn persist_literally(set: &mut ManifestSet) -> StepResult {
+    let redis = RedisUnderTest::in_set(set, None)?;
     let volume =
         json!({ "name": "redis-data", "persistentVolumeClaim": { "claimName": "redis-data" } });
     mount(set, &redis, volume)?;
@@ -223,30 +230,33 @@ declare!(the_manifests_of_the_variant: OnlyReads, MayAddPods, Names(1, "variant"
 /// Reads a variant of the config file, or an overlay, without applying it. A chart may render to
 /// nothing.
 #[given(expr = "the manifests of the variant {string}")]
-async fn the_manifests_of_the_variant(world: &mut World, name: String) -> Step {
+async fn the_manifests_of_the_variant(world: &mut World, name: String) -> StepResult {
     world.stage.read_set(&name).await?;
 
     // An object may seem absent only because its chart could not be rendered.
     let subject = Arc::clone(&world.stage.case.subject);
     let Some(variant) = subject.parts.variants.get(&name) else { return Ok(()) };
     for untested in variant.untested().iter().filter(|untested| !untested.needs_operator) {
-        world.not_asked(untested.subject.clone(), &format!("was not read: {}", untested.reason));
+        world.record_not_checked(
+            untested.subject.clone(),
+            &format!("was not read: {}", untested.reason),
+        );
     }
     Ok(())
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Applies the variant with this name after one more change. Later steps see the changed
     /// manifests.
     pub(in crate::scenario::steps) async fn apply_changed(
         &mut self,
         name: &str,
-        change: impl FnOnce(&Self, &mut ManifestSet) -> Step,
-    ) -> Step {
+        change: impl FnOnce(&Self, &mut ManifestSet) -> StepResult,
+    ) -> StepResult {
         let mut set = self.take_set(name).await?.as_ref().clone();
         change(self, &mut set)?;
         let set = Arc::new(set);
-        self.keep_set(Arc::clone(&set));
+        self.replace_set(Arc::clone(&set));
         self.apply(&set.objects).await
     }
 }

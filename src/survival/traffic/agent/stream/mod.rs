@@ -25,7 +25,7 @@ use tokio_rustls::{
 };
 
 /// A connected byte stream, with or without TLS.
-pub(super) struct Stream {
+pub(super) struct Transport {
     io: Box<dyn DuplexIo>,
     sent_bytes: Arc<AtomicU64>,
     received_tls_alert: bool,
@@ -34,11 +34,11 @@ pub(super) struct Stream {
 trait DuplexIo: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> DuplexIo for T {}
 
-impl Stream {
+impl Transport {
     /// Wraps a connected socket. With `tls`, this does the handshake and verifies the server as
     /// `host`, unless the settings have another name. After an error, nothing but handshake
     /// messages has been sent.
-    pub(super) async fn over(
+    pub(super) async fn new(
         socket: TcpStream,
         tls: Option<&TlsSettings>,
         host: &str,
@@ -58,7 +58,7 @@ impl Stream {
     }
 
     /// Returns the number of bytes written to the socket so far, including those of TLS itself.
-    pub(super) fn left(&self) -> u64 {
+    pub(super) fn sent_bytes(&self) -> u64 {
         self.sent_bytes.load(Ordering::Relaxed)
     }
 
@@ -86,7 +86,7 @@ impl Stream {
 
     /// Whether the server rejected the TLS session after the handshake. A client finishes its
     /// handshake before the server has checked the client's certificate.
-    pub(super) fn is_refused(&self) -> bool {
+    pub(super) fn was_tls_rejected(&self) -> bool {
         self.received_tls_alert
     }
 
@@ -117,7 +117,7 @@ fn as_tls_error(error: &io::Error) -> Option<&rustls::Error> {
 }
 
 /// The start of the error message for a server whose certificate is not trusted.
-pub(in crate::survival::traffic) const DISTRUSTED: &str = "its certificate is not";
+pub(in crate::survival::traffic) const UNTRUSTED_CERTIFICATE: &str = "its certificate is not";
 
 /// Explains why the TLS handshake with the server `name` failed.
 fn describe_handshake_error(error: &io::Error, name: &str) -> String {
@@ -135,12 +135,12 @@ fn describe_handshake_error(error: &io::Error, name: &str) -> String {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
-            format!("{DISTRUSTED} of the authority that is trusted")
+            format!("{UNTRUSTED_CERTIFICATE} of the authority that is trusted")
         }
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => {
-            format!("{DISTRUSTED} for {name}")
+            format!("{UNTRUSTED_CERTIFICATE} for {name}")
         }
         rustls::Error::InvalidMessage(_) => "it does not speak TLS".into(),
         other => format!("no TLS: {other}"),

@@ -1,5 +1,5 @@
 use super::{
-    super::wire::{Tls, Verify},
+    super::wire::{Tls, TlsVerification},
     *,
 };
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio_rustls::{
 const NAME: &str = "redis.test";
 
 /// Both ends of a connection over TLS.
-async fn connected() -> (Stream, TlsStream<TcpStream>) {
+async fn connected() -> (Transport, TlsStream<TcpStream>) {
     let certified = rcgen::generate_simple_self_signed([NAME.to_owned()]).expect("a certificate");
     let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).expect("its key");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -31,9 +31,9 @@ async fn connected() -> (Stream, TlsStream<TcpStream>) {
         TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connects");
     let (accepted, _) = listener.accept().await.expect("a client");
     let trust = Tls { authority: certified.cert.pem(), name: Some(NAME.into()) };
-    let tls = TlsSettings { trust, verify: Verify::Full, identity: None };
+    let tls = TlsSettings { trust, verify: TlsVerification::Full, identity: None };
     let (stream, server) =
-        tokio::join!(Stream::over(socket, Some(&tls), "127.0.0.1"), acceptor.accept(accepted));
+        tokio::join!(Transport::new(socket, Some(&tls), "127.0.0.1"), acceptor.accept(accepted));
     (stream.expect("shakes hands"), server.expect("shakes hands"))
 }
 
@@ -41,16 +41,16 @@ async fn connected() -> (Stream, TlsStream<TcpStream>) {
 async fn what_waits_within_tls_has_not_left() {
     let (mut stream, _deaf) = connected().await;
     let until = || Instant::now() + Duration::from_millis(200);
-    let before = stream.left();
+    let before = stream.sent_bytes();
     // Far more than both kernels take.
     assert!(
         timeout_at(until(), stream.send(&vec![b'x'; 64 << 20])).await.is_err(),
         "nobody reads it"
     );
-    let full = stream.left();
+    let full = stream.sent_bytes();
     assert!(full > before, "a part of it has left");
     assert!(timeout_at(until(), stream.send(b"more")).await.is_err(), "nobody reads it");
-    assert_eq!(stream.left(), full, "TLS may have taken it, the socket has not");
+    assert_eq!(stream.sent_bytes(), full, "TLS may have taken it, the socket has not");
 }
 
 #[tokio::test]

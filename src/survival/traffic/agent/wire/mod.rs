@@ -10,7 +10,7 @@ mod question;
 mod reply;
 mod write;
 
-pub(crate) use question::{Outcome, Question, Session, Tree};
+pub(crate) use question::{CommandOutcome, CommandRequest, ReplyTree, SessionMode};
 pub use reply::{Answer, Bytes, Content, Value};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
@@ -21,7 +21,7 @@ pub(crate) const PROTOCOL: u32 = 7;
 
 /// One line that the driver sends to the agent.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Request {
+pub(crate) struct AgentRequest {
     pub(crate) id: u64,
     #[serde(flatten)]
     pub(crate) op: Op,
@@ -32,9 +32,9 @@ pub(crate) struct Request {
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
     /// Pipelines commands on a new connection. Answered by one `reply` per command, then `done`.
-    Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
+    Commands { address: RedisAddress, commands: Vec<Vec<Bytes>>, limits: Limits },
     /// Sends a command from a feature file. Answered by one `outcome` per connection, then `done`.
-    Ask { address: Address, question: Question },
+    Ask { address: RedisAddress, question: CommandRequest },
     /// Sends one command for each number in a range. Answered by `tally`, then `done`.
     Pipeline(Pipeline),
     /// Writes or counts batches of keys. Answered by `tally`, then `done`.
@@ -46,18 +46,18 @@ pub(crate) enum Op {
     /// `done`. The stopped request sends its own `done` after its last record.
     Stop { of: u64 },
     /// Reads the current values of keys. Answered by one `found` per key, then `done`.
-    ReadBack { address: Address, databases: Vec<Wanted>, limits: Limits },
+    ReadBack { address: RedisAddress, databases: Vec<KeySelection>, limits: Limits },
     /// Sends commands without reading their replies, which fills the server's output buffer.
     /// Answered by `held`, then by `done` when it is stopped.
-    Hold { address: Address, bytes: u64, limits: Limits },
+    Hold { address: RedisAddress, bytes: u64, limits: Limits },
     /// Polls several servers until it is stopped. Answered by one `observed` per period in which a
     /// server's state did not change, one `published` per Sentinel event, then `done`.
-    Observe { servers: Vec<Server>, every_ms: u64, limits: Limits },
+    Observe { servers: Vec<ObserveTarget>, every_ms: u64, limits: Limits },
     /// Sends one HTTP/1.1 request. Answered by `http`, then `done`.
     Http(HttpCall),
     /// Opens a connection that carries the driver's own bytes. Answered by `relaying`, one
     /// `received` per chunk from the server, then `done` when it is closed or stopped.
-    Relay { address: Address, limits: Limits },
+    Relay { address: RedisAddress, limits: Limits },
     /// Sends bytes on the connection that the request `relay` opened. Empty `bytes` close the
     /// sending direction. Answered by `done`.
     Send { relay: u64, bytes: Bytes },
@@ -65,22 +65,22 @@ pub(crate) enum Op {
 
 /// One line that the agent sends to the driver.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct AgentRecord {
     pub(crate) id: u64,
     #[serde(flatten)]
-    pub(crate) what: What,
+    pub(crate) what: RecordBody,
 }
 
 /// The payload of a record.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "record", rename_all = "kebab-case")]
-pub(crate) enum What {
+pub(crate) enum RecordBody {
     /// The agent has started. Its monotonic clock was zero at `wall_unix_ns`.
     Hello { protocol: u32, wall_unix_ns: u64 },
     /// The result of one command of a `commands` request.
     Reply(Reply),
     /// The result of an `ask` request on one connection.
-    Outcome { outcome: Outcome },
+    Outcome { outcome: CommandOutcome },
     /// The result of a `pipeline` or `fill` request.
     Tally(Tally),
     /// A writer has opened a new connection and completed the handshake.
@@ -123,7 +123,7 @@ pub struct Reply {
 /// The credentials are in clear text, so this is only sent to the agent's standard input. It is
 /// never written to the evidence.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Address {
+pub(crate) struct RedisAddress {
     pub(crate) host: String,
     pub(crate) port: u16,
     pub(crate) db: u32,
@@ -135,21 +135,21 @@ pub(crate) struct Address {
     /// command is disabled.
     pub(crate) renamed: BTreeMap<String, String>,
     /// How to find the server for each new connection. If set, `host` and `port` are not used.
-    pub(crate) route: Option<Route>,
+    pub(crate) route: Option<MasterRoute>,
 }
 
-impl Address {
+impl RedisAddress {
     /// Returns the same login for a direct connection to this host and port.
-    pub(crate) fn at(&self, host: &str, port: u16) -> Self {
+    pub(crate) fn with_server(&self, host: &str, port: u16) -> Self {
         Self { host: host.to_owned(), port, route: None, ..self.clone() }
     }
 }
 
-impl fmt::Debug for Address {
+impl fmt::Debug for RedisAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.route {
-            Some(Route::Sentinels { master, .. }) => write!(f, "master {master}/{}", self.db),
-            Some(Route::Cluster { key, .. }) => write!(f, "the cluster node of {key}"),
+            Some(MasterRoute::Sentinels { master, .. }) => write!(f, "master {master}/{}", self.db),
+            Some(MasterRoute::Cluster { key, .. }) => write!(f, "the cluster node of {key}"),
             None => write!(f, "{}:{}/{}", self.host, self.port, self.db),
         }
     }
@@ -157,9 +157,9 @@ impl fmt::Debug for Address {
 
 /// How a client finds its master.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) enum Route {
+pub(crate) enum MasterRoute {
     /// The client asks Sentinels, which have their own login.
-    Sentinels { master: String, at: Vec<(String, u16)>, login: Box<Address> },
+    Sentinels { master: String, at: Vec<(String, u16)>, login: Box<RedisAddress> },
     /// The client follows cluster redirects from a seed node to the node that owns the key.
     Cluster { seeds: Vec<(String, u16)>, key: String },
 }
@@ -168,7 +168,7 @@ pub(crate) enum Route {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TlsSettings {
     pub(crate) trust: Tls,
-    pub(crate) verify: Verify,
+    pub(crate) verify: TlsVerification,
     /// The client's certificate chain and private key, as PEM.
     pub(crate) identity: Option<(String, String)>,
 }
@@ -176,7 +176,7 @@ pub(crate) struct TlsSettings {
 /// How much of the server's certificate a client verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verify {
+pub enum TlsVerification {
     /// The CA and the host name.
     Full,
     /// The CA only, as `redis-cli` does. A certificate that is itself in [`Tls::authority`] passes
@@ -185,6 +185,9 @@ pub enum Verify {
     /// Nothing: for pods that make a new certificate at each start.
     Nothing,
 }
+
+/// The released name.
+pub use self::TlsVerification as Verify;
 
 /// The CA certificates and the server name that a TLS client trusts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,17 +217,17 @@ impl Limits {
     /// gets no answer, and the next attempt may reach the new pod.
     pub(crate) const THROUGH_SERVICE: Self = Self { connect_ms: 5000, answer_ms: 5000 };
 
-    pub(crate) fn connect(self) -> Duration {
+    pub(crate) fn connect_timeout(self) -> Duration {
         Duration::from_millis(self.connect_ms)
     }
 
-    pub(crate) fn answer(self) -> Duration {
+    pub(crate) fn reply_timeout(self) -> Duration {
         Duration::from_millis(self.answer_ms)
     }
 
     /// Returns the maximum time for connecting, the handshake and one command.
-    pub(crate) fn exchange(self) -> Duration {
-        self.connect() + self.answer() * 2
+    pub(crate) fn total_timeout(self) -> Duration {
+        self.connect_timeout() + self.reply_timeout() * 2
     }
 }
 
@@ -255,7 +258,7 @@ pub struct Load {
 /// A [`Load`] with the settings that the agent needs to send it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Pipeline {
-    pub(crate) address: Address,
+    pub(crate) address: RedisAddress,
     #[serde(flatten)]
     pub(crate) load: Load,
     pub(crate) seed: u64,
@@ -270,7 +273,7 @@ pub(crate) struct Pipeline {
 /// Batches of keys that fill Redis.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Fill {
-    pub(crate) address: Address,
+    pub(crate) address: RedisAddress,
     pub(crate) prefix: String,
     pub(crate) batches: std::ops::Range<u64>,
     /// Whether to count the existing keys instead of writing them.
@@ -310,7 +313,7 @@ impl Tally {
 /// A workload with the address and the seed that the agent needs to run it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WritePlan {
-    pub(crate) address: Address,
+    pub(crate) address: RedisAddress,
     pub(crate) places: Vec<Place>,
     pub(crate) strings: bool,
     pub(crate) streams: bool,
@@ -353,7 +356,7 @@ pub(crate) struct Written {
 
 /// The keys to read back from one database.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct KeySelection {
     pub(crate) db: u32,
     pub(crate) keys: Vec<String>,
     /// Glob patterns. Keys that match one are read too, even if they are not in `keys`.
@@ -366,13 +369,13 @@ pub(crate) struct Found {
     pub(crate) db: u32,
     pub(crate) key: String,
     #[serde(flatten)]
-    pub(crate) there: There,
+    pub(crate) there: StoredValue,
 }
 
 /// The value that Redis holds at a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "there", rename_all = "kebab-case")]
-pub(crate) enum There {
+pub(crate) enum StoredValue {
     /// The key does not exist.
     Nothing,
     String {
@@ -398,8 +401,8 @@ pub(crate) struct Group {
 
 /// A Redis server or Sentinel that an `observe` request polls.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Server {
-    pub(crate) address: Address,
+pub(crate) struct ObserveTarget {
+    pub(crate) address: RedisAddress,
     /// The host name, which finds the server again after its IP address has changed.
     #[serde(default)]
     pub(crate) name: Option<String>,
@@ -410,7 +413,7 @@ pub(crate) struct Server {
 /// The state that a server reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "standing", rename_all = "kebab-case")]
-pub enum Standing {
+pub enum ServerState {
     /// A master that accepts writes.
     Writable,
     /// A master that refuses writes.
@@ -434,6 +437,9 @@ pub enum Standing {
     Silent,
 }
 
+/// The released name.
+pub use self::ServerState as Standing;
+
 /// A period in which a server stayed in one state. It lasts from the first reply with that state
 /// until the last poll that found it was sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -441,7 +447,7 @@ pub(crate) struct Observed {
     /// The server's index in the request.
     pub(crate) server: usize,
     #[serde(flatten)]
-    pub(crate) standing: Standing,
+    pub(crate) standing: ServerState,
     pub(crate) from_ns: u64,
     pub(crate) until_ns: u64,
 }

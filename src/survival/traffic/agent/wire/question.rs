@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// One command, and how to send it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Question {
+pub(crate) struct CommandRequest {
     pub(crate) command: Vec<Bytes>,
     /// The number of connections to send the command on. All are opened before the first command is
     /// sent, and stay open until the last reply has arrived.
@@ -15,13 +15,13 @@ pub(crate) struct Question {
     /// The index of the cursor argument of a command such as `SCAN`. If set, the reply has the
     /// items of all pages. If the agent stopped early, the reply's cursor is not 0.
     pub(crate) cursor: Option<usize>,
-    pub(crate) session: Session,
+    pub(crate) session: SessionMode,
     pub(crate) limits: Limits,
 }
 
 /// Whether a connection outlives its command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Session {
+pub(crate) enum SessionMode {
     /// The connection is closed after the command.
     None,
     /// The connection stays open under this name. If it is already open to the same address, it is
@@ -33,8 +33,8 @@ pub(crate) enum Session {
 
 /// The result of a command on one connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Outcome {
-    Reply(Tree),
+pub(crate) enum CommandOutcome {
+    Reply(ReplyTree),
     /// The reply to the command is an error.
     Error(String),
     /// The connection or its handshake failed.
@@ -47,21 +47,21 @@ pub(crate) enum Outcome {
 
 /// A reply that keeps the RESP 3 distinction between lists, sets and maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Tree {
+pub(crate) enum ReplyTree {
     Leaf(Value),
-    List(Vec<Tree>),
-    Set(Vec<Tree>),
+    List(Vec<ReplyTree>),
+    Set(Vec<ReplyTree>),
     /// Alternating keys and values.
-    Map(Vec<Tree>),
+    Map(Vec<ReplyTree>),
 }
 
-impl Tree {
+impl ReplyTree {
     /// Returns the reply in its RESP 2 form, in which sets and maps are arrays.
-    pub(crate) fn flat(&self) -> Value {
+    pub(crate) fn to_resp2(&self) -> Value {
         match self {
             Self::Leaf(value) => value.clone(),
             Self::List(items) | Self::Set(items) | Self::Map(items) => {
-                Value::Array(items.iter().map(Self::flat).collect())
+                Value::Array(items.iter().map(Self::to_resp2).collect())
             }
         }
     }

@@ -3,10 +3,10 @@
 //! The clients change and read items in the background and measure the delays themselves. These
 //! steps start that work and evaluate the clients' reports.
 
-use super::{Service, Use, cache_clients};
+use super::{CacheClientPod, ClientActivity, cache_clients};
 use crate::{
     base::wait::{Look, Until, pause},
-    scenario::steps::{Failure, Step, World},
+    scenario::steps::{Failure, StepResult, World},
     survival::traffic::Limits,
 };
 use cucumber::{given, then};
@@ -35,14 +35,14 @@ impl WatchReport {
 }
 
 /// Returns the report of each client, in the order of `clients`.
-async fn fetch_reports(clients: &[Service]) -> Step<Vec<WatchReport>> {
+async fn fetch_reports(clients: &[CacheClientPod]) -> StepResult<Vec<WatchReport>> {
     try_join_all(clients.iter().map(|client| client.get("/watch"))).await
 }
 
 /// Makes the cache clients change and read values in the background. Later steps check how soon
 /// each change is seen.
 #[given("cached items keep changing while every client reads them")]
-async fn cached_items_keep_changing(world: &mut World) -> Step {
+async fn cached_items_keep_changing(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     for (index, client) in clients.iter().enumerate() {
         let path = format!("/watch/{index}/{}", clients.len());
@@ -54,10 +54,10 @@ async fn cached_items_keep_changing(world: &mut World) -> Step {
 /// Waits until every client gets answers from the cache again, for example after a failover.
 /// Fix: List every Redis pod, or the Sentinels, in the connection string of each client.
 #[then("every client reads from the cache again")]
-async fn every_client_reads_again(world: &mut World) -> Step {
+async fn every_client_reads_again(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     let before = fetch_reports(&clients).await?;
-    let containers = world.stage.containers_of_services()?;
+    let containers = world.stage.cache_client_containers()?;
 
     let result = Until::within(world.stage.default_timeout())
         .every(Duration::from_millis(100))
@@ -72,12 +72,13 @@ async fn every_client_reads_again(world: &mut World) -> Step {
         return Err(failure.standing_at(containers.into_iter().map(|container| container.place)));
     }
 
-    world.state.get_mut::<Use>().back_after = world.fault.began().map(|began| began.elapsed());
+    world.state.get_mut::<ClientActivity>().recovery_time =
+        world.fault.began().map(|began| began.elapsed());
     Ok(())
 }
 
 /// Checks once whether every client has had a cache hit since the reports `before`.
-async fn poll_hits(clients: &[Service], before: &[WatchReport]) -> Step<Look<()>> {
+async fn poll_hits(clients: &[CacheClientPod], before: &[WatchReport]) -> StepResult<Look<()>> {
     let now = fetch_reports(clients).await?;
     match first_without_new_hit(clients, before, &now) {
         Some(client) => Ok(Look::NotYet(format!("{client} has none"))),
@@ -87,10 +88,10 @@ async fn poll_hits(clients: &[Service], before: &[WatchReport]) -> Step<Look<()>
 
 /// Returns the first client that had no cache hit between two rounds of reports.
 fn first_without_new_hit<'a>(
-    clients: &'a [Service],
+    clients: &'a [CacheClientPod],
     before: &[WatchReport],
     now: &[WatchReport],
-) -> Option<&'a Service> {
+) -> Option<&'a CacheClientPod> {
     let index = before.iter().zip(now).position(|(before, now)| before.hits == now.hits)?;
     clients.get(index)
 }
@@ -98,7 +99,7 @@ fn first_without_new_hit<'a>(
 /// Watches the clients for three times as long. Fails if any of them sees a change later than this
 /// limit.
 #[then(expr = "every client sees each change within {int} seconds")]
-async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step {
+async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> StepResult {
     let clients = cache_clients(world).await?;
     let limit = Duration::from_secs(seconds);
     // After this time every item has changed, and the change has been seen or is late.
@@ -115,7 +116,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     check_cache_was_used(&clients, &reports)?;
     for (client, report) in clients.iter().zip(&reports) {
         if report.latencies_ms.is_empty() {
-            world.not_asked(format!("client {client}"), "reported no change");
+            world.record_not_checked(format!("client {client}"), "reported no change");
         }
     }
 
@@ -128,7 +129,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
         percentile(&latencies_ms, 99)
     );
     if Duration::from_millis(longest_ms) >= limit {
-        let containers = world.stage.containers_of_services()?;
+        let containers = world.stage.cache_client_containers()?;
         let place = containers.first().map(|container| container.place.clone());
         return Err(late_change(&reports, limit, summary).pointing_to(place));
     }
@@ -136,7 +137,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
     let reads: u64 = reports.iter().map(|report| report.reads).sum();
     let hits: u64 = reports.iter().map(|report| report.hits).sum();
     let hit_percent = hits * 100 / reads.max(1);
-    let recovery = match world.state.get::<Use>().back_after {
+    let recovery = match world.state.get::<ClientActivity>().recovery_time {
         Some(time) => format!(", and was back {:.1} s after the fault", time.as_secs_f64()),
         None => String::new(),
     };
@@ -149,7 +150,7 @@ async fn every_client_sees_each_change(world: &mut World, seconds: u64) -> Step 
 
 /// Fails for each client without a cache hit. A client that never reads from Redis sees every
 /// change at once, which proves nothing.
-fn check_cache_was_used(clients: &[Service], reports: &[WatchReport]) -> Step {
+fn check_cache_was_used(clients: &[CacheClientPod], reports: &[WatchReport]) -> StepResult {
     let mut failures = Vec::new();
     for (client, report) in clients.iter().zip(reports) {
         if report.hits == 0 {

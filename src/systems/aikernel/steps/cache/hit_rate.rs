@@ -1,8 +1,8 @@
 //! Steps that measure the hit rate while clients request more items than the cache can hold.
 
-use super::{Service, Status, Use, cache_clients};
+use super::{CacheClientPod, ClientActivity, ClientConnectionStatus, cache_clients};
 use crate::{
-    scenario::steps::{Failure, Step, World, redis::memory::figure},
+    scenario::steps::{Failure, StepResult, World, redis::memory::info_number},
     survival::traffic::Limits,
 };
 use cucumber::{then, when};
@@ -27,7 +27,7 @@ struct WorkloadReport {
 
 /// The result of the clients' requests, and their effect on Redis.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(super) struct HitRateMeasurement {
     report: WorkloadReport,
     /// The number of keys in Redis after the requests.
     keys: u64,
@@ -36,7 +36,7 @@ pub(super) struct Demand {
 }
 
 /// Runs the workload at `path` on all clients at once, and adds up their reports.
-async fn run_workload(clients: &[Service], path: &str) -> Step<WorkloadReport> {
+async fn run_workload(clients: &[CacheClientPod], path: &str) -> StepResult<WorkloadReport> {
     let shares = clients
         .iter()
         .enumerate()
@@ -53,16 +53,18 @@ async fn run_workload(clients: &[Service], path: &str) -> Step<WorkloadReport> {
     Ok(total)
 }
 
-async fn run_share(client: &Service, path: String) -> Step<WorkloadReport> {
-    client.ask("POST", &path, WORKLOAD_LIMITS).await?.map_err(Failure::violated)
+async fn run_share(client: &CacheClientPod, path: String) -> StepResult<WorkloadReport> {
+    client.request_json("POST", &path, WORKLOAD_LIMITS).await?.map_err(Failure::violated)
 }
 
-async fn connection_statuses(clients: &[Service]) -> Step<Vec<Status>> {
+async fn connection_statuses(
+    clients: &[CacheClientPod],
+) -> StepResult<Vec<ClientConnectionStatus>> {
     try_join_all(clients.iter().map(|client| client.get("/redis"))).await
 }
 
 /// Lets the clients write every item once. Fails if Redis refuses any write.
-async fn fill_cache(world: &mut World, clients: &[Service]) -> Step {
+async fn fill_cache(world: &mut World, clients: &[CacheClientPod]) -> StepResult {
     let report = run_workload(clients, "/workload/fill").await?;
     if report.not == 0 {
         return Ok(());
@@ -82,12 +84,12 @@ async fn fill_cache(world: &mut World, clients: &[Service]) -> Step {
 /// Makes the clients request more items than the cache can hold, some of them far more often than
 /// others.
 #[when("clients request more items than the cache can hold")]
-async fn clients_ask_for_more(world: &mut World) -> Step {
+async fn clients_ask_for_more(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     fill_cache(world, &clients).await?;
 
     let endpoint = world.endpoint(0).await?;
-    let evicted_before = figure(world, &endpoint, "evicted_keys").await?;
+    let evicted_before = info_number(world, &endpoint, "evicted_keys").await?;
     let statuses_before = connection_statuses(&clients).await?;
     let report = run_workload(&clients, "/workload/ask").await?;
 
@@ -99,16 +101,19 @@ async fn clients_ask_for_more(world: &mut World) -> Step {
         }
     }
 
-    let evicted = figure(world, &endpoint, "evicted_keys").await? - evicted_before;
+    let evicted = info_number(world, &endpoint, "evicted_keys").await? - evicted_before;
     let keys = world.command(&endpoint, &["DBSIZE"]).await?.as_u64().unwrap_or(0);
-    world.state.get_mut::<Use>().demand = Some(Demand { report, keys, evicted });
+    world.state.get_mut::<ClientActivity>().hit_rate =
+        Some(HitRateMeasurement { report, keys, evicted });
     Ok(())
 }
 
 /// Checks the hit rate of those requests. It only counts if Redis had to evict keys meanwhile.
 #[then(expr = "the hit rate is at least {int} percent")]
-async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> Step {
-    let Some(Demand { report, keys, evicted }) = world.state.get::<Use>().demand else {
+async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> StepResult {
+    let Some(HitRateMeasurement { report, keys, evicted }) =
+        world.state.get::<ClientActivity>().hit_rate
+    else {
         return Err(Failure::broken("no earlier step let clients ask for anything"));
     };
     let hits = report.done;
@@ -127,7 +132,7 @@ async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> Step {
             format!("the hit rate is {percent:.1} percent, expected at least {min_percent}");
         let mut failure = Failure::violated(summary)
             .titled(&title)
-            .pointing_to(world.stage.place_of_service_setting("ResourceCacheTtlSeconds"));
+            .pointing_to(world.stage.place_of_cache_client_setting("ResourceCacheTtlSeconds"));
 
         // Entries that were cached and never evicted can only have expired.
         let entries_have_expired = has_eviction_policy(world)? && evicted == 0 && hits > 0;
@@ -153,7 +158,7 @@ async fn the_hit_rate_is_at_least(world: &mut World, min_percent: u32) -> Step {
 }
 
 /// Whether the manifests set a `maxmemory-policy` that evicts keys.
-fn has_eviction_policy(world: &World) -> Step<bool> {
+fn has_eviction_policy(world: &World) -> StepResult<bool> {
     let redis = world.stage.redis()?;
     let policy = redis.role.server.config.value("maxmemory-policy");
     Ok(policy.is_some_and(|policy| policy != "noeviction"))

@@ -1,9 +1,9 @@
 //! Steps that check how clients store items in Redis: their keys, their TTLs and their compression.
 
-use super::{Service, Thing, Use, cache_clients};
+use super::{CacheClientPod, ClientActivity, ItemResponse, cache_clients};
 use crate::{
     manifest::Place,
-    scenario::steps::{Failure, Step, World, phrase::rows},
+    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
     survival::traffic::{Answer, Bytes, Value},
 };
 use cucumber::{gherkin, then, when};
@@ -57,7 +57,7 @@ const TTL_NO_KEY: i64 = -2;
 
 /// The items that an earlier step made the clients cache.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct CachedItems {
     items: Vec<CachedItem>,
     /// The time just before the first item was requested.
     began: Instant,
@@ -69,18 +69,18 @@ struct CachedItem {
     kind: &'static str,
     id: usize,
     /// The response of the client that cached the item.
-    response: Thing,
+    response: ItemResponse,
 }
 
-fn cached_earlier(world: &World) -> Step<&Kept> {
-    let cached = world.state.get::<Use>().kept.as_ref();
+fn cached_earlier(world: &World) -> StepResult<&CachedItems> {
+    let cached = world.state.get::<ClientActivity>().cached_items.as_ref();
     cached.ok_or_else(|| Failure::broken("no earlier step let clients cache anything"))
 }
 
 /// Makes the clients load 8 items of each kind, from resources to relationships, and store them in
 /// Redis.
 #[when("clients have requested items of every kind")]
-async fn clients_have_asked(world: &mut World) -> Step {
+async fn clients_have_asked(world: &mut World) -> StepResult {
     let clients = cache_clients(world).await?;
     let began = Instant::now();
 
@@ -89,18 +89,18 @@ async fn clients_have_asked(world: &mut World) -> Step {
         for id in 0..ITEMS_PER_KIND {
             // The clients take turns. Each item is requested only once, so every request is a miss.
             let client = &clients[id % clients.len()];
-            let response = client.thing(kind.api_name, id).await?;
+            let response = client.get_item(kind.api_name, id).await?;
             items.push(CachedItem { kind: kind.api_name, id, response });
         }
     }
 
-    world.state.get_mut::<Use>().kept = Some(Kept { items, began });
+    world.state.get_mut::<ClientActivity>().cached_items = Some(CachedItems { items, began });
     Ok(())
 }
 
 /// Lists the keys in database 0. Each must have this prefix.
 #[then(expr = "every key in Redis begins with {string}")]
-async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
+async fn every_key_begins_with(world: &mut World, prefix: String) -> StepResult {
     let keys = world.keys(0, "*").await?;
     let item_count = cached_earlier(world)?.items.len();
     if keys.len() < item_count {
@@ -113,7 +113,7 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
     match keys.iter().find(|key| !key.starts_with(&prefix)) {
         Some(key) => Err(Failure::violated(format!("Redis has a key {key}"))
             .titled(&format!("a key of the cache lacks the prefix {prefix}"))
-            .pointing_to(world.stage.place_of_service_setting("InstanceName"))
+            .pointing_to(world.stage.place_of_cache_client_setting("InstanceName"))
             .fixed_by(format!("Set `InstanceName` to `{prefix}`."))),
         None => Ok(()),
     }
@@ -122,8 +122,8 @@ async fn every_key_begins_with(world: &mut World, prefix: String) -> Step {
 /// Checks how long Redis keeps each kind of item. Needs a table with the columns `what` and
 /// `seconds`.
 #[then("the cached items have these TTLs")]
-async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> Step {
-    let mut rows = rows(step)?;
+async fn the_items_have_these_ttls(world: &mut World, step: &gherkin::Step) -> StepResult {
+    let mut rows = table_rows(step)?;
     let header = rows.remove(0);
     if header[..] != ["what", "seconds"] || rows.len() != KINDS.len() {
         return Err(Failure::broken(
@@ -155,7 +155,7 @@ async fn find_wrong_ttl(
     world: &mut World,
     kind: &DocumentedKind,
     ttl_seconds: u64,
-) -> Step<Option<Failure>> {
+) -> StepResult<Option<Failure>> {
     let cached = cached_earlier(world)?;
     let began = cached.began;
     let keys: Vec<String> = cached
@@ -178,7 +178,7 @@ async fn find_wrong_ttl(
         );
         let failure = Failure::violated(message)
             .titled(&format!("a cached item does not have the TTL of {ttl_seconds} s"))
-            .pointing_to(world.stage.place_of_service_setting(kind.ttl_setting))
+            .pointing_to(world.stage.place_of_cache_client_setting(kind.ttl_setting))
             .fixed_by(format!("Set `{}` to {ttl_seconds}.", kind.ttl_setting));
         return Ok(Some(failure));
     }
@@ -197,18 +197,18 @@ fn fits_ttl(left_ms: i64, ttl: Duration, elapsed: Duration) -> bool {
 #[then(
     expr = "values of up to {int} bytes are stored as plain text, and longer ones are compressed"
 )]
-async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
+async fn texts_can_be_read(world: &mut World, threshold: usize) -> StepResult {
     let endpoint = world.endpoint(0).await?;
     let redis_client = world.client().await?;
     let clients = cache_clients(world).await?;
     let items = cached_earlier(world)?.items.clone();
-    let place = world.stage.place_of_service_setting("CompressionThresholdBytes");
+    let place = world.stage.place_of_cache_client_setting("CompressionThresholdBytes");
 
     let mut plain_count = 0;
     let mut long_text_bytes = 0;
     let mut saved_bytes = 0;
     for item in &items {
-        let Thing { key, text, .. } = &item.response;
+        let ItemResponse { key, text, .. } = &item.response;
         let reply = redis_client.command(&endpoint, &["GET", key]).await?;
         let Answer::Value(Value::Bytes(Bytes(stored))) = &reply.answer else {
             return Err(Failure::violated(format!("GET {key} answers {reply}")));
@@ -242,11 +242,11 @@ async fn texts_can_be_read(world: &mut World, threshold: usize) -> Step {
 /// Checks that Redis holds a text of up to `threshold` bytes unchanged, and a longer one as gzip
 /// data that is smaller than the text. A failure points to `place`.
 fn check_stored_form(
-    response: &Thing,
+    response: &ItemResponse,
     stored: &[u8],
     threshold: usize,
     place: Option<&Place>,
-) -> Step {
+) -> StepResult {
     let length = response.text.len();
     let is_short = length <= threshold;
     let is_unchanged = stored == response.text.as_bytes();
@@ -273,9 +273,9 @@ fn check_stored_form(
 }
 
 /// Checks that the client after the one that cached the item gets the same text from the cache.
-async fn check_other_client_reads(item: &CachedItem, clients: &[Service]) -> Step {
+async fn check_other_client_reads(item: &CachedItem, clients: &[CacheClientPod]) -> StepResult {
     let other = &clients[(item.id + 1) % clients.len()];
-    let response = other.thing(item.kind, item.id).await?;
+    let response = other.get_item(item.kind, item.id).await?;
     if !response.from_cache || response.text != item.response.text {
         return Err(Failure::violated(format!(
             "{other} does not get {} from the cache as it was put there",

@@ -13,8 +13,8 @@ use crate::{
     base::wait::{Look, Until},
     manifest::{ManifestSet, ObjectKey, Place, Workload, roles::ContainerId},
     scenario::steps::{
-        Failure, Step, World,
-        stage::{Stage, example_api::ExampleApi},
+        Failure, StepResult, World,
+        stage::{ScenarioStage, example_api::ExampleApi},
     },
     survival::{
         fault::key_of,
@@ -38,18 +38,18 @@ const API: ExampleApi = ExampleApi {
 
 /// The results of earlier steps of the scenario, which later steps check.
 #[derive(Debug, Default)]
-struct Use {
+struct ClientActivity {
     /// The items that the clients were made to cache.
-    kept: Option<kept::Kept>,
+    cached_items: Option<kept::CachedItems>,
     /// The result of the workload that measures the hit rate.
-    demand: Option<hit_rate::Demand>,
+    hit_rate: Option<hit_rate::HitRateMeasurement>,
     /// The time from a fault until every client had a cache hit again.
-    back_after: Option<Duration>,
+    recovery_time: Option<Duration>,
 }
 
 /// A pod that uses the cache, and a client for its HTTP API.
 #[derive(Clone)]
-struct Service {
+struct CacheClientPod {
     pod: ObjectKey,
     base_url: String,
     http_client: Arc<Client>,
@@ -57,7 +57,7 @@ struct Service {
     address: Option<Place>,
 }
 
-impl fmt::Display for Service {
+impl fmt::Display for CacheClientPod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.pod.name)
     }
@@ -65,7 +65,7 @@ impl fmt::Display for Service {
 
 /// The response to `GET /redis`: the status of a client's connection to Redis.
 #[derive(Debug, Deserialize)]
-struct Status {
+struct ClientConnectionStatus {
     /// Whether the client currently reads items from Redis.
     is_used: bool,
     /// The number of attempts to connect since the client started.
@@ -80,7 +80,7 @@ struct Status {
 
 /// The response to `GET /things/KIND/ID`.
 #[derive(Clone, Debug, Deserialize)]
-struct Thing {
+struct ItemResponse {
     /// The Redis key of the item.
     key: String,
     text: String,
@@ -88,7 +88,7 @@ struct Thing {
     took_ms: u64,
 }
 
-impl Service {
+impl CacheClientPod {
     /// Sends a request and returns the body of the response. The inner error says why the request
     /// did not succeed.
     async fn request(
@@ -96,7 +96,7 @@ impl Service {
         method: &str,
         path: &str,
         limits: Limits,
-    ) -> Step<Result<Vec<u8>, String>> {
+    ) -> StepResult<Result<Vec<u8>, String>> {
         let request = HttpRequest {
             method: method.into(),
             url: format!("{}{path}", self.base_url),
@@ -116,12 +116,12 @@ impl Service {
     }
 
     /// Like [`Self::request`], but parses the body as JSON.
-    async fn ask<T: DeserializeOwned>(
+    async fn request_json<T: DeserializeOwned>(
         &self,
         method: &str,
         path: &str,
         limits: Limits,
-    ) -> Step<Result<T, String>> {
+    ) -> StepResult<Result<T, String>> {
         let body = match self.request(method, path, limits).await? {
             Ok(body) => body,
             Err(reason) => return Ok(Err(reason)),
@@ -133,15 +133,15 @@ impl Service {
     }
 
     /// Sends a `GET` request and parses the JSON response. A failed request is a violation.
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Step<T> {
-        let answer = self.ask("GET", path, Limits::PATIENT).await?;
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> StepResult<T> {
+        let answer = self.request_json("GET", path, Limits::PATIENT).await?;
         answer.map_err(|reason| {
             Failure::violated(reason).titled(&format!("{self} does not answer a request"))
         })
     }
 
     /// Requests an item, which the client reads from the cache or loads from its catalogue.
-    async fn thing(&self, kind: &str, id: usize) -> Step<Thing> {
+    async fn get_item(&self, kind: &str, id: usize) -> StepResult<ItemResponse> {
         self.get(&format!("/things/{kind}/{id}")).await
     }
 
@@ -151,16 +151,19 @@ impl Service {
         &self,
         timeout: Duration,
         goal: &str,
-        condition: impl Fn(&Status) -> bool,
-    ) -> Step<Status> {
+        condition: impl Fn(&ClientConnectionStatus) -> bool,
+    ) -> StepResult<ClientConnectionStatus> {
         Until::within(timeout)
             .every(Duration::from_millis(100))
             .met(format!("{self} to {goal}"), || self.poll_status(&condition))
             .await
     }
 
-    async fn poll_status(&self, condition: impl Fn(&Status) -> bool) -> Step<Look<Status>> {
-        match self.ask::<Status>("GET", "/redis", Limits::PATIENT).await? {
+    async fn poll_status(
+        &self,
+        condition: impl Fn(&ClientConnectionStatus) -> bool,
+    ) -> StepResult<Look<ClientConnectionStatus>> {
+        match self.request_json::<ClientConnectionStatus>("GET", "/redis", Limits::PATIENT).await? {
             Ok(status) if condition(&status) => Ok(Look::Ready(status)),
             Ok(status) => {
                 let reason = status.reason.unwrap_or_default();
@@ -173,8 +176,8 @@ impl Service {
 
 /// Fails if the pod's container has ever exited. A client that exits when Redis is unavailable
 /// takes its whole service down.
-fn has_not_ended(pod: &Value) -> Step {
-    let status = ContainerStatus::only(pod);
+fn check_never_exited(pod: &Value) -> StepResult {
+    let status = ContainerStatus::first_main(pod);
     match status.exit().or(status.last_exit) {
         Some(exit) => Err(Failure::violated(format!(
             "{} has ended with exit code {}",
@@ -185,10 +188,10 @@ fn has_not_ended(pod: &Value) -> Step {
     }
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns the long-running containers in the namespace of Redis that are configured to use it.
     /// Fails if there are none.
-    fn containers_of_services(&mut self) -> Step<Vec<ContainerId>> {
+    fn cache_client_containers(&mut self) -> StepResult<Vec<ContainerId>> {
         let namespace = self.redis()?.workload.namespace;
         let clients = self.roles()?.clients.clone();
         let containers: Vec<ContainerId> = clients
@@ -209,13 +212,13 @@ impl Stage {
     }
 
     /// Returns the location of a key of the clients' `appsettings.json` in the ConfigMaps.
-    fn place_of_service_setting(&self, name: &str) -> Option<Place> {
+    fn place_of_cache_client_setting(&self, name: &str) -> Option<Place> {
         self.place_in_config_maps(&format!("\"{name}\""))
     }
 }
 
 /// Waits until all pods that use the cache are ready, and returns them.
-async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
+async fn cache_clients(world: &mut World) -> StepResult<Vec<CacheClientPod>> {
     ready_clients(world, |failure, container| failure.pointing_to(Some(container.place.clone())))
         .await
 }
@@ -225,9 +228,9 @@ async fn cache_clients(world: &mut World) -> Step<Vec<Service>> {
 async fn ready_clients(
     world: &mut World,
     explain_exit: impl Fn(Failure, &ContainerId) -> Failure,
-) -> Step<Vec<Service>> {
+) -> StepResult<Vec<CacheClientPod>> {
     let roles = world.stage.roles()?;
-    let containers = world.stage.containers_of_services()?;
+    let containers = world.stage.cache_client_containers()?;
     let set = world.stage.set()?;
     let http_client = world.client().await?;
 
@@ -236,7 +239,7 @@ async fn ready_clients(
         let port = http_port(&set, &container)?;
         let pods = world
             .stage
-            .ready_pods(&container.workload, |pod| match has_not_ended(pod) {
+            .ready_pods(&container.workload, |pod| match check_never_exited(pod) {
                 Ok(()) => Ok(true),
                 Err(failure) => Err(explain_exit(failure, &container)),
             })
@@ -246,7 +249,7 @@ async fn ready_clients(
         let address = role.and_then(|role| role.addresses.first());
         for pod in &pods {
             let ip = pod["status"]["podIP"].as_str().unwrap_or_default();
-            clients.push(Service {
+            clients.push(CacheClientPod {
                 pod: key_of(pod),
                 base_url: format!("http://{ip}:{port}"),
                 http_client: Arc::clone(&http_client),
@@ -258,7 +261,7 @@ async fn ready_clients(
 }
 
 /// Returns the first port that a client's container declares.
-fn http_port(set: &ManifestSet, id: &ContainerId) -> Step<u16> {
+fn http_port(set: &ManifestSet, id: &ContainerId) -> StepResult<u16> {
     let Some(workload) = set.get(&id.workload).and_then(Workload::of) else {
         return Err(Failure::broken(format!("{} is not in its set", id.workload)));
     };
@@ -272,7 +275,7 @@ fn http_port(set: &ManifestSet, id: &ContainerId) -> Step<u16> {
 /// Waits until every workload that is configured for this Redis says that it is connected to it.
 #[given("every client uses the cache")]
 #[then("every client uses the cache")]
-async fn every_client_uses_the_cache(world: &mut World) -> Step {
+async fn every_client_uses_the_cache(world: &mut World) -> StepResult {
     for client in cache_clients(world).await? {
         client
             .wait_until(world.stage.default_timeout(), "use Redis", |status| status.is_used)

@@ -1,12 +1,12 @@
 //! A step that checks how often the clients publish their cache hits and misses as metrics.
 
-use super::{Service, cache_clients};
+use super::{CacheClientPod, cache_clients};
 use crate::{
     base::wait::{Look, Until},
     manifest::Place,
     scenario::{
         monitoring::Sample,
-        steps::{Failure, Step, World},
+        steps::{Failure, StepResult, World},
     },
     survival::traffic::Limits,
     systems::aikernel::METRICS,
@@ -32,7 +32,7 @@ struct PublishedStatistics {
 }
 
 impl Scrape {
-    async fn fetch(client: &Service) -> Step<Self> {
+    async fn fetch(client: &CacheClientPod) -> StepResult<Self> {
         let response = client.request("GET", "/metrics", Limits::PATIENT).await?;
         let body = response.map_err(Failure::violated)?;
         let text = String::from_utf8_lossy(&body);
@@ -61,16 +61,16 @@ impl Scrape {
 /// Waits until the client publishes its statistics again, and returns the seconds since the
 /// previous time. Fails unless that is about `expected_seconds`, the setting at `place`.
 async fn measure_interval(
-    client: &Service,
+    client: &CacheClientPod,
     expected_seconds: u32,
     place: Option<Place>,
-) -> Step<f64> {
+) -> StepResult<f64> {
     let scrape = Scrape::fetch(client).await?;
     check_has_all_metrics(client, &scrape)?;
     let first = scrape.statistics();
 
     // The next statistics must count this request, and the first cannot have counted it.
-    client.thing("resource", 0).await?;
+    client.get_item("resource", 0).await?;
     let timeout = Duration::from_secs_f64(f64::from(expected_seconds) + TOLERANCE_SECONDS);
     let second = Until::within(timeout)
         .every(Duration::from_millis(200))
@@ -93,7 +93,7 @@ async fn measure_interval(
     Ok(interval)
 }
 
-fn check_has_all_metrics(client: &Service, scrape: &Scrape) -> Step {
+fn check_has_all_metrics(client: &CacheClientPod, scrape: &Scrape) -> StepResult {
     let missing: Vec<&str> =
         METRICS.names().into_iter().filter(|name| scrape.sum(name).is_none()).collect();
     if missing.is_empty() {
@@ -106,9 +106,9 @@ fn check_has_all_metrics(client: &Service, scrape: &Scrape) -> Step {
 
 /// Checks once whether the client has published newer statistics than `previous`.
 async fn poll_newer(
-    client: &Service,
+    client: &CacheClientPod,
     previous: &PublishedStatistics,
-) -> Step<Look<PublishedStatistics>> {
+) -> StepResult<Look<PublishedStatistics>> {
     let current = Scrape::fetch(client).await?.statistics();
     if current.timestamp > previous.timestamp {
         Ok(Look::Ready(current))
@@ -120,9 +120,9 @@ async fn poll_newer(
 /// Reads `/metrics` of each client until its cache figures change. The interval may differ by 2
 /// seconds. Fix: Set `PublishIntervalSeconds` to {1}.
 #[then(expr = "the clients publish their statistics every {int} seconds")]
-async fn statistics_are_published_every(world: &mut World, seconds: u32) -> Step {
+async fn statistics_are_published_every(world: &mut World, seconds: u32) -> StepResult {
     let clients = cache_clients(world).await?;
-    let place = world.stage.place_of_service_setting("PublishIntervalSeconds");
+    let place = world.stage.place_of_cache_client_setting("PublishIntervalSeconds");
 
     let measurements =
         clients.iter().map(|client| measure_interval(client, seconds, place.clone()));

@@ -1,11 +1,13 @@
 //! Steps about clients whose Redis is missing or does not answer.
 
-use super::{Service, Status, cache_clients, has_not_ended, ready_clients};
+use super::{
+    CacheClientPod, ClientConnectionStatus, cache_clients, check_never_exited, ready_clients,
+};
 use crate::{
     manifest::Place,
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World},
-    survival::run::{FaultKind, Run},
+    scenario::steps::{Failure, StepResult, World},
+    survival::run::{RedisFaultKind, SurvivalRun},
 };
 use cucumber::{then, when};
 use futures::future::try_join_all;
@@ -24,7 +26,7 @@ struct MeasuredWaits {
 declare!(clients_are_started_alone: MayAddPods, Names(1, "variant"));
 /// Applies this variant of the manifests without the workload that runs Redis.
 #[when(expr = "the clients of the variant {string} are started, and Redis is not")]
-async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
+async fn clients_are_started_alone(world: &mut World, variant: String) -> StepResult {
     let set = world.stage.take_set(&variant).await?;
     let redis = world.stage.redis()?;
     let other_objects: Vec<_> =
@@ -34,7 +36,7 @@ async fn clients_are_started_alone(world: &mut World, variant: String) -> Step {
 
 /// Applies the rest of the manifests, with Redis, and waits until it is ready.
 #[when("Redis is started too")]
-async fn redis_is_started_too(world: &mut World) -> Step {
+async fn redis_is_started_too(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
@@ -43,9 +45,9 @@ async fn redis_is_started_too(world: &mut World) -> Step {
 /// Each client must give up connecting after exactly this number of attempts and then answer
 /// without the cache.
 #[then(expr = "each client answers without Redis after {int} connection attempts")]
-async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
-    let retry_place = world.stage.place_of_service_setting("ConnectRetry");
-    let abort_place = world.stage.place_of_service_setting("AbortOnConnectFail");
+async fn each_answers_without_redis(world: &mut World, attempts: u32) -> StepResult {
+    let retry_place = world.stage.place_of_cache_client_setting("ConnectRetry");
+    let abort_place = world.stage.place_of_cache_client_setting("AbortOnConnectFail");
     let clients =
         ready_clients(world, |failure, _| explain_exit(failure, abort_place.clone())).await?;
     let target = world.stage.target().await?;
@@ -59,7 +61,8 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
 
         // A client that has exited also fails the wait, so the exit is checked first.
         if let Some(pod) = target.get(&client.pod).await? {
-            has_not_ended(&pod).map_err(|failure| explain_exit(failure, abort_place.clone()))?;
+            check_never_exited(&pod)
+                .map_err(|failure| explain_exit(failure, abort_place.clone()))?;
         }
 
         let status = result.map_err(|failure| failure.pointing_to(retry_place.clone()))?;
@@ -71,7 +74,7 @@ async fn each_answers_without_redis(world: &mut World, attempts: u32) -> Step {
             failures.push(failure);
         }
 
-        let response = client.thing("resource", 0).await?;
+        let response = client.get_item("resource", 0).await?;
         if response.from_cache || response.text.is_empty() {
             return Err(Failure::broken(format!(
                 "{client} has {} from a Redis that is not there",
@@ -93,12 +96,12 @@ fn explain_exit(failure: Failure, place: Option<Place>) -> Failure {
 declare!(every_redis_is_frozen: InjectsFault);
 /// Pauses the processes of every Redis: connections stay open, but no command gets an answer.
 #[when("every Redis is frozen")]
-async fn every_redis_is_frozen(world: &mut World) -> Step {
+async fn every_redis_is_frozen(world: &mut World) -> StepResult {
     world
-        .inject_with(Some(FaultKind::Freeze.event()), async |run: &Run| {
+        .inject_with(Some(RedisFaultKind::Freeze.event()), async |run: &SurvivalRun| {
             let redis_members: Vec<_> =
                 run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
-            Ok(run.inject_fault(FaultKind::Freeze, &redis_members).await?)
+            Ok(run.inject_fault(RedisFaultKind::Freeze, &redis_members).await?)
         })
         .await
 }
@@ -106,7 +109,7 @@ async fn every_redis_is_frozen(world: &mut World) -> Step {
 /// Measures how long the clients wait for a frozen Redis. They may take up to 1 second longer than
 /// this limit.
 #[then(expr = "each client waits {int} ms for an answer, and as long for a connection")]
-async fn each_client_waits(world: &mut World, expected_ms: u64) -> Step {
+async fn each_client_waits(world: &mut World, expected_ms: u64) -> StepResult {
     let clients = cache_clients(world).await?;
     let measurements = clients.iter().map(|client| measure_waits(client, expected_ms));
     let all_waits = try_join_all(measurements).await?;
@@ -124,7 +127,7 @@ async fn each_client_waits(world: &mut World, expected_ms: u64) -> Step {
         let title = format!("{client} waits {took_ms} ms for {awaited}, expected {expected_ms} ms");
         let failure = Failure::violated(format!("{client} waits {took_ms} ms for {awaited}"))
             .titled(&title)
-            .pointing_to(world.stage.place_of_service_setting(setting))
+            .pointing_to(world.stage.place_of_cache_client_setting(setting))
             .fixed_by(format!("Set `{setting}` to {expected_ms}."));
         failures.push(failure);
     }
@@ -145,13 +148,13 @@ fn is_about(took_ms: u64, expected_ms: u64) -> bool {
 
 /// Measures how long a connected client waits for an answer from a frozen Redis, and then how long
 /// it waits for a new connection.
-async fn measure_waits(client: &Service, expected_ms: u64) -> Step<MeasuredWaits> {
-    let before: Status = client.get("/redis").await?;
+async fn measure_waits(client: &CacheClientPod, expected_ms: u64) -> StepResult<MeasuredWaits> {
+    let before: ClientConnectionStatus = client.get("/redis").await?;
     if !before.is_used {
         return Err(Failure::broken(format!("{client} has no connection on which it could wait")));
     }
 
-    let response = client.thing("resource", 0).await?;
+    let response = client.get_item("resource", 0).await?;
     if response.from_cache {
         return Err(Failure::broken(format!("{client} has an answer from a frozen Redis")));
     }
@@ -161,8 +164,9 @@ async fn measure_waits(client: &Service, expected_ms: u64) -> Step<MeasuredWaits
     }
 
     let timeout = Duration::from_millis(expected_ms) * 2 + TOLERANCE;
-    let has_failed =
-        |status: &Status| status.last_failure_ms.is_some() && status.attempts > before.attempts;
+    let has_failed = |status: &ClientConnectionStatus| {
+        status.last_failure_ms.is_some() && status.attempts > before.attempts
+    };
     let status = client.wait_until(timeout, "give up an attempt to connect", has_failed).await?;
     Ok(MeasuredWaits { answer_ms, connection_ms: status.last_failure_ms.unwrap_or_default() })
 }

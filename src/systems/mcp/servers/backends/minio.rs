@@ -1,7 +1,7 @@
 //! The backend of the `minio` server. Each tenant has an account at an S3-compatible object store.
 
 use super::{Backend, exposed};
-use crate::{base::time::written, systems::mcp::object_store::signature::Account};
+use crate::{base::time::written, systems::mcp::object_store::signature::S3Account};
 use anyhow::{Context as _, bail};
 use axum::body::Body;
 use http::{Request, StatusCode, Uri, header::HOST};
@@ -100,7 +100,7 @@ impl MinioClient {
     fn signed_request(&self) -> anyhow::Result<Request<Body>> {
         let mut request =
             Request::get("/").header(HOST, self.authority.as_str()).body(Body::empty())?;
-        let account = Account {
+        let account = S3Account {
             name: self.parameters.access_key.expose_secret(),
             secret: self.parameters.secret_key.expose_secret(),
         };

@@ -5,13 +5,13 @@
 use crate::{
     base::redact::names::{ANY, mentions},
     manifest::words,
-    survival::traffic::Called,
+    survival::traffic::ToolCallResult,
 };
 use serde_json::Value;
 
 /// How to recognise a call that works for a tenant.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Expected {
+pub(super) enum ExpectedAnswer {
     /// The answer contains the tenant's table, bucket or text.
     Text(String),
     /// The answer is always this value.
@@ -20,7 +20,7 @@ pub(super) enum Expected {
     Success,
 }
 
-impl Expected {
+impl ExpectedAnswer {
     pub(super) fn is_met_by(&self, answer: &Value) -> bool {
         match self {
             Self::Text(text) => contains(answer, text),
@@ -32,10 +32,14 @@ impl Expected {
 
 /// Unwraps a tool's answer, and turns it into a refusal if it reports an error. Many tools return
 /// their errors as ordinary results, such as `{"success": false}`.
-pub(super) fn interpret(called: Called) -> Called {
-    let Called::Done(answer) = called else { return called };
+pub(super) fn interpret(called: ToolCallResult) -> ToolCallResult {
+    let ToolCallResult::Done(answer) = called else { return called };
     let answer = unwrap_result(answer);
-    if is_error(&answer) { Called::Refused(as_text(&answer)) } else { Called::Done(answer) }
+    if is_error(&answer) {
+        ToolCallResult::Refused(as_text(&answer))
+    } else {
+        ToolCallResult::Done(answer)
+    }
 }
 
 /// Removes the `{"result": …}` in which libraries wrap a plain result, and parses JSON that a tool
@@ -194,7 +198,7 @@ fn is_about_backend(line: &str) -> bool {
 ///
 /// Fields may be renamed, nested or joined to a URL. The tenant's id need not be stored, because
 /// the key holds it.
-pub(super) fn difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
+pub(super) fn first_difference(tenant: &str, arguments: &Value, stored: &Value) -> Option<String> {
     scalars("", arguments)
         .into_iter()
         .filter(|(_, value)| **value != tenant)
@@ -272,7 +276,10 @@ mod tests {
     #[case(json!({ "tables": ["error"], "error": null }), false)]
     #[case(json!({ "result": [] }), false)]
     fn an_error_in_an_ordinary_result_is_a_refusal(#[case] answer: Value, #[case] refused: bool) {
-        assert_eq!(matches!(interpret(Called::Done(answer)), Called::Refused(_)), refused);
+        assert_eq!(
+            matches!(interpret(ToolCallResult::Done(answer)), ToolCallResult::Refused(_)),
+            refused
+        );
     }
 
     #[rstest]
@@ -280,7 +287,7 @@ mod tests {
     #[case(json!("public.loans\npublic.users"), true)]
     #[case(json!(["old_loans", "loans2"]), false)]
     fn a_table_is_found_by_its_whole_name(#[case] answer: Value, #[case] found: bool) {
-        assert_eq!(Expected::Text("loans".into()).is_met_by(&answer), found);
+        assert_eq!(ExpectedAnswer::Text("loans".into()).is_met_by(&answer), found);
     }
 
     #[rstest]
@@ -307,6 +314,6 @@ mod tests {
         #[case] expected: Option<&str>,
     ) {
         let arguments = json!({ "tenant_id": "acme", "host": "10.0.0.1", "port": 5432, "password": "a=secret" });
-        assert_eq!(difference("acme", &arguments, &stored).as_deref(), expected);
+        assert_eq!(first_difference("acme", &arguments, &stored).as_deref(), expected);
     }
 }

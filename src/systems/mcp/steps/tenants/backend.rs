@@ -3,14 +3,14 @@
 //! Also fills in placeholders such as `{host}` and `{password}` in a tool's arguments, so that a
 //! server can reach that backend.
 
-use super::{BackendKey, Register, Server, TenantKey};
+use super::{BackendKey, TenantKey, TenantServer, TenantsState};
 use crate::{
     config_file::mcp::ServerKind,
     manifest::words,
     scenario::steps::{
-        Step, World,
-        manifests::pods::lone_pod,
-        stage::{Stage, admission::admit_to},
+        StepResult, World,
+        manifests::pods::standalone_pod,
+        stage::{ScenarioStage, admission::admit_to},
     },
 };
 use cucumber::given;
@@ -73,7 +73,7 @@ pub(super) fn marker(kind: ServerKind, text: &str) -> String {
 
 /// The values of the placeholders for one tenant.
 #[derive(Clone, Debug)]
-pub(super) struct Values {
+pub(super) struct PlaceholderValues {
     kind: ServerKind,
     pub(super) tenant: String,
     /// The address of the backend. Empty if this kind of server has none.
@@ -82,7 +82,7 @@ pub(super) struct Values {
     pub(super) text: String,
 }
 
-impl Values {
+impl PlaceholderValues {
     /// Returns values with a backend address at which nothing listens.
     pub(super) fn unreachable(kind: ServerKind, tenant: &str) -> Self {
         Self {
@@ -194,10 +194,10 @@ fn minio_container(bucket: &str) -> Value {
     })
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Starts a backend in the namespace of Redis and returns its address. The address is empty if
     /// this kind of server needs no backend.
-    async fn start_backend(&mut self, kind: ServerKind, marker: &str) -> Step<String> {
+    async fn start_backend(&mut self, kind: ServerKind, marker: &str) -> StepResult<String> {
         let (role, mut container) = match kind {
             ServerKind::PdfGenerator => return Ok(String::new()),
             ServerKind::Postgres => ("database", postgres_container(marker)),
@@ -213,13 +213,13 @@ impl Stage {
         let labels = json!({ "app": name });
         admit_to(target.as_ref(), &namespace, &name, &labels).await?;
 
-        let mut pod = lone_pod(&namespace, &name, &labels, UID, container);
+        let mut pod = standalone_pod(&namespace, &name, &labels, UID, container);
         pod.json["spec"]["volumes"] = json!([{ "name": "data", "emptyDir": {} }]);
         let key = pod.key();
         let applied = target.apply(&[pod]).await?;
         self.also_applied(&applied);
 
-        self.has_a_program(&key, role)?;
+        self.require_program(&key, role)?;
         self.address_of(&key).await
     }
 }
@@ -230,37 +230,45 @@ impl Stage {
 /// same text share a backend.
 pub(super) async fn tenant_values(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     text: Option<&str>,
-) -> Step<Values> {
-    let chosen =
-        world.state.get::<Register>().texts.get(&server.tenant_key(tenant)).map(String::as_str);
+) -> StepResult<PlaceholderValues> {
+    let chosen = world
+        .state
+        .get::<TenantsState>()
+        .chosen_markers
+        .get(&server.tenant_key(tenant))
+        .map(String::as_str);
     let text = marker(server.kind, chosen.or(text).unwrap_or(DEFAULT_TEXT));
 
     let key = BackendKey { server: server.name.clone(), marker: text.clone() };
-    let host = match world.state.get::<Register>().backends.get(&key) {
+    let host = match world.state.get::<TenantsState>().backends.get(&key) {
         Some(host) => host.clone(),
         None => world.stage.start_backend(server.kind, &text).await?,
     };
-    world.state.get_mut::<Register>().backends.insert(key, host.clone());
+    world.state.get_mut::<TenantsState>().backends.insert(key, host.clone());
 
-    Ok(Values { kind: server.kind, tenant: tenant.to_owned(), host, text })
+    Ok(PlaceholderValues { kind: server.kind, tenant: tenant.to_owned(), host, text })
 }
 
 /// Names the table in the real PostgreSQL that is started when this tenant is registered.
 #[given(expr = "the tenant {string} has a PostgreSQL database with the table {string}")]
-async fn the_tenant_has_a_database(world: &mut World, tenant: String, table: String) -> Step {
+async fn the_tenant_has_a_database(world: &mut World, tenant: String, table: String) -> StepResult {
     let key = TenantKey { server: "postgres".into(), tenant };
-    world.state.get_mut::<Register>().texts.insert(key, table);
+    world.state.get_mut::<TenantsState>().chosen_markers.insert(key, table);
     Ok(())
 }
 
 /// Names the bucket in the object store that is started when this tenant is registered.
 #[given(expr = "the tenant {string} has an object store with the bucket {string}")]
-async fn the_tenant_has_an_object_store(world: &mut World, tenant: String, bucket: String) -> Step {
+async fn the_tenant_has_an_object_store(
+    world: &mut World,
+    tenant: String,
+    bucket: String,
+) -> StepResult {
     let key = TenantKey { server: "minio".into(), tenant };
-    world.state.get_mut::<Register>().texts.insert(key, bucket);
+    world.state.get_mut::<TenantsState>().chosen_markers.insert(key, bucket);
     Ok(())
 }
 
@@ -271,18 +279,16 @@ mod tests {
 
     #[test]
     fn every_placeholder_of_the_config_file_has_a_value() {
-        assert!(
-            PLACEHOLDERS
-                .iter()
-                .all(|name| Values::unreachable(ServerKind::Minio, "a").get(name).is_some())
-        );
+        assert!(PLACEHOLDERS.iter().all(|name| {
+            PlaceholderValues::unreachable(ServerKind::Minio, "a").get(name).is_some()
+        }));
     }
 
     #[test]
     fn placeholders_are_replaced_once_and_other_braces_stay() {
         let templates =
             json!({ "T_{TENANT}": "{\"id\":\"{tenant}\",\"port\":{port}}", "list": ["{port}"] });
-        let filled = Values::unreachable(ServerKind::Postgres, "a{user}")
+        let filled = PlaceholderValues::unreachable(ServerKind::Postgres, "a{user}")
             .fill(templates.as_object().expect("a map"));
         assert_eq!(
             Value::Object(filled),

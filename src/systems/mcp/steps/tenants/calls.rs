@@ -2,17 +2,17 @@
 //! server's log, and its answer to a plain HTTP request.
 
 use super::{
-    Register, Server,
+    TenantServer, TenantsState,
     answer::{contains, interpret, is_outage_warning},
-    backend::{Values, marker},
+    backend::{PlaceholderValues, marker},
     restarted::unknown_environment,
     server::running_servers,
-    tools::{Invocation, Purpose},
+    tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{Failure, Step, World, faults},
-    survival::traffic::{Called, Client, HttpRequest},
+    scenario::steps::{Failure, StepResult, World, faults},
+    survival::traffic::{Client, HttpRequest, ToolCallResult},
     targets::{ContainerRef, Target},
 };
 use cucumber::{gherkin, then, when};
@@ -27,17 +27,18 @@ const LOG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// retried.
 pub(super) async fn invoke(
     world: &mut World,
-    server: &Server,
-    invocation: &Invocation,
-    values: &Values,
-) -> Step<Called> {
+    server: &TenantServer,
+    invocation: &ToolInvocation,
+    values: &PlaceholderValues,
+) -> StepResult<ToolCallResult> {
     let client = world.client().await?;
     let tool = &invocation.tool;
 
     let poll = || poll_tool(&client, server, invocation, values);
     let timeout = world.stage.default_timeout();
     let wait = Until::within(timeout).met(format!("{server} to answer {tool}"), poll);
-    let answer = world.stage.while_these_start(slice::from_ref(&server.workload), wait).await?;
+    let answer =
+        world.stage.await_unless_start_fails(slice::from_ref(&server.workload), wait).await?;
 
     let event = json!({
         "server": server.name,
@@ -52,22 +53,26 @@ pub(super) async fn invoke(
 /// Tries to call a tool. The result is not ready as long as no session can be opened.
 async fn poll_tool(
     client: &Client,
-    server: &Server,
-    invocation: &Invocation,
-    values: &Values,
-) -> Step<Look<Called>> {
+    server: &TenantServer,
+    invocation: &ToolInvocation,
+    values: &PlaceholderValues,
+) -> StepResult<Look<ToolCallResult>> {
     let arguments = values.fill(&invocation.arguments);
     match client.call_tool_at(&server.endpoint, &invocation.tool, arguments.into()).await? {
-        Called::Unreached(reason) => Ok(Look::NotYet(reason)),
+        ToolCallResult::Unreached(reason) => Ok(Look::NotYet(reason)),
         answer => Ok(Look::Ready(interpret(answer))),
     }
 }
 
 /// Calls the tool that works only for a known tenant. The call does not say where the tenant's
 /// backend is, so the server must know that from the registration.
-pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -> Step<Called> {
-    let invocation = server.invocation(Purpose::Call)?;
-    let values = Values::unreachable(server.kind, tenant);
+pub(super) async fn call_for(
+    world: &mut World,
+    server: &TenantServer,
+    tenant: &str,
+) -> StepResult<ToolCallResult> {
+    let invocation = server.invocation(ToolPurpose::Call)?;
+    let values = PlaceholderValues::unreachable(server.kind, tenant);
     invoke(world, server, &invocation, &values).await
 }
 
@@ -75,13 +80,15 @@ pub(super) async fn call_for(world: &mut World, server: &Server, tenant: &str) -
 /// error describes the answer that it gets instead.
 pub(super) async fn works_as_before(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
-) -> Step<Result<(), String>> {
+) -> StepResult<Result<(), String>> {
     let expected = world.registered_tenant(server, tenant)?.expected;
     let outcome = match call_for(world, server, tenant).await? {
-        Called::Done(answer) if expected.is_met_by(&answer) => Ok(()),
-        Called::Done(answer) => Err(format!("it gives another answer than before: {answer}")),
+        ToolCallResult::Done(answer) if expected.is_met_by(&answer) => Ok(()),
+        ToolCallResult::Done(answer) => {
+            Err(format!("it gives another answer than before: {answer}"))
+        }
         other => Err(other.to_string()),
     };
     record_tenant(world, server, tenant, outcome.is_ok());
@@ -90,8 +97,8 @@ pub(super) async fn works_as_before(
 
 /// Records whether a registered tenant still works, so that reports can show the tenants before and
 /// after a fault.
-fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool) {
-    if world.state.get::<Register>().tenants.contains_key(&server.tenant_key(tenant)) {
+fn record_tenant(world: &mut World, server: &TenantServer, tenant: &str, is_kept: bool) {
+    if world.state.get::<TenantsState>().tenants.contains_key(&server.tenant_key(tenant)) {
         let owner = format!("the {} MCP server", server.name);
         faults::record_item(world, &owner, "tenant", tenant, is_kept);
     }
@@ -100,12 +107,16 @@ fn record_tenant(world: &mut World, server: &Server, tenant: &str, is_kept: bool
 /// Calls the server's tool for this tenant. The answer must show the same table, bucket or text as
 /// after its registration.
 #[then(expr = "the {string} server works for the tenant {string} as before")]
-async fn the_server_works_as_before(world: &mut World, server: String, tenant: String) -> Step {
+async fn the_server_works_as_before(
+    world: &mut World,
+    server: String,
+    tenant: String,
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
         match works_as_before(world, &server, &tenant).await? {
             Ok(()) => {
-                let tool = server.invocation(Purpose::Call)?.tool;
+                let tool = server.invocation(ToolPurpose::Call)?.tool;
                 world.stage.note(format!("{server} answers {tool} for {tenant:?} as before"));
             }
             Err(reason) => {
@@ -120,10 +131,10 @@ async fn the_server_works_as_before(world: &mut World, server: String, tenant: S
 /// lost the key.
 async fn lost_tenant_failure(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     reason: &str,
-) -> Step<Failure> {
+) -> StepResult<Failure> {
     // `titled` ignores an unsuitable title, so a short one is set first as the fallback.
     let title = format!("{server} does not know {tenant:?} any more");
     let message = format!("{title}: {reason}");
@@ -150,27 +161,32 @@ async fn the_server_answers_with_the_text(
     server: String,
     tenant: String,
     text: String,
-) -> Step {
+) -> StepResult {
     let servers = running_servers(world, &server).await?;
     let mut failures = Vec::new();
     for server in &servers {
         let called = call_for(world, server, &tenant).await?;
-        if let Called::Done(answer) = &called {
+        if let ToolCallResult::Done(answer) = &called {
             if contains(answer, &marker(server.kind, &text)) {
                 continue;
             }
             if !shows_any_backend(world, answer) {
-                let call = server.invocation(Purpose::Call)?;
+                let call = server.invocation(ToolPurpose::Call)?;
                 let problem = format!(
                     "does not show the tenant's table, bucket or text in its answer to {}",
                     call.tool
                 );
-                return Err(server.needs_config(&problem, call.lines(Purpose::Call)));
+                return Err(server.needs_config(&problem, call.config_lines(ToolPurpose::Call)));
             }
         }
 
         // The server is not to blame if the tenant is in a variable whose name was only a guess.
-        if world.state.get::<Register>().in_guessed_variable.contains(&server.tenant_key(&tenant)) {
+        if world
+            .state
+            .get::<TenantsState>()
+            .in_guessed_variable
+            .contains(&server.tenant_key(&tenant))
+        {
             return Err(unknown_environment(&servers)?);
         }
         failures.push(wrong_settings_failure(server, &tenant, &text, &called));
@@ -180,14 +196,19 @@ async fn the_server_answers_with_the_text(
 
 /// Whether the answer has the marker of any backend of the scenario.
 fn shows_any_backend(world: &World, answer: &Value) -> bool {
-    let backends = &world.state.get::<Register>().backends;
+    let backends = &world.state.get::<TenantsState>().backends;
     backends.keys().any(|backend| contains(answer, &backend.marker))
 }
 
 /// Returns the failure for a call whose answer lacks the expected text.
-fn wrong_settings_failure(server: &Server, tenant: &str, text: &str, called: &Called) -> Failure {
+fn wrong_settings_failure(
+    server: &TenantServer,
+    tenant: &str,
+    text: &str,
+    called: &ToolCallResult,
+) -> Failure {
     let instead = match called {
-        Called::Done(_) => "uses other settings for",
+        ToolCallResult::Done(_) => "uses other settings for",
         _ => "does not serve",
     };
     server
@@ -204,15 +225,15 @@ pub(super) async fn the_server_knows_no_tenant(
     world: &mut World,
     server: String,
     tenant: String,
-) -> Step {
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
         let called = call_for(world, &server, &tenant).await?;
-        record_tenant(world, &server, &tenant, matches!(called, Called::Done(_)));
+        record_tenant(world, &server, &tenant, matches!(called, ToolCallResult::Done(_)));
 
         match called {
-            Called::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
-            Called::Done(answer) => {
+            ToolCallResult::Refused(reason) => world.stage.note(format!("{server} says: {reason}")),
+            ToolCallResult::Done(answer) => {
                 failures.push(still_works_failure(world, &server, &tenant, &answer).await);
             }
             other => {
@@ -230,7 +251,7 @@ pub(super) async fn the_server_knows_no_tenant(
 /// if Redis has kept the key.
 async fn still_works_failure(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     answer: &Value,
 ) -> Failure {
@@ -257,12 +278,12 @@ async fn still_works_failure(
 /// The server must have logged a problem with Redis or with saving since Redis was stopped.
 /// Fix: In the server's code, log a warning when Redis cannot be reached.
 #[then(expr = "the {string} server has logged a warning")]
-async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> Step {
+async fn the_server_has_logged_a_warning(world: &mut World, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let target = world.stage.target().await?;
         let container = world.stage.server_container(&server).await?;
         let offset =
-            world.state.get::<Register>().log_lengths.get(&container).copied().unwrap_or(0);
+            world.state.get::<TenantsState>().log_lengths.get(&container).copied().unwrap_or(0);
 
         let poll = || poll_for_warning(target.as_ref(), &container, offset);
         let line = Until::within(LOG_TIMEOUT)
@@ -281,7 +302,7 @@ async fn poll_for_warning(
     target: &dyn Target,
     container: &ContainerRef,
     offset: usize,
-) -> Step<Look<String>> {
+) -> StepResult<Look<String>> {
     let whole_log = target.logs(container, false).await?;
     let log = String::from_utf8_lossy(whole_log.get(offset..).unwrap_or(&whole_log));
 
@@ -298,7 +319,7 @@ async fn the_server_gets_this_request(
     world: &mut World,
     step: &gherkin::Step,
     server: String,
-) -> Step {
+) -> StepResult {
     let body = step.docstring.clone().ok_or_else(|| Failure::broken("the step needs a request"))?;
     let servers = running_servers(world, &server).await?;
     let [server] = servers.as_slice() else {
@@ -319,14 +340,14 @@ async fn the_server_gets_this_request(
     })?;
 
     world.stage.note(format!("{server} answers: {}", String::from_utf8_lossy(&answer.body)));
-    world.state.get_mut::<Register>().status = Some(answer.status);
+    world.state.get_mut::<TenantsState>().last_http_status = Some(answer.status);
     Ok(())
 }
 
 /// Checks the HTTP status of the answer to the request in the earlier step.
 #[then(expr = "it is answered with status {int}")]
-async fn it_is_answered_with_status(world: &mut World, expected: u16) -> Step {
-    match world.state.get::<Register>().status {
+async fn it_is_answered_with_status(world: &mut World, expected: u16) -> StepResult {
+    match world.state.get::<TenantsState>().last_http_status {
         Some(status) if status == expected => Ok(()),
         Some(status) => Err(Failure::violated(format!("the status is {status}"))
             .titled(&format!("the server answers the request with status {status}"))),

@@ -7,10 +7,10 @@ use crate::{
     manifest::{Container, ManifestSet, ObjectKey, Place, Workload, json::list},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World,
-        stage::{Stage, variants::edit::put},
+        Failure, StepResult, World,
+        stage::{ScenarioStage, variants::edit::upsert_by_name},
     },
-    systems::mcp::workloads::{SERVERS, variable},
+    systems::mcp::workloads::{SERVERS, environment_variable},
 };
 use cucumber::{given, then};
 use serde_json::{Value, json};
@@ -28,10 +28,10 @@ pub(super) struct InjectedPort {
     place: Place,
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Returns a finding if the server leaves `REDIS_PORT` to its default, and Kubernetes sets that
     /// variable for a Service named `redis`.
-    pub(super) fn injected_port(&self, server: &ObjectKey) -> Step<Option<InjectedPort>> {
+    pub(super) fn injected_port(&self, server: &ObjectKey) -> StepResult<Option<InjectedPort>> {
         let set = self.set()?;
         let Some(workload) = set.get(server).and_then(Workload::of) else { return Ok(None) };
         if !gets_redis_link(&set, &workload, &server.namespace) || sets_own_port(&set, &workload) {
@@ -42,7 +42,7 @@ impl Stage {
             "Kubernetes gives {server} REDIS_PORT=tcp://…, not 6379; set REDIS_PORT or \
              enableServiceLinks: false"
         );
-        let place = match variable(&set, &workload, "REDIS_HOST") {
+        let place = match environment_variable(&set, &workload, "REDIS_HOST") {
             Some((_, place)) => place,
             None => workload.object.place_of(&workload.pod_spec()),
         };
@@ -74,9 +74,11 @@ fn sets_own_port(set: &ManifestSet, workload: &Workload<'_>) -> bool {
 /// is a violation, any other a warning. Fix: Set `REDIS_PORT` for the server, or
 /// `enableServiceLinks: false` for its pod.
 #[then("no server depends on the default of REDIS_PORT")]
-async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
+async fn no_server_gets_the_injected_port(world: &mut World) -> StepResult {
     let mut failures = Vec::new();
-    for server in world.stage.databases()?.iter().filter(|server| server.database.is_some()) {
+    for server in
+        world.stage.configured_servers()?.iter().filter(|server| server.database.is_some())
+    {
         let key = server.workload.key();
         let Some(InjectedPort { message, place }) = world.stage.injected_port(&key)? else {
             continue;
@@ -86,7 +88,7 @@ async fn no_server_gets_the_injected_port(world: &mut World) -> Step {
             None => server.workload.name(),
         };
 
-        if world.stage.crashes(name).await? {
+        if world.stage.server_crashes(name).await? {
             let title = format!("the {name} server crashes on the REDIS_PORT that Kubernetes sets");
             let failure = Failure::violated_at(place, format!("the server crashes: {message}"));
             failures.push(failure.titled(&title));
@@ -105,10 +107,10 @@ async fn apply_with_changes(
     world: &mut World,
     removed: &[&str],
     change_pod_spec: impl Fn(&mut Value),
-) -> Step {
+) -> StepResult {
     let original = world.stage.set()?;
     let mut set = original.as_ref().clone();
-    for server in world.stage.databases()? {
+    for server in world.stage.configured_servers()? {
         let Some(workload) = Workload::of(&server.workload) else { continue };
         let key = server.workload.key();
         let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else {
@@ -128,7 +130,7 @@ async fn apply_with_changes(
         }
     }
 
-    world.stage.keep_set(Arc::new(set.clone()));
+    world.stage.replace_set(Arc::new(set.clone()));
     world.stage.apply(&set.objects).await?;
     world.redis_becomes_ready(None).await
 }
@@ -169,7 +171,7 @@ enum ServiceLinkMode {
 }
 
 /// Applies the manifests without each variable of the servers whose default fits this Redis.
-async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> Step {
+async fn apply_with_defaults(world: &mut World, service_links: ServiceLinkMode) -> StepResult {
     world.stage.take_set(".").await?;
     let redis = world.stage.redis()?.role;
     let service = redis.server.services.iter().find(|service| service.key.name == "redis");
@@ -195,7 +197,7 @@ declare!(servers_have_no_settings: StartsRedis);
 /// Starts the servers without `REDIS_HOST`, `REDIS_PORT`, `REDIS_DB` and `REDIS_PASSWORD`, as far
 /// as the defaults fit this Redis.
 #[given("Redis runs and the servers have no Redis settings")]
-async fn servers_have_no_settings(world: &mut World) -> Step {
+async fn servers_have_no_settings(world: &mut World) -> StepResult {
     apply_with_defaults(world, ServiceLinkMode::Disabled).await
 }
 
@@ -203,14 +205,14 @@ declare!(servers_have_the_variables_of_kubernetes: StartsRedis);
 /// Removes the servers' own settings for Redis. Only the variables that Kubernetes adds for each
 /// Service are left.
 #[given("Redis runs and the servers have only the variables that Kubernetes sets")]
-async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> Step {
+async fn servers_have_the_variables_of_kubernetes(world: &mut World) -> StepResult {
     apply_with_defaults(world, ServiceLinkMode::Enabled).await
 }
 
 declare!(servers_use_the_database: StartsRedis);
 /// Sets `REDIS_DB` to this number in the manifests before it applies them.
 #[given(expr = "Redis runs and the servers are set to use database {int}")]
-async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
+async fn servers_use_the_database(world: &mut World, number: u64) -> StepResult {
     world.stage.take_set(".").await?;
     let variable = json!({ "name": "REDIS_DB", "value": number.to_string() });
     apply_with_changes(world, &[], |spec| set_in_all_containers(spec, &variable)).await
@@ -219,6 +221,6 @@ async fn servers_use_the_database(world: &mut World, number: u64) -> Step {
 /// Adds or replaces an `env` entry in each container of a pod spec.
 fn set_in_all_containers(spec: &mut Value, variable: &Value) {
     for container in containers(spec) {
-        put(&mut container["env"], variable.clone());
+        upsert_by_name(&mut container["env"], variable.clone());
     }
 }

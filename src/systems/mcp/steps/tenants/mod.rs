@@ -13,9 +13,9 @@ mod server;
 mod stored;
 mod tools;
 
-use crate::{manifest::ObjectKey, survival::traffic::Called, targets::ContainerRef};
+use crate::{manifest::ObjectKey, survival::traffic::ToolCallResult, targets::ContainerRef};
 use serde_json::Value;
-use server::Server;
+use server::TenantServer;
 pub(super) use server::missing_server;
 use std::collections::BTreeMap;
 
@@ -36,44 +36,44 @@ struct BackendKey {
 
 /// The servers and tenants that earlier steps of the scenario have started and registered.
 #[derive(Debug, Default)]
-pub(super) struct Register {
+pub(super) struct TenantsState {
     /// The running servers, by name.
-    servers: BTreeMap<String, Server>,
-    tenants: BTreeMap<TenantKey, Tenant>,
+    servers: BTreeMap<String, TenantServer>,
+    tenants: BTreeMap<TenantKey, RegisteredTenant>,
     /// The address of each running backend.
     backends: BTreeMap<BackendKey, String>,
     /// The table or bucket that a step chose for a tenant.
-    texts: BTreeMap<TenantKey, String>,
+    chosen_markers: BTreeMap<TenantKey, String>,
     /// The tenants that a step created in bulk, with numbered ids.
     numbered: Vec<TenantKey>,
     /// The tenants that were put into an environment variable whose name is only a guess. Their
     /// server might not read it.
     in_guessed_variable: Vec<TenantKey>,
     /// The registrations of the latest step that registered tenants.
-    last: Vec<Attempt>,
+    last_attempts: Vec<RegistrationAttempt>,
     /// The length of each server's log when Redis was stopped, in bytes.
     log_lengths: BTreeMap<ContainerRef, usize>,
     /// The status of the last plain HTTP request.
-    status: Option<u16>,
+    last_http_status: Option<u16>,
     /// The workload that was made from the template without a runbook.
     pub(super) from_template: Option<ObjectKey>,
 }
 
 /// A tenant that a server accepted.
 #[derive(Clone, Debug)]
-struct Tenant {
+struct RegisteredTenant {
     /// The arguments that it was registered with.
     arguments: Value,
     /// The answer to its registration.
     confirmation: Value,
     /// How to recognise a call that works for it.
-    expected: answer::Expected,
+    expected: answer::ExpectedAnswer,
 }
 
 /// A registration and the server's answer, which may be a refusal.
 #[derive(Clone, Debug)]
-struct Attempt {
-    server: Server,
+struct RegistrationAttempt {
+    server: TenantServer,
     tenant: String,
-    answer: Called,
+    answer: ToolCallResult,
 }

@@ -1,18 +1,18 @@
 //! Steps that register tenants at MCP servers, and check the servers' answers.
 
 use super::{
-    Attempt, Register, Server, Tenant,
-    answer::{Expected, contains, interpret, warns},
-    backend::{Values, tenant_values},
+    RegisteredTenant, RegistrationAttempt, TenantServer, TenantsState,
+    answer::{ExpectedAnswer, contains, interpret, warns},
+    backend::{PlaceholderValues, tenant_values},
     calls::{call_for, invoke, the_server_knows_no_tenant},
     server::running_servers,
-    tools::{Invocation, Purpose},
+    tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
     config_file::mcp::ServerKind,
     plan::spec::declare,
-    scenario::steps::{Failure, Step, World, phrase::rows},
-    survival::traffic::Called,
+    scenario::steps::{Failure, StepResult, World, phrase::table_rows},
+    survival::traffic::ToolCallResult,
 };
 use cucumber::{gherkin, given, then, when};
 use serde_json::Value;
@@ -28,8 +28,13 @@ const SHOWN_NAME_LENGTH: usize = 20;
 
 impl World {
     /// Returns the record of a tenant that an earlier step registered.
-    pub(super) fn registered_tenant(&self, server: &Server, tenant: &str) -> Step<Tenant> {
-        let known = self.state.get::<Register>().tenants.get(&server.tenant_key(tenant)).cloned();
+    pub(super) fn registered_tenant(
+        &self,
+        server: &TenantServer,
+        tenant: &str,
+    ) -> StepResult<RegisteredTenant> {
+        let known =
+            self.state.get::<TenantsState>().tenants.get(&server.tenant_key(tenant)).cloned();
         known.ok_or_else(|| {
             Failure::broken(format!("{tenant:?} was not registered by an earlier step"))
         })
@@ -37,8 +42,8 @@ impl World {
 }
 
 /// Returns the registrations of the latest step that registered tenants.
-fn last_attempts(world: &World) -> Step<Vec<Attempt>> {
-    let attempts = &world.state.get::<Register>().last;
+fn last_attempts(world: &World) -> StepResult<Vec<RegistrationAttempt>> {
+    let attempts = &world.state.get::<TenantsState>().last_attempts;
     if attempts.is_empty() {
         return Err(Failure::broken("no earlier step registered a tenant"));
     }
@@ -48,12 +53,12 @@ fn last_attempts(world: &World) -> Step<Vec<Attempt>> {
 /// Registers a tenant. The server must accept it, and a call for it must then work.
 pub(super) async fn register_tenant(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     text: Option<&str>,
-) -> Step {
-    let registration = server.invocation(Purpose::Register)?;
-    let call = server.invocation(Purpose::Call)?;
+) -> StepResult {
+    let registration = server.invocation(ToolPurpose::Register)?;
+    let call = server.invocation(ToolPurpose::Call)?;
     let values = tenant_values(world, server, tenant, text).await?;
 
     let answer = invoke(world, server, &registration, &values).await?;
@@ -62,7 +67,7 @@ pub(super) async fn register_tenant(
     };
 
     // Until the server has accepted a tenant, our arguments may be at fault.
-    let arguments_are_guessed = server.accepted.is_none() && !server.is_example;
+    let arguments_are_guessed = server.accepted_registration.is_none() && !server.is_example;
     if !arguments_are_guessed {
         return Err(registration_failure(server, &problem));
     }
@@ -80,12 +85,14 @@ pub(super) async fn register_tenant(
     if problem.contains("Redis") {
         return Err(registration_failure(server, &problem));
     }
-    let lines = [registration.lines(Purpose::Register), call.lines(Purpose::Call)].concat();
+    let lines =
+        [registration.config_lines(ToolPurpose::Register), call.config_lines(ToolPurpose::Call)]
+            .concat();
     Err(server.needs_config(&values.generalize(&problem), lines))
 }
 
 /// Returns the violation for a registration that went wrong. `problem` continues "the … server".
-fn registration_failure(server: &Server, problem: &str) -> Failure {
+fn registration_failure(server: &TenantServer, problem: &str) -> Failure {
     // The first title is the fallback, in case the message is unsuitable as a title.
     let message = format!("{server} {problem}");
     server
@@ -98,59 +105,70 @@ fn registration_failure(server: &Server, problem: &str) -> Failure {
 /// records the tenant. The inner error says what the server did instead.
 async fn confirm(
     world: &mut World,
-    server: &Server,
-    invocation: &Invocation,
-    values: &Values,
-    answer: Called,
-) -> Step<Result<(), String>> {
+    server: &TenantServer,
+    invocation: &ToolInvocation,
+    values: &PlaceholderValues,
+    answer: ToolCallResult,
+) -> StepResult<Result<(), String>> {
     let tenant = &values.tenant;
-    let Called::Done(confirmation) = answer.clone() else {
+    let ToolCallResult::Done(confirmation) = answer.clone() else {
         return Ok(Err(format!("does not register {tenant:?}: {answer}")));
     };
 
     let expected = match call_for(world, server, tenant).await? {
-        Called::Done(result) if contains(&result, &values.text) => {
-            Expected::Text(values.text.clone())
+        ToolCallResult::Done(result) if contains(&result, &values.text) => {
+            ExpectedAnswer::Text(values.text.clone())
         }
-        Called::Done(result) => expected_without_text(world, server, tenant, result).await?,
+        ToolCallResult::Done(result) => {
+            expected_without_text(world, server, tenant, result).await?
+        }
         other => {
             return Ok(Err(format!("has registered {tenant:?}, but a call for it fails: {other}")));
         }
     };
 
     let arguments = Value::Object(values.fill(&invocation.arguments));
-    let updated_server = Server { accepted: Some(invocation.clone()), ..server.clone() };
-    let state = world.state.get_mut::<Register>();
-    state.tenants.insert(server.tenant_key(tenant), Tenant { arguments, confirmation, expected });
+    let updated_server =
+        TenantServer { accepted_registration: Some(invocation.clone()), ..server.clone() };
+    let state = world.state.get_mut::<TenantsState>();
+    state
+        .tenants
+        .insert(server.tenant_key(tenant), RegisteredTenant { arguments, confirmation, expected });
     state.servers.insert(server.name.clone(), updated_server);
-    state.last.push(Attempt { server: server.clone(), tenant: tenant.clone(), answer });
+    state.last_attempts.push(RegistrationAttempt {
+        server: server.clone(),
+        tenant: tenant.clone(),
+        answer,
+    });
     Ok(Ok(()))
 }
 
 /// Decides how to recognise a working call if the answer does not show the tenant's backend.
 async fn expected_without_text(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     first_answer: Value,
-) -> Step<Expected> {
+) -> StepResult<ExpectedAnswer> {
     // Such an answer proves something only if an unknown tenant gets an error.
     let for_unknown = call_for(world, server, UNKNOWN_TENANT).await?;
-    if !matches!(for_unknown, Called::Refused(_)) {
-        let call = server.invocation(Purpose::Call)?;
+    if !matches!(for_unknown, ToolCallResult::Refused(_)) {
+        let call = server.invocation(ToolPurpose::Call)?;
         let problem = format!("answers {} for an unknown tenant too", call.tool);
-        return Err(server.needs_config(&problem, call.lines(Purpose::Call)));
+        return Err(server.needs_config(&problem, call.config_lines(ToolPurpose::Call)));
     }
 
     // A time or a process id may be the same in two calls, and differ after a restart.
     let has_digits = first_answer.to_string().contains(|letter: char| letter.is_ascii_digit());
     if has_digits {
-        return Ok(Expected::Success);
+        return Ok(ExpectedAnswer::Success);
     }
 
     match call_for(world, server, tenant).await? {
-        Called::Done(second) if second == first_answer => Ok(Expected::Answer(first_answer)),
-        _ => Ok(Expected::Success),
+        ToolCallResult::Done(second) if second == first_answer => {
+            Ok(ExpectedAnswer::Answer(first_answer))
+        }
+        _ => Ok(ExpectedAnswer::Success),
     }
 }
 
@@ -160,8 +178,8 @@ async fn register_at(
     server_name: &str,
     tenant: &str,
     text: Option<&str>,
-) -> Step {
-    world.state.get_mut::<Register>().last.clear();
+) -> StepResult {
+    world.state.get_mut::<TenantsState>().last_attempts.clear();
     for server in running_servers(world, server_name).await? {
         register_tenant(world, &server, tenant, text).await?;
     }
@@ -169,20 +187,24 @@ async fn register_at(
 }
 
 /// Sends a registration that the server may refuse, and records the answer.
-async fn try_to_register(world: &mut World, server: &Server, values: &Values) -> Step<Called> {
-    let invocation = server.invocation(Purpose::Register)?;
+async fn try_to_register(
+    world: &mut World,
+    server: &TenantServer,
+    values: &PlaceholderValues,
+) -> StepResult<ToolCallResult> {
+    let invocation = server.invocation(ToolPurpose::Register)?;
     let answer = invoke(world, server, &invocation, values).await?;
 
-    let state = world.state.get_mut::<Register>();
-    if let Called::Done(confirmation) = &answer {
-        let tenant = Tenant {
+    let state = world.state.get_mut::<TenantsState>();
+    if let ToolCallResult::Done(confirmation) = &answer {
+        let tenant = RegisteredTenant {
             arguments: values.fill(&invocation.arguments).into(),
             confirmation: confirmation.clone(),
-            expected: Expected::Text(values.text.clone()),
+            expected: ExpectedAnswer::Text(values.text.clone()),
         };
         state.tenants.insert(server.tenant_key(&values.tenant), tenant);
     }
-    state.last.push(Attempt {
+    state.last_attempts.push(RegistrationAttempt {
         server: server.clone(),
         tenant: values.tenant.clone(),
         answer: answer.clone(),
@@ -191,10 +213,10 @@ async fn try_to_register(world: &mut World, server: &Server, values: &Values) ->
 }
 
 /// Whether the server accepted a tenant with a warning that it does not give for others.
-fn has_warned(world: &World, attempt: &Attempt) -> bool {
-    let Called::Done(answer) = &attempt.answer else { return false };
+fn has_warned(world: &World, attempt: &RegistrationAttempt) -> bool {
+    let ToolCallResult::Done(answer) = &attempt.answer else { return false };
 
-    let tenants = &world.state.get::<Register>().tenants;
+    let tenants = &world.state.get::<TenantsState>().tenants;
     let other_tenant = tenants
         .iter()
         .find(|(key, _)| key.server == attempt.server.name && key.tenant != attempt.tenant);
@@ -207,7 +229,7 @@ declare!(the_tenant_is_registered: StartsBackend);
 /// for each server that can run.
 #[given(expr = "the tenant {string} is registered at the {string} server")]
 #[when(expr = "the tenant {string} is registered at the {string} server")]
-async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> Step {
+async fn the_tenant_is_registered(world: &mut World, tenant: String, server: String) -> StepResult {
     register_at(world, &server, &tenant, None).await
 }
 
@@ -220,7 +242,7 @@ async fn the_tenant_is_registered_with_the_text(
     tenant: String,
     server: String,
     text: String,
-) -> Step {
+) -> StepResult {
     register_at(world, &server, &tenant, Some(&text)).await
 }
 
@@ -232,7 +254,7 @@ async fn the_tenant_is_registered_with_much(
     world: &mut World,
     tenant: String,
     server: String,
-) -> Step {
+) -> StepResult {
     let text = SPECIAL_CHARACTERS.repeat(LARGE_TEXT_BYTES.div_ceil(SPECIAL_CHARACTERS.len()));
     let end = text.floor_char_boundary(LARGE_TEXT_BYTES);
     register_at(world, &server, &tenant, Some(&text[..end])).await
@@ -248,13 +270,13 @@ async fn the_tenant_is_registered_at_once(
     first: String,
     second: String,
     third: String,
-) -> Step {
-    world.state.get_mut::<Register>().last.clear();
+) -> StepResult {
+    world.state.get_mut::<TenantsState>().last_attempts.clear();
 
     let mut registrations = Vec::new();
     for name in [&first, &second, &third] {
         for server in running_servers(world, name).await? {
-            let invocation = server.invocation(Purpose::Register)?;
+            let invocation = server.invocation(ToolPurpose::Register)?;
             let values = tenant_values(world, &server, &tenant, None).await?;
             registrations.push(PreparedRegistration { server, invocation, values });
         }
@@ -278,9 +300,9 @@ async fn the_tenant_is_registered_at_once(
 
 /// A registration that is ready to be sent: its server and its backend run.
 struct PreparedRegistration {
-    server: Server,
-    invocation: Invocation,
-    values: Values,
+    server: TenantServer,
+    invocation: ToolInvocation,
+    values: PlaceholderValues,
 }
 
 declare!(a_client_tries_to_register_these: StartsBackend);
@@ -291,12 +313,12 @@ async fn a_client_tries_to_register_these(
     world: &mut World,
     step: &gherkin::Step,
     server: String,
-) -> Step {
-    world.state.get_mut::<Register>().last.clear();
+) -> StepResult {
+    world.state.get_mut::<TenantsState>().last_attempts.clear();
 
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
-        for row in &rows(step)?[1..] {
+        for row in &table_rows(step)?[1..] {
             let [name, times] = &row[..] else {
                 return Err(Failure::broken("a row has a name and how often it is repeated"));
             };
@@ -315,18 +337,18 @@ async fn a_client_tries_to_register_these(
 /// then works, or is refused without leaving a key behind.
 async fn try_unusual_name(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     name: &str,
     times: usize,
-) -> Step<Option<String>> {
+) -> StepResult<Option<String>> {
     let values = tenant_values(world, server, &name.repeat(times), None).await?;
-    let pattern = server.key("*");
+    let pattern = server.redis_key("*");
     let keys_before = world.keys(server.database, &pattern).await?.len();
 
     let answer = try_to_register(world, server, &values).await?;
-    if matches!(answer, Called::Done(_)) {
+    if matches!(answer, ToolCallResult::Done(_)) {
         return match call_for(world, server, &values.tenant).await? {
-            Called::Done(_) => Ok(None),
+            ToolCallResult::Done(_) => Ok(None),
             call => Ok(Some(format!("registers {name:?}, but a call for it fails: {call}"))),
         };
     }
@@ -342,12 +364,12 @@ async fn try_unusual_name(
 /// refused it and stored nothing. Fix: In the server's code, store a tenant if and only if its
 /// registration succeeds.
 #[then("each tenant is stored under its own name, or refused and not stored")]
-async fn each_is_kept_or_refused(world: &mut World) -> Step {
+async fn each_is_kept_or_refused(world: &mut World) -> StepResult {
     let mut failures = Vec::new();
-    for Attempt { server, tenant, answer } in last_attempts(world)? {
+    for RegistrationAttempt { server, tenant, answer } in last_attempts(world)? {
         let shortened: String = tenant.chars().take(SHOWN_NAME_LENGTH).collect();
         let name = format!("{shortened:?}");
-        let is_accepted = matches!(answer, Called::Done(_));
+        let is_accepted = matches!(answer, ToolCallResult::Done(_));
         let is_stored = world.stored_tenant(&server, &tenant).await?.is_some();
 
         match (is_accepted, is_stored) {
@@ -372,15 +394,22 @@ declare!(a_client_tries_to_register: StartsBackend);
 /// Sends a registration that the server may refuse. The tenant's database or object store is
 /// unreachable, unless a step gave it one.
 #[when(expr = "a client tries to register the tenant {string} at the {string} server")]
-async fn a_client_tries_to_register(world: &mut World, tenant: String, server: String) -> Step {
-    world.state.get_mut::<Register>().last.clear();
+async fn a_client_tries_to_register(
+    world: &mut World,
+    tenant: String,
+    server: String,
+) -> StepResult {
+    world.state.get_mut::<TenantsState>().last_attempts.clear();
     for server in running_servers(world, &server).await? {
-        let has_backend =
-            world.state.get::<Register>().texts.contains_key(&server.tenant_key(&tenant));
+        let has_backend = world
+            .state
+            .get::<TenantsState>()
+            .chosen_markers
+            .contains_key(&server.tenant_key(&tenant));
         let values = if has_backend {
             tenant_values(world, &server, &tenant, None).await?
         } else {
-            Values::unreachable(server.kind, &tenant)
+            PlaceholderValues::unreachable(server.kind, &tenant)
         };
         try_to_register(world, &server, &values).await?;
     }
@@ -389,11 +418,11 @@ async fn a_client_tries_to_register(world: &mut World, tenant: String, server: S
 
 /// The server must have refused the last registration and must not work for this tenant.
 #[then(expr = "it is refused, and the {string} server knows no tenant {string}")]
-async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Step {
+async fn it_is_refused(world: &mut World, server: String, tenant: String) -> StepResult {
     let mut failures = Vec::new();
-    for Attempt { server, answer, .. } in last_attempts(world)? {
+    for RegistrationAttempt { server, answer, .. } in last_attempts(world)? {
         match answer {
-            Called::Refused(reason) => world.stage.note(format!("refused: {reason}")),
+            ToolCallResult::Refused(reason) => world.stage.note(format!("refused: {reason}")),
             other => {
                 let failure = server
                     .violation(format!("{server} registers {tenant:?}: {other}"))
@@ -410,11 +439,11 @@ async fn it_is_refused(world: &mut World, server: String, tenant: String) -> Ste
 /// The server must have accepted the last registration with a warning that it is not saved, as
 /// while Redis is unavailable.
 #[then("the server warns that the tenant is not stored yet")]
-async fn it_is_not_kept_yet(world: &mut World) -> Step {
+async fn it_is_not_kept_yet(world: &mut World) -> StepResult {
     let mut failures = Vec::new();
     for attempt in last_attempts(world)? {
         if !has_warned(world, &attempt) {
-            let Attempt { server, answer, .. } = attempt;
+            let RegistrationAttempt { server, answer, .. } = attempt;
             let message = format!("without Redis {server} answers a registration with {answer}");
             let title =
                 format!("without Redis, {server} does not warn that a tenant is not stored");
@@ -428,17 +457,17 @@ async fn it_is_not_kept_yet(world: &mut World) -> Step {
 /// an error or a warning. Fix: In the server's code, add a warning to the answer if Redis has not
 /// stored the tenant.
 #[then("the caller learns that the tenant was not stored")]
-async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> Step {
+async fn the_caller_learns_that_it_was_not_stored(world: &mut World) -> StepResult {
     let mut failures = Vec::new();
     for attempt in last_attempts(world)? {
-        let Attempt { server, tenant, answer } = &attempt;
+        let RegistrationAttempt { server, tenant, answer } = &attempt;
         if world.stored_tenant(server, tenant).await?.is_some() {
             return Err(Failure::broken(format!(
                 "Redis has stored {tenant:?}; make it refuse writes in an earlier step"
             )));
         }
 
-        if matches!(answer, Called::Done(_)) && !has_warned(world, &attempt) {
+        if matches!(answer, ToolCallResult::Done(_)) && !has_warned(world, &attempt) {
             let title =
                 format!("{server} reports success although Redis has not stored {tenant:?}");
             failures.push(server.violation(format!("{title}: {answer}")).titled(&title));

@@ -1,20 +1,20 @@
 //! Steps that restart an MCP server in various ways, or stop Redis while the server keeps running.
 
 use super::{
-    Register, Server,
+    TenantServer, TenantsState,
     answer::{as_text, scalars},
     backend::tenant_values,
     environment::containers,
     server::{needs_config, running_servers},
-    tools::Purpose,
+    tools::ToolPurpose,
 };
 use crate::{
     base::wait::Look,
     manifest::{Object, ObjectKey, words},
     plan::spec::declare,
     scenario::steps::{
-        Failure, Step, World, faults,
-        stage::{live::pods_of, variants::edit::put},
+        Failure, StepResult, World, faults,
+        stage::{live::pods_of, variants::edit::upsert_by_name},
         survival::workers,
     },
     survival::{fault, fault::Deletion},
@@ -25,19 +25,19 @@ use serde_json::{Map, Value, json};
 
 /// A server to restart, and the environment variables to add to it.
 struct ServerRollout {
-    server: Server,
+    server: TenantServer,
     variables: Map<String, Value>,
 }
 
 /// Starts all rollouts, and then waits until each server has only its new pod.
-async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step {
+async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> StepResult {
     let target = world.stage.target().await?;
 
     let mut replaced_pods = Vec::new();
     for ServerRollout { server, variables } in rollouts {
         let pod = world.stage.ready_pod(server, None).await?;
         let uid = pod["metadata"]["uid"].clone();
-        faults::a_fault_begins(world, &format!("{} is rolled out", server.workload.name));
+        faults::record_fault_start(world, &format!("{} is rolled out", server.workload.name));
 
         // The old pod's uid in an annotation changes the pod template, which starts a rollout.
         if variables.is_empty() {
@@ -66,7 +66,7 @@ async fn roll_out_servers(world: &mut World, rollouts: &[ServerRollout]) -> Step
 fn set_variables(pod_spec: &mut Value, container_name: &str, variables: &Map<String, Value>) {
     for container in containers(pod_spec).filter(|container| container["name"] == container_name) {
         for (name, value) in variables {
-            put(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
+            upsert_by_name(&mut container["env"], json!({ "name": name, "value": as_text(value) }));
         }
     }
 }
@@ -74,7 +74,7 @@ fn set_variables(pod_spec: &mut Value, container_name: &str, variables: &Map<Str
 declare!(the_server_is_rolled_out: InjectsFault);
 /// Restarts an MCP server as `kubectl rollout restart` does and waits until only new pods run.
 #[when(expr = "the {string} server is rolled out")]
-async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
+async fn the_server_is_rolled_out(world: &mut World, server: String) -> StepResult {
     let servers = running_servers(world, &server).await?;
     let rollouts: Vec<ServerRollout> =
         servers.into_iter().map(|server| ServerRollout { server, variables: Map::new() }).collect();
@@ -84,10 +84,10 @@ async fn the_server_is_rolled_out(world: &mut World, server: String) -> Step {
 declare!(the_server_is_deleted: InjectsFault);
 /// Deletes the pod of an MCP server as `kubectl delete pod` does. A new pod replaces it.
 #[when(expr = "the {string} server is deleted")]
-async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
+async fn the_server_is_deleted(world: &mut World, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let pod = world.stage.ready_pod(&server, None).await?;
-        faults::a_fault_begins(world, &format!("the {} MCP server is deleted", server.name));
+        faults::record_fault_start(world, &format!("the {} MCP server is deleted", server.name));
         let target = world.stage.target().await?;
         fault::delete_pod(target.as_ref(), &pod, Deletion::InOrder).await?;
     }
@@ -97,10 +97,10 @@ async fn the_server_is_deleted(world: &mut World, server: String) -> Step {
 declare!(the_server_is_killed: InjectsFault);
 /// Sends SIGKILL to an MCP server. The container restarts in the same pod.
 #[when(expr = "the {string} server is killed")]
-async fn the_server_is_killed(world: &mut World, server: String) -> Step {
+async fn the_server_is_killed(world: &mut World, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
-        faults::a_fault_begins(world, &format!("{container} is killed"));
+        faults::record_fault_start(world, &format!("{container} is killed"));
         let target = world.stage.target().await?;
         fault::kill_container(target.as_ref(), &container, Kill::Kill).await?;
     }
@@ -111,10 +111,10 @@ declare!(the_server_is_restarted: InjectsFault);
 /// Ends an MCP server by SIGTERM, as `docker compose restart` does. The container restarts in the
 /// same pod.
 #[when(expr = "the {string} server is restarted")]
-async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
+async fn the_server_is_restarted(world: &mut World, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let container = world.stage.server_container(&server).await?;
-        faults::a_fault_begins(world, &format!("{container} is restarted"));
+        faults::record_fault_start(world, &format!("{container} is restarted"));
 
         let target = world.stage.target().await?;
         let is_compose =
@@ -122,14 +122,15 @@ async fn the_server_is_restarted(world: &mut World, server: String) -> Step {
         if is_compose {
             fault::order_restart(target.as_ref(), &container).await?;
         }
-        fault::terminate_container(target.as_ref(), &container, world.stage.grace()?).await?;
+        fault::terminate_container(target.as_ref(), &container, world.stage.redis_grace_period()?)
+            .await?;
     }
     Ok(())
 }
 
 /// Returns the failure that skips the scenario until the config file says which environment
 /// variables define a tenant.
-pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
+pub(super) fn unknown_environment(servers: &[TenantServer]) -> StepResult<Failure> {
     let mut sections = Vec::new();
     for server in servers.iter().filter(|server| server.config.environment.is_empty()) {
         sections.push((server, suggested_environment(server)?));
@@ -141,8 +142,8 @@ pub(super) fn unknown_environment(servers: &[Server]) -> Step<Failure> {
 }
 
 /// Returns lines for the config file that suggest a variable for each argument of the registration.
-fn suggested_environment(server: &Server) -> Step<Vec<String>> {
-    let arguments = Value::Object(server.invocation(Purpose::Register)?.arguments);
+fn suggested_environment(server: &TenantServer) -> StepResult<Vec<String>> {
+    let arguments = Value::Object(server.invocation(ToolPurpose::Register)?.arguments);
     let prefix = upper_snake_case(&server.name);
 
     let mut lines = vec!["environment:".to_owned()];
@@ -169,7 +170,7 @@ async fn the_server_has_a_tenant_in_its_environment(
     server: String,
     tenant: String,
     text: String,
-) -> Step {
+) -> StepResult {
     let servers = running_servers(world, &server).await?;
 
     let mut rollouts = Vec::new();
@@ -180,11 +181,11 @@ async fn the_server_has_a_tenant_in_its_environment(
             if !server.tools.iter().any(|tool| tool.name == "list_tenants") {
                 return Err(unknown_environment(&servers)?);
             }
-            let arguments = server.invocation(Purpose::Register)?.arguments;
+            let arguments = server.invocation(ToolPurpose::Register)?.arguments;
             templates.insert("TENANTS".to_owned(), json!([arguments]));
             if !server.is_example {
                 let key = server.tenant_key(&tenant);
-                world.state.get_mut::<Register>().in_guessed_variable.push(key);
+                world.state.get_mut::<TenantsState>().in_guessed_variable.push(key);
             }
         }
 
@@ -195,7 +196,7 @@ async fn the_server_has_a_tenant_in_its_environment(
     let result = roll_out_servers(world, &rollouts).await;
 
     // A server is not to blame if it fails to start with a variable that was only a guess.
-    let has_guessed = !world.state.get::<Register>().in_guessed_variable.is_empty();
+    let has_guessed = !world.state.get::<TenantsState>().in_guessed_variable.is_empty();
     if has_guessed && result.as_ref().is_err_and(Failure::is_violation) {
         return Err(unknown_environment(&servers)?);
     }
@@ -205,32 +206,32 @@ async fn the_server_has_a_tenant_in_its_environment(
 declare!(redis_is_scaled_to_zero: InjectsFault);
 /// Scales Redis to zero replicas and waits until its pod is gone.
 #[when("Redis is scaled to zero")]
-async fn redis_is_scaled_to_zero(world: &mut World) -> Step {
+async fn redis_is_scaled_to_zero(world: &mut World) -> StepResult {
     Box::pin(workers::watch_listeners(world)).await?;
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
     record_log_lengths(world, target.as_ref()).await?;
 
-    faults::a_fault_begins(world, "Redis is scaled to nothing");
+    faults::record_fault_start(world, "Redis is scaled to nothing");
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 0 } })).await?;
 
-    let timeout = world.stage.grace()? + world.stage.default_timeout();
+    let timeout = world.stage.redis_grace_period()? + world.stage.default_timeout();
     let poll = async |target: &dyn Target| poll_for_no_pods(target, &redis.workload).await;
     world.stage.watch(timeout, "no pod of Redis".into(), poll).await
 }
 
 /// Records how long each running server's log is, so that a later step reads only the new lines.
-async fn record_log_lengths(world: &mut World, target: &dyn Target) -> Step {
-    let servers = world.state.get::<Register>().servers.clone();
+async fn record_log_lengths(world: &mut World, target: &dyn Target) -> StepResult {
+    let servers = world.state.get::<TenantsState>().servers.clone();
     for server in servers.values() {
         let container = world.stage.server_container(server).await?;
         let length = target.logs(&container, false).await?.len();
-        world.state.get_mut::<Register>().log_lengths.insert(container, length);
+        world.state.get_mut::<TenantsState>().log_lengths.insert(container, length);
     }
     Ok(())
 }
 
-async fn poll_for_no_pods(target: &dyn Target, workload: &ObjectKey) -> Step<Look<()>> {
+async fn poll_for_no_pods(target: &dyn Target, workload: &ObjectKey) -> StepResult<Look<()>> {
     let pods = pods_of(target, workload).await?;
     if pods.is_empty() {
         Ok(Look::Ready(()))
@@ -242,13 +243,13 @@ async fn poll_for_no_pods(target: &dyn Target, workload: &ObjectKey) -> Step<Loo
 declare!(redis_is_scaled_up_again: MayAddPods);
 /// Scales Redis back to one replica and waits until it is ready.
 #[when("Redis is scaled up again")]
-async fn redis_is_scaled_up_again(world: &mut World) -> Step {
+async fn redis_is_scaled_up_again(world: &mut World) -> StepResult {
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
     target.patch(&redis.workload, &json!({ "spec": { "replicas": 1 } })).await?;
 
     faults::record_healing_of_redis(world, std::time::Instant::now());
     world.redis_becomes_ready(None).await?;
-    faults::a_fault_is_healed(world, "Redis is scaled up again");
+    faults::record_fault_healing(world, "Redis is scaled up again");
     Ok(())
 }

@@ -4,9 +4,9 @@
 //! [`running_servers`] turns such a name into servers that are ready for calls.
 
 use super::{
-    Register, TenantKey,
-    backend::{PASSWORD, Values},
-    tools::{Invocation, Purpose, Undiscovered, discover},
+    TenantKey, TenantsState,
+    backend::{PASSWORD, PlaceholderValues},
+    tools::{DiscoveryError, ToolInvocation, ToolPurpose, discover},
 };
 use crate::{
     base::wait::{Look, Until},
@@ -16,15 +16,15 @@ use crate::{
     },
     manifest::{Container, ManifestSet, Object, ObjectKey, Place, Workload, json::holds},
     scenario::steps::{
-        Failure, Step, World,
+        Failure, StepResult, World,
         stage::{
-            Stage,
+            ScenarioStage,
             live::{container_in, is_terminating},
             services::services,
         },
     },
-    survival::traffic::{Client, Listed, McpEndpoint, Tool},
-    systems::mcp::workloads::{SERVERS, Server as ConfiguredServer},
+    survival::traffic::{Client, McpEndpoint, Tool, ToolListResult},
+    systems::mcp::workloads::{ConfiguredServer, SERVERS},
     targets::{Applied, Capability, ContainerRef},
 };
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An MCP server that keeps its tenants in Redis.
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(super) struct TenantServer {
     /// Its name in the documents and in steps, such as `postgres`.
     pub(super) name: String,
     pub(super) kind: ServerKind,
@@ -55,23 +55,23 @@ pub(super) struct Server {
     /// Its answer to `tools/list`. Empty until it runs.
     pub(super) tools: Vec<Tool>,
     /// The form of registration that it has accepted in this scenario, if any.
-    pub(super) accepted: Option<Invocation>,
+    pub(super) accepted_registration: Option<ToolInvocation>,
 }
 
-impl fmt::Display for Server {
+impl fmt::Display for TenantServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the {} server", self.name)
     }
 }
 
-impl Server {
+impl TenantServer {
     /// Returns a violation that blames the server's program. It points at the server's image.
     pub(super) fn violation(&self, message: String) -> Failure {
         Failure::violated(message).standing_at([self.place.clone()])
     }
 
     /// Returns the tenant's key in Redis.
-    pub(super) fn key(&self, tenant: &str) -> String {
+    pub(super) fn redis_key(&self, tenant: &str) -> String {
         format!("mcp:{}:tenant:{tenant}", self.name)
     }
 
@@ -82,14 +82,14 @@ impl Server {
 
     /// Returns the tool and arguments to use for this purpose. Skips the scenario if they cannot be
     /// discovered.
-    pub(super) fn invocation(&self, purpose: Purpose) -> Step<Invocation> {
-        let config = match (purpose, &self.accepted) {
-            (Purpose::Register, Some(accepted)) => return Ok(accepted.clone()),
-            (Purpose::Register, None) => &self.config.register,
-            (Purpose::Call, _) => &self.config.call,
+    pub(super) fn invocation(&self, purpose: ToolPurpose) -> StepResult<ToolInvocation> {
+        let config = match (purpose, &self.accepted_registration) {
+            (ToolPurpose::Register, Some(accepted)) => return Ok(accepted.clone()),
+            (ToolPurpose::Register, None) => &self.config.register,
+            (ToolPurpose::Call, _) => &self.config.call,
         };
         discover(&self.tools, self.kind, purpose, config)
-            .map_err(|Undiscovered { problem, lines }| self.needs_config(&problem, lines))
+            .map_err(|DiscoveryError { problem, lines }| self.needs_config(&problem, lines))
     }
 
     /// Calls [`needs_config`] for this server alone. `problem` continues "the … server".
@@ -100,14 +100,14 @@ impl Server {
 
 /// Returns the failure that skips the scenario until the config file has these lines for each
 /// server.
-pub(super) fn needs_config(problem: &str, sections: &[(&Server, Vec<String>)]) -> Failure {
+pub(super) fn needs_config(problem: &str, sections: &[(&TenantServer, Vec<String>)]) -> Failure {
     let yaml: String =
         sections.iter().map(|(server, lines)| config_section(server, lines)).collect();
     Failure::skipped(format!("{problem}. Adapt these lines and add them to {FILE}:\nmcp:{yaml}"))
 }
 
 /// Indents the lines below the server's key in the `mcp` section of the config file.
-fn config_section(server: &Server, lines: &[String]) -> String {
+fn config_section(server: &TenantServer, lines: &[String]) -> String {
     let name = if server.kind == ServerKind::PdfGenerator { "pdf-generator" } else { &server.name };
     format!("\n  {name}:\n    {}", lines.join("\n    "))
 }
@@ -132,16 +132,16 @@ pub(in crate::systems::mcp) fn missing_server(set: &ManifestSet, port: u64) -> F
 
 /// The servers that a name in a step stands for.
 struct ServerSelection {
-    tested: Vec<Server>,
+    tested: Vec<TenantServer>,
     /// The servers that are left out in favour of the tested ones.
-    untested: Vec<Server>,
+    untested: Vec<TenantServer>,
 }
 
-impl Stage {
+impl ScenarioStage {
     /// Finds a server in the manifests by its name, or else by its documented port.
-    fn find_server(&self, name: &str) -> Step<Server> {
+    fn find_server(&self, name: &str) -> StepResult<TenantServer> {
         let set = self.set()?;
-        let candidates = self.databases()?;
+        let candidates = self.configured_servers()?;
         let documented = SERVERS.iter().find(|(known, ..)| *known == name);
         let documented_port = documented.map(|(_, port, _)| *port);
         let documented_database = documented.map(|(_, _, database)| *database);
@@ -170,7 +170,7 @@ impl Stage {
         };
         let config = self.case.subject.config.mcp.get(&kind).cloned().unwrap_or_default();
 
-        Ok(Server {
+        Ok(TenantServer {
             name: name.to_owned(),
             kind,
             container: container.name().to_owned(),
@@ -184,14 +184,14 @@ impl Stage {
             },
             config,
             tools: Vec::new(),
-            accepted: None,
+            accepted_registration: None,
             workload: key,
         })
     }
 
     /// Selects the servers that [`EACH_SERVER`] stands for: those with the best [`test_rank`]. If
     /// none can run, they are selected anyway, and starting the first reports why.
-    fn testable_servers(&self) -> Step<ServerSelection> {
+    fn testable_servers(&self) -> StepResult<ServerSelection> {
         let mut servers = Vec::new();
         for (name, ..) in SERVERS {
             match self.find_server(name) {
@@ -218,7 +218,7 @@ impl Stage {
 
     /// Returns the server's workload, scaled to one pod. A second pod could answer from its memory
     /// for one that has lost its tenants.
-    pub(super) fn with_one_replica(&self, server: &Server) -> Step<Object> {
+    pub(super) fn with_one_replica(&self, server: &TenantServer) -> StepResult<Object> {
         let Some(mut workload) = self.set()?.get(&server.workload).cloned() else {
             return Err(Failure::broken(format!("{} is not in its set", server.workload)));
         };
@@ -229,8 +229,8 @@ impl Stage {
     }
 
     /// Applies the server's workload, without waiting for its pod.
-    async fn start_server(&mut self, server: &Server) -> Step {
-        self.has_a_program(&server.workload, "mcp-server")?;
+    async fn start_server(&mut self, server: &TenantServer) -> StepResult {
+        self.require_program(&server.workload, "mcp-server")?;
         self.hide_server_secrets(server);
 
         let target = self.target().await?;
@@ -240,7 +240,7 @@ impl Stage {
     }
 
     /// Marks the secrets that are sent to the server, so that the evidence does not show them.
-    fn hide_server_secrets(&self, server: &Server) {
+    fn hide_server_secrets(&self, server: &TenantServer) {
         let ServerConfig { headers, register, call, environment, .. } = &server.config;
         let evidence = self.evidence();
 
@@ -249,7 +249,7 @@ impl Stage {
             evidence.secrets_of_header(name, value);
         }
 
-        let values = Values::unreachable(server.kind, "tenant");
+        let values = PlaceholderValues::unreachable(server.kind, "tenant");
         let filled: Value = [&register.arguments, &call.arguments, environment]
             .into_iter()
             .map(|templates| values.fill(templates))
@@ -259,7 +259,7 @@ impl Stage {
 
     /// Starts the server with this name if its own image is available, and returns whether it
     /// crashes.
-    pub(super) async fn crashes(&mut self, name: &str) -> Step<bool> {
+    pub(super) async fn server_crashes(&mut self, name: &str) -> StepResult<bool> {
         let server = self.find_server(name)?;
         if server.is_example || lacks_image(self.applied()?, &server) {
             return Ok(false);
@@ -277,9 +277,9 @@ impl Stage {
     /// `replaced`. Returns that pod.
     pub(super) async fn ready_pod(
         &mut self,
-        server: &Server,
+        server: &TenantServer,
         replaced: Option<&Value>,
-    ) -> Step<Value> {
+    ) -> StepResult<Value> {
         let is_compose = self.set()?.get(&server.workload).is_some_and(Object::is_of_compose);
         let is_done = |pods: &[Value], _| Ok(is_one_ready_pod(pods, replaced, is_compose));
         let mut pods = self.await_pods(&server.workload, is_done).await?;
@@ -287,7 +287,10 @@ impl Stage {
     }
 
     /// Waits until the server is ready, and returns its container.
-    pub(super) async fn server_container(&mut self, server: &Server) -> Step<ContainerRef> {
+    pub(super) async fn server_container(
+        &mut self,
+        server: &TenantServer,
+    ) -> StepResult<ContainerRef> {
         let pod = self.ready_pod(server, None).await?;
         Ok(container_in(&pod, &server.container))
     }
@@ -340,11 +343,11 @@ fn has_redis_variable(set: &ManifestSet, container: &Container<'_>) -> bool {
 ///
 /// Servers that can run come first. Among them, the user's own come before our examples, and the
 /// two that the documents describe in detail come before the third.
-fn test_rank(applied: &Applied, server: &Server) -> (bool, bool, bool) {
+fn test_rank(applied: &Applied, server: &TenantServer) -> (bool, bool, bool) {
     (lacks_image(applied, server), server.is_example, server.kind == ServerKind::PdfGenerator)
 }
 
-fn lacks_image(applied: &Applied, server: &Server) -> bool {
+fn lacks_image(applied: &Applied, server: &TenantServer) -> bool {
     applied.without_program.iter().any(|entry| entry.owner == server.workload)
 }
 
@@ -359,14 +362,17 @@ fn is_one_ready_pod(pods: &[Value], replaced: Option<&Value>, is_compose: bool) 
 
 /// Returns the servers that a name in a step stands for. They are started at their first use, and
 /// are ready for calls when this returns.
-pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<Server>> {
+pub(super) async fn running_servers(
+    world: &mut World,
+    name: &str,
+) -> StepResult<Vec<TenantServer>> {
     let ServerSelection { mut tested, untested } = if name == EACH_SERVER {
         world.stage.testable_servers()?
     } else {
         ServerSelection { tested: vec![world.stage.find_server(name)?], untested: Vec::new() }
     };
     for server in untested.iter().filter(|server| server.kind != ServerKind::PdfGenerator) {
-        world.not_asked(
+        world.record_not_checked(
             server.to_string(),
             "is not tested: its image is not available; add it with `redis-conformance images \
              load FILE`",
@@ -383,8 +389,8 @@ pub(super) async fn running_servers(world: &mut World, name: &str) -> Step<Vec<S
     Ok(tested)
 }
 
-async fn start_unless_running(world: &mut World, server: &Server) -> Step {
-    let state = world.state.get::<Register>();
+async fn start_unless_running(world: &mut World, server: &TenantServer) -> StepResult {
+    let state = world.state.get::<TenantsState>();
     if state.servers.contains_key(&server.name) {
         return Ok(());
     }
@@ -399,7 +405,7 @@ async fn start_unless_running(world: &mut World, server: &Server) -> Step {
 }
 
 /// Waits until the server's pod is ready.
-async fn wait_for_pod(world: &mut World, server: &Server) -> Step {
+async fn wait_for_pod(world: &mut World, server: &TenantServer) -> StepResult {
     // A crash on an injected `REDIS_PORT` is a single fault, which the step about that variable
     // reports. Here it only skips the scenario.
     let doubt = match world.stage.injected_port(&server.workload)? {
@@ -412,10 +418,10 @@ async fn wait_for_pod(world: &mut World, server: &Server) -> Step {
 
 /// Waits until the server speaks MCP, and fills in its endpoint and tools. They are discovered at
 /// the first use, and remembered for later steps.
-async fn connect(world: &mut World, server: &mut Server) -> Step {
-    let Some(known) = world.state.get::<Register>().servers.get(&server.name).cloned() else {
+async fn connect(world: &mut World, server: &mut TenantServer) -> StepResult {
+    let Some(known) = world.state.get::<TenantsState>().servers.get(&server.name).cloned() else {
         find_endpoint(world, server).await?;
-        world.state.get_mut::<Register>().servers.insert(server.name.clone(), server.clone());
+        world.state.get_mut::<TenantsState>().servers.insert(server.name.clone(), server.clone());
         return Ok(());
     };
 
@@ -429,7 +435,7 @@ async fn connect(world: &mut World, server: &mut Server) -> Step {
 }
 
 /// Completes the server's URL with the path at which it lists its tools.
-async fn find_endpoint(world: &mut World, server: &mut Server) -> Step {
+async fn find_endpoint(world: &mut World, server: &mut TenantServer) -> StepResult {
     let paths: Vec<String> = match &server.config.path {
         Some(path) => vec![path.clone()],
         None => vec!["/mcp".into(), format!("/{}/mcp", server.name), "/".into()],
@@ -481,18 +487,20 @@ type ToolListing = Result<Vec<Tool>, ClientRejection>;
 
 /// Sends `tools/list` until the server answers. A Service forwards to a pod only a moment after the
 /// pod is ready.
-async fn list_tools(world: &mut World, server: &Server) -> Step<ToolListing> {
+async fn list_tools(world: &mut World, server: &TenantServer) -> StepResult<ToolListing> {
     let client = world.client().await?;
     let wait = Until::within(world.stage.default_timeout())
         .every(POLL_INTERVAL)
         .met(format!("{server} to answer"), || poll_tools(&client, server));
-    world.stage.while_these_start(slice::from_ref(&server.workload), wait).await
+    world.stage.await_unless_start_fails(slice::from_ref(&server.workload), wait).await
 }
 
-async fn poll_tools(client: &Client, server: &Server) -> Step<Look<ToolListing>> {
+async fn poll_tools(client: &Client, server: &TenantServer) -> StepResult<Look<ToolListing>> {
     Ok(match client.list_tools(&server.endpoint).await? {
-        Listed::Tools(tools) => Look::Ready(Ok(tools)),
-        Listed::Rejected { status, reason } => Look::Ready(Err(ClientRejection { status, reason })),
-        Listed::Unreached(reason) => Look::NotYet(reason),
+        ToolListResult::Tools(tools) => Look::Ready(Ok(tools)),
+        ToolListResult::Rejected { status, reason } => {
+            Look::Ready(Err(ClientRejection { status, reason }))
+        }
+        ToolListResult::Unreached(reason) => Look::NotYet(reason),
     })
 }

@@ -2,19 +2,19 @@
 //! a server stores, and what it loads.
 
 use super::{
-    Register, Server, Tenant,
-    answer::{Expected, as_text, contains, difference},
-    backend::{DEFAULT_TEXT, Values, tenant_values},
+    RegisteredTenant, TenantServer, TenantsState,
+    answer::{ExpectedAnswer, as_text, contains, first_difference},
+    backend::{DEFAULT_TEXT, PlaceholderValues, tenant_values},
     calls::{call_for, works_as_before},
     registered::register_tenant,
     server::running_servers,
-    tools::{Invocation, Purpose},
+    tools::{ToolInvocation, ToolPurpose},
 };
 use crate::{
     base::wait::{Look, Until},
     plan::spec::declare,
-    scenario::steps::{Failure, Premise, Step, World, data},
-    survival::traffic::{Called, Client, Endpoint, Load},
+    scenario::steps::{Failure, Premise, StepResult, World, data},
+    survival::traffic::{Client, Endpoint, Load, ToolCallResult},
     systems::mcp::workloads::SERVERS,
 };
 use cucumber::{given, then, when};
@@ -42,7 +42,7 @@ const NO_EXPIRY: i64 = -1;
 struct TenantSample {
     id: String,
     json: String,
-    tenant: Tenant,
+    tenant: RegisteredTenant,
 }
 
 impl TenantSample {
@@ -54,9 +54,9 @@ impl TenantSample {
     }
 
     /// Returns the scenario's record for a copy with this id.
-    fn tenant_for(&self, tenant: &str) -> Step<Tenant> {
+    fn tenant_for(&self, tenant: &str) -> StepResult<RegisteredTenant> {
         let mut copy = self.tenant.clone();
-        if let Expected::Answer(answer) = &mut copy.expected {
+        if let ExpectedAnswer::Answer(answer) = &mut copy.expected {
             *answer = serde_json::from_str(&answer.to_string().replace(&self.id, tenant))?;
         }
         Ok(copy)
@@ -67,16 +67,16 @@ impl World {
     /// Returns the string under the tenant's key in Redis, or `None` if the key does not exist.
     pub(super) async fn stored_tenant(
         &mut self,
-        server: &Server,
+        server: &TenantServer,
         tenant: &str,
-    ) -> Step<Option<String>> {
-        stored_text(self, server.database, &server.key(tenant)).await
+    ) -> StepResult<Option<String>> {
+        stored_text(self, server.database, &server.redis_key(tenant)).await
     }
 }
 
 /// Returns the string under the key, or `None` if the key does not exist. A key of another type is
 /// a violation.
-async fn stored_text(world: &mut World, database: u64, key: &str) -> Step<Option<String>> {
+async fn stored_text(world: &mut World, database: u64, key: &str) -> StepResult<Option<String>> {
     let key_type = world.in_database(database, &["TYPE", key]).await?;
     match as_text(&key_type).as_str() {
         "none" => Ok(None),
@@ -91,7 +91,12 @@ async fn stored_text(world: &mut World, database: u64, key: &str) -> Step<Option
 }
 
 /// Checks that the key exists and does not expire.
-async fn check_key(world: &mut World, server: &Server, database: u64, key: &str) -> Step {
+async fn check_key(
+    world: &mut World,
+    server: &TenantServer,
+    database: u64,
+    key: &str,
+) -> StepResult {
     let ttl = world.in_database(database, &["TTL", key]).await?;
     match ttl.as_i64() {
         Some(NO_EXPIRY) => Ok(()),
@@ -106,7 +111,7 @@ async fn check_key(world: &mut World, server: &Server, database: u64, key: &str)
 /// database, and otherwise the server's program.
 async fn missing_key_failure(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     database: u64,
     key: &str,
 ) -> Failure {
@@ -135,11 +140,11 @@ async fn missing_key_failure(
 /// Checks that the key holds JSON with all arguments of the tenant's registration.
 async fn check_parameters(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenant: &str,
     database: u64,
     key: &str,
-) -> Step {
+) -> StepResult {
     let arguments = world.registered_tenant(server, tenant)?.arguments;
     check_key(world, server, database, key).await?;
 
@@ -149,7 +154,7 @@ async fn check_parameters(
         server.violation(message).titled(&format!("{key} is not stored as JSON"))
     })?;
 
-    let Some(difference) = difference(tenant, &arguments, &stored) else { return Ok(()) };
+    let Some(difference) = first_difference(tenant, &arguments, &stored) else { return Ok(()) };
     let message = format!("{key} in database {database} is not what was registered: {difference}");
     Err(server
         .violation(message)
@@ -158,22 +163,30 @@ async fn check_parameters(
 }
 
 /// Lets the server store a tenant, and takes that entry out of Redis.
-async fn take_sample(world: &mut World, server: &Server, text: Option<&str>) -> Step<TenantSample> {
-    let id = format!("specimen{}", world.state.get::<Register>().tenants.len());
+async fn take_sample(
+    world: &mut World,
+    server: &TenantServer,
+    text: Option<&str>,
+) -> StepResult<TenantSample> {
+    let id = format!("specimen{}", world.state.get::<TenantsState>().tenants.len());
     register_tenant(world, server, &id, text).await?;
 
     let Some(json) = world.stored_tenant(server, &id).await? else {
-        let reason = format!("{server} does not store its tenants under {}", server.key("*"));
+        let reason = format!("{server} does not store its tenants under {}", server.redis_key("*"));
         return Err(Failure::skipped(reason));
     };
-    world.in_database(server.database, &["DEL", &server.key(&id)]).await?;
+    world.in_database(server.database, &["DEL", &server.redis_key(&id)]).await?;
 
     let tenant = world.registered_tenant(server, &id)?;
     Ok(TenantSample { id, json, tenant })
 }
 
 /// Writes a valid tenant to the server's database, under the key prefix of another server.
-async fn write_foreign_tenant(world: &mut World, server: &Server, sample: &TenantSample) -> Step {
+async fn write_foreign_tenant(
+    world: &mut World,
+    server: &TenantServer,
+    sample: &TenantSample,
+) -> StepResult {
     let key = format!("mcp:other:tenant:{FOREIGN_TENANT}");
     let json = sample.json_for(FOREIGN_TENANT);
     world.in_database(server.database, &["SET", &key, &json]).await?;
@@ -190,7 +203,7 @@ async fn the_database_holds_the_tenant(
     tenant: String,
     server: String,
     key: String,
-) -> Step {
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
         let result = check_parameters(world, &server, &tenant, database, &key).await;
@@ -203,10 +216,14 @@ async fn the_database_holds_the_tenant(
 /// may be encrypted. Fix: In the server's code, store every parameter of the registration as JSON,
 /// without an expiry.
 #[then(expr = "the {string} server has stored the tenant {string} as JSON with all its parameters")]
-async fn the_tenant_is_stored_as_json(world: &mut World, server: String, tenant: String) -> Step {
+async fn the_tenant_is_stored_as_json(
+    world: &mut World,
+    server: String,
+    tenant: String,
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
-        let key = server.key(&tenant);
+        let key = server.redis_key(&tenant);
         let result = check_parameters(world, &server, &tenant, server.database, &key).await;
         failures.extend(result.err());
     }
@@ -220,10 +237,10 @@ async fn the_tenant_is_stored_in(
     server: String,
     tenant: String,
     database: u64,
-) -> Step {
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
-        let result = check_key(world, &server, database, &server.key(&tenant)).await;
+        let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
     Failure::all(failures)
@@ -237,14 +254,14 @@ async fn the_tenant_is_stored_in_its_own_database(
     world: &mut World,
     server: String,
     tenant: String,
-) -> Step {
+) -> StepResult {
     let mut failures = Vec::new();
     for server in running_servers(world, &server).await? {
         let database = SERVERS
             .iter()
             .find(|(name, ..)| *name == server.name)
             .map_or(server.database, |(.., database)| *database);
-        let result = check_key(world, &server, database, &server.key(&tenant)).await;
+        let result = check_key(world, &server, database, &server.redis_key(&tenant)).await;
         failures.extend(result.err());
     }
     Failure::all(failures)
@@ -253,11 +270,11 @@ async fn the_tenant_is_stored_in_its_own_database(
 /// Waits up to 30 seconds until the server has saved the tenant, for example after Redis was
 /// unavailable.
 #[then(expr = "Redis eventually has the tenant {string} of the {string} server")]
-async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> Step {
+async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let endpoint = world.endpoint(server.database).await?;
         let client = world.client().await?;
-        let key = server.key(&tenant);
+        let key = server.redis_key(&tenant);
 
         let poll = || poll_for_key(&client, &endpoint, &key);
         Until::within(RECONNECT_TIMEOUT)
@@ -269,7 +286,7 @@ async fn redis_has_the_tenant(world: &mut World, tenant: String, server: String)
     Ok(())
 }
 
-async fn poll_for_key(client: &Client, endpoint: &Endpoint, key: &str) -> Step<Look<()>> {
+async fn poll_for_key(client: &Client, endpoint: &Endpoint, key: &str) -> StepResult<Look<()>> {
     let reply = client.command(endpoint, &["EXISTS", key]).await?;
     if reply.number() == Some(1) {
         Ok(Look::Ready(()))
@@ -282,11 +299,11 @@ declare!(the_server_stores_again: StartsBackend);
 /// Registers a new tenant every two seconds until one of them is in Redis.
 /// Fix: In the server's code, connect to Redis again after an error.
 #[then(expr = "the {string} server stores new tenants again within {int} seconds")]
-async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> Step {
+async fn the_server_stores_again(world: &mut World, server: String, seconds: u64) -> StepResult {
     for server in running_servers(world, &server).await? {
         let endpoint = world.endpoint(server.database).await?;
         let client = world.client().await?;
-        let registration = server.invocation(Purpose::Register)?;
+        let registration = server.invocation(ToolPurpose::Register)?;
         let values = tenant_values(world, &server, "later", None).await?;
 
         let attempts = Cell::new(0);
@@ -306,11 +323,11 @@ async fn the_server_stores_again(world: &mut World, server: String, seconds: u64
 async fn register_next_tenant(
     client: &Client,
     redis: &Endpoint,
-    server: &Server,
-    registration: &Invocation,
-    values: &Values,
+    server: &TenantServer,
+    registration: &ToolInvocation,
+    values: &PlaceholderValues,
     attempts: &Cell<u32>,
-) -> Step<Look<()>> {
+) -> StepResult<Look<()>> {
     let attempt = attempts.get();
     attempts.set(attempt + 1);
     let mut values = values.clone();
@@ -319,7 +336,7 @@ async fn register_next_tenant(
     let arguments = Value::Object(values.fill(&registration.arguments));
     let answer = client.call_tool_at(&server.endpoint, &registration.tool, arguments).await?;
 
-    let exists = client.command(redis, &["EXISTS", &server.key(&values.tenant)]).await?;
+    let exists = client.command(redis, &["EXISTS", &server.redis_key(&values.tenant)]).await?;
     if exists.number() == Some(1) {
         Ok(Look::Ready(()))
     } else {
@@ -331,7 +348,7 @@ declare!(tenants_are_registered: StartsBackend);
 /// Registers tenants, and writes 5,000 unrelated keys and another server's tenant to the same
 /// database.
 #[given(expr = "{int} tenants are registered at the {string} server, among other keys")]
-async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> Step {
+async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> StepResult {
     for server in running_servers(world, &name).await? {
         let sample = take_sample(world, &server, None).await?;
         write_foreign_tenant(world, &server, &sample).await?;
@@ -345,7 +362,7 @@ async fn tenants_are_registered(world: &mut World, count: u64, name: String) -> 
             let text = if number.is_multiple_of(2) { DEFAULT_TEXT } else { "invoices" };
             let tenant = format!("tenant{number}");
             register_tenant(world, &server, &tenant, Some(text)).await?;
-            world.state.get_mut::<Register>().numbered.push(server.tenant_key(&tenant));
+            world.state.get_mut::<TenantsState>().numbered.push(server.tenant_key(&tenant));
         }
     }
     Ok(())
@@ -355,7 +372,7 @@ declare!(redis_holds_tenants: StartsBackend);
 /// Writes valid tenants directly to Redis, and damaged or foreign entries that the server must
 /// ignore.
 #[given(expr = "Redis holds {int} tenants of the {string} server, and some invalid entries")]
-async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> Step {
+async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> StepResult {
     for server in running_servers(world, &server).await? {
         let mut sample = take_sample(world, &server, None).await?;
         // The bulk load replaces each `{}` by a number, which must not hit an empty JSON object.
@@ -371,16 +388,16 @@ async fn redis_holds_tenants(world: &mut World, count: u64, server: String) -> S
 /// Writes copies of the sample as the tenants `t0`, `t1` and so on, and records them.
 async fn write_numbered_tenants(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     sample: &TenantSample,
     count: u64,
-) -> Step {
-    let key = server.key("t{}");
+) -> StepResult {
+    let key = server.redis_key("t{}");
     let json = sample.json_for("t{}");
     let load = Load::command(&["SET", &key, &json], 0..count);
     data::load(world, server.database, load, count).await?;
 
-    let state = world.state.get_mut::<Register>();
+    let state = world.state.get_mut::<TenantsState>();
     for number in 0..count {
         let tenant = format!("t{number}");
         state.tenants.insert(server.tenant_key(&tenant), sample.tenant_for(&tenant)?);
@@ -391,14 +408,14 @@ async fn write_numbered_tenants(
 
 /// Writes entries that are not tenants under the server's key prefix. Their keys sort before those
 /// of the tenants.
-async fn write_invalid_entries(world: &mut World, server: &Server) -> Step {
+async fn write_invalid_entries(world: &mut World, server: &TenantServer) -> StepResult {
     let entries = [
         ("SET", "a-damaged", "{\"tenant_id\": \"a-dam"),
         ("SET", "a-list", "[]"),
         ("RPUSH", "a-queue", "1"),
     ];
     for (command, id, value) in entries {
-        world.in_database(server.database, &[command, &server.key(id), value]).await?;
+        world.in_database(server.database, &[command, &server.redis_key(id), value]).await?;
     }
     Ok(())
 }
@@ -412,11 +429,11 @@ async fn another_server_writes(
     tenant: String,
     server: String,
     text: String,
-) -> Step {
+) -> StepResult {
     for server in running_servers(world, &server).await? {
         let sample = take_sample(world, &server, Some(&text)).await?;
         let json = sample.json_for(&tenant);
-        world.in_database(server.database, &["SET", &server.key(&tenant), &json]).await?;
+        world.in_database(server.database, &["SET", &server.redis_key(&tenant), &json]).await?;
     }
     Ok(())
 }
@@ -425,8 +442,12 @@ async fn another_server_writes(
 /// call. At most 50 are called. Fix: In the server's code, load all keys with its own prefix at the
 /// start, and skip those that it cannot read.
 #[then(expr = "the {string} server has these {int} tenants and no other")]
-async fn the_server_has_these_tenants(world: &mut World, server: String, count: usize) -> Step {
-    world.premise(Premise::AtLeastOne("tenant"), count > 0);
+async fn the_server_has_these_tenants(
+    world: &mut World,
+    server: String,
+    count: usize,
+) -> StepResult {
+    world.require_premise(Premise::AtLeastOne("tenant"), count > 0);
     for server in running_servers(world, &server).await? {
         let tenants = numbered_tenants(world, &server);
         if tenants.len() != count {
@@ -450,20 +471,20 @@ async fn the_server_has_these_tenants(world: &mut World, server: String, count: 
 }
 
 /// Returns the ids of the server's tenants that earlier steps created in bulk.
-fn numbered_tenants(world: &World, server: &Server) -> Vec<String> {
-    let numbered = &world.state.get::<Register>().numbered;
+fn numbered_tenants(world: &World, server: &TenantServer) -> Vec<String> {
+    let numbered = &world.state.get::<TenantsState>().numbered;
     numbered.iter().filter(|key| key.server == server.name).map(|key| key.tenant.clone()).collect()
 }
 
 /// Checks that each tenant works while its key is renamed, so that the server cannot look it up.
 async fn check_tenants_are_in_memory(
     world: &mut World,
-    server: &Server,
+    server: &TenantServer,
     tenants: &[String],
-) -> Step {
+) -> StepResult {
     // Hide all keys first, because the first call may make the server load the other tenants.
     for tenant in tenants {
-        let key = server.key(tenant);
+        let key = server.redis_key(tenant);
         check_key(world, server, server.database, &key).await?;
         world.in_database(server.database, &["RENAME", &key, &hidden_key(tenant)]).await?;
     }
@@ -474,7 +495,7 @@ async fn check_tenants_are_in_memory(
             let message = format!("{title}. With the key hidden: {reason}");
             return Err(server.violation(message).titled(&title));
         }
-        let key = server.key(tenant);
+        let key = server.redis_key(tenant);
         world.in_database(server.database, &["RENAME", &hidden_key(tenant), &key]).await?;
     }
     Ok(())
@@ -484,8 +505,8 @@ fn hidden_key(tenant: &str) -> String {
     format!("hidden:{tenant}")
 }
 
-async fn check_foreign_tenant_is_ignored(world: &mut World, server: &Server) -> Step {
-    if let Called::Done(answer) = call_for(world, server, FOREIGN_TENANT).await?
+async fn check_foreign_tenant_is_ignored(world: &mut World, server: &TenantServer) -> StepResult {
+    if let ToolCallResult::Done(answer) = call_for(world, server, FOREIGN_TENANT).await?
         && contains(&answer, DEFAULT_TEXT)
     {
         let message = format!("{server} has loaded {FOREIGN_TENANT:?}, a tenant of another server");
@@ -497,7 +518,7 @@ async fn check_foreign_tenant_is_ignored(world: &mut World, server: &Server) -> 
 declare!(redis_takes_no_more_writes: InjectsFault);
 /// Makes Redis refuse every write. Reads still work.
 #[when("Redis takes no more writes")]
-async fn redis_takes_no_more_writes(world: &mut World) -> Step {
+async fn redis_takes_no_more_writes(world: &mut World) -> StepResult {
     // This Redis has no replica, so requiring one blocks all writes.
     world.in_database(0, &["CONFIG", "SET", "min-replicas-to-write", "1"]).await.map(drop)
 }

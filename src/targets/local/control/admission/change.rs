@@ -6,7 +6,7 @@
 use super::{
     super::{
         json::{has, list, number, text},
-        store::{Refusal, Store},
+        store::{ApiRefusal, ClusterStore},
     },
     forbidden, invalid,
 };
@@ -28,7 +28,11 @@ const MUTABLE_STATEFUL_SET_FIELDS: &[&str] = &[
 const SET_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
 
 /// Refuses an update that the API server would refuse.
-pub(in super::super) fn check(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
+pub(in super::super) fn check(
+    before: &Value,
+    after: &Value,
+    store: &ClusterStore,
+) -> Result<(), ApiRefusal> {
     match text(after, "/kind") {
         "Deployment" | "ReplicaSet" | "DaemonSet" => check_selector(before, after),
         "Job" => check_job(before, after),
@@ -43,14 +47,14 @@ pub(in super::super) fn check(before: &Value, after: &Value, store: &Store) -> R
     }
 }
 
-fn check_selector(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_selector(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     match first_changed(before, after, &["/spec/selector"]) {
         Some(pointer) => Err(invalid(after, pointer, immutable_message(after, pointer))),
         None => Ok(()),
     }
 }
 
-fn check_job(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_job(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let mut immutable = vec!["/spec/selector", "/spec/template"];
     if text(after, "/spec/completionMode") != "Indexed" {
         immutable.push("/spec/completions");
@@ -62,7 +66,7 @@ fn check_job(before: &Value, after: &Value) -> Result<(), Refusal> {
     }
 }
 
-fn check_service(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_service(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let pointer = "/spec/clusterIP";
     let both_have_an_ip = !text(before, pointer).is_empty() && !text(after, pointer).is_empty();
     if both_have_an_ip && is_changed(before, after, pointer) {
@@ -71,7 +75,7 @@ fn check_service(before: &Value, after: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_volume(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_volume(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     if is_changed(before, after, "/spec/hostPath") {
         let message = "Forbidden: the volume's source is immutable after creation";
         return Err(invalid(after, "/spec", message));
@@ -79,7 +83,7 @@ fn check_volume(before: &Value, after: &Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_storage_class(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_storage_class(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let immutable = ["/provisioner", "/parameters", "/reclaimPolicy", "/volumeBindingMode"];
     match first_changed(before, after, &immutable) {
         Some(pointer) => Err(invalid(after, pointer, immutable_message(after, pointer))),
@@ -87,7 +91,7 @@ fn check_storage_class(before: &Value, after: &Value) -> Result<(), Refusal> {
     }
 }
 
-fn check_config_map_or_secret(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_config_map_or_secret(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     if before["immutable"] == true
         && let Some(pointer) = first_changed(before, after, &["/immutable", "/data", "/binaryData"])
     {
@@ -101,7 +105,7 @@ fn check_config_map_or_secret(before: &Value, after: &Value) -> Result<(), Refus
     Ok(())
 }
 
-fn check_stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_stateful_set(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     if is_equivalent(&immutable_stateful_set_spec(before), &immutable_stateful_set_spec(after)) {
         return Ok(());
     }
@@ -127,7 +131,7 @@ fn immutable_stateful_set_spec(set: &Value) -> Value {
     Value::Object(spec)
 }
 
-fn check_pod(before: &Value, after: &Value) -> Result<(), Refusal> {
+fn check_pod(before: &Value, after: &Value) -> Result<(), ApiRefusal> {
     let new_tolerations = toleration_keys(after);
     if is_equivalent(&immutable_pod_spec(before), &immutable_pod_spec(after))
         && toleration_keys(before).iter().all(|old| new_tolerations.contains(old))
@@ -172,7 +176,7 @@ fn active_deadline(pod: &Value) -> i64 {
     number(pod, "/spec/activeDeadlineSeconds").unwrap_or(i64::MAX)
 }
 
-fn check_claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
+fn check_claim(before: &Value, after: &Value, store: &ClusterStore) -> Result<(), ApiRefusal> {
     let old_size = requested_size(before);
     let new_size = requested_size(after);
 
@@ -221,7 +225,7 @@ fn immutable_claim_spec(claim: &Value, stored: &Value) -> Value {
     spec
 }
 
-fn class_allows_expansion(claim: &Value, store: &Store) -> bool {
+fn class_allows_expansion(claim: &Value, store: &ClusterStore) -> bool {
     let key = ObjectKey {
         kind: "StorageClass".into(),
         namespace: String::new(),
@@ -299,7 +303,7 @@ mod tests {
         #[case] phase: &str,
         #[case] words: Option<&str>,
     ) {
-        let store = Store::new();
+        let store = ClusterStore::new();
         store.create(json!({ "kind": "StorageClass", "metadata": { "name": "growing" }, "allowVolumeExpansion": true })).expect("new");
         let result = check(&claim_of("10Gi", class, phase), &claim_of(size, class, phase), &store);
         match words {
@@ -313,10 +317,10 @@ mod tests {
         let before = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": { "name": "redis" }, "spec": { "replicas": 1, "serviceName": "redis" } });
         let mut after = before.clone();
         after["spec"]["replicas"] = json!(3);
-        assert_eq!(check(&before, &after, &Store::new()), Ok(()));
+        assert_eq!(check(&before, &after, &ClusterStore::new()), Ok(()));
         after["spec"]["serviceName"] = json!("other");
         assert!(
-            check(&before, &after, &Store::new())
+            check(&before, &after, &ClusterStore::new())
                 .expect_err("refused")
                 .to_string()
                 .contains("updates to statefulset spec")

@@ -3,7 +3,7 @@
 
 use super::super::{
     json::{self, list, map, text},
-    store::{Refusal, Store},
+    store::{ApiRefusal, ClusterStore},
 };
 use crate::manifest::Quantity;
 use serde_json::Value;
@@ -31,7 +31,7 @@ struct ResourceAmounts {
 }
 
 /// Gives each container the default limits and requests that it lacks.
-pub(in super::super) fn fill(store: &Store, pod: &mut Value) {
+pub(in super::super) fn fill_defaults(store: &ClusterStore, pod: &mut Value) {
     let items = limit_items(store, pod);
     for item in items.iter().filter(|item| item["type"] == "Container") {
         for pointer in ["/spec/containers", "/spec/initContainers"] {
@@ -48,13 +48,13 @@ fn fill_container(container: &mut Value, item: &Value) {
         for (name, value) in map(item, source) {
             let pointer = format!("/resources/{field}/{}", name.replace('/', "~1"));
             let quantity = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            json::default(container, &pointer, quantity.into());
+            json::set_default(container, &pointer, quantity.into());
         }
     }
 }
 
 /// Refuses a pod or a claim that is out of range.
-pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refusal> {
+pub(in super::super) fn check(store: &ClusterStore, object: &Value) -> Result<(), ApiRefusal> {
     let mut errors = Vec::new();
     for item in limit_items(store, object) {
         for resources in constrained_resources(&item, object) {
@@ -75,7 +75,7 @@ pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refus
 }
 
 /// Returns the items in `spec.limits` of all LimitRanges in the object's namespace.
-fn limit_items(store: &Store, object: &Value) -> Vec<Value> {
+fn limit_items(store: &ClusterStore, object: &Value) -> Vec<Value> {
     let ranges = store.list("LimitRange", Some(text(object, "/metadata/namespace")));
     ranges.iter().flat_map(|range| list(range, "/spec/limits")).cloned().collect()
 }

@@ -8,7 +8,7 @@ pub(super) mod limit_range;
 pub(super) mod pod_security;
 pub(super) mod quota;
 
-use super::{json::text, store::Refusal};
+use super::{json::text, store::ApiRefusal};
 use crate::{
     manifest::{self, Object, Place},
     targets::image::CLIENT_IMAGE,
@@ -17,43 +17,43 @@ pub(super) use change::check as check_change;
 use serde_json::Value;
 
 /// Refuses an object that lacks a required field or contradicts itself.
-pub(super) fn check_new(object: &Value) -> Result<(), Refusal> {
+pub(super) fn check_new(object: &Value) -> Result<(), ApiRefusal> {
     let refusals = Object::made(object.clone(), Place::default()).refusals();
     match refusals.into_iter().next() {
-        Some(refusal) => Err(Refusal::Invalid(refusal)),
+        Some(refusal) => Err(ApiRefusal::Invalid(refusal)),
         None => Ok(()),
     }
 }
 
 /// Whether the pod is one of our own client pods. They are not under test, so the limits of a
 /// namespace neither stop nor count them.
-pub(super) fn is_client(pod: &Value) -> bool {
+pub(super) fn is_client_pod(pod: &Value) -> bool {
     text(pod, "/spec/containers/0/image") == CLIENT_IMAGE
 }
 
 /// Builds a refusal of one field, such as `Deployment.apps "redis" is invalid: spec.replicas: …`.
 #[track_caller]
-pub(super) fn invalid(object: &Value, pointer: &str, message: impl AsRef<str>) -> Refusal {
+pub(super) fn invalid(object: &Value, pointer: &str, message: impl AsRef<str>) -> ApiRefusal {
     let object = Object::made(object.clone(), Place::default());
-    Refusal::Invalid(manifest::Refusal::of(&object, pointer, message.as_ref()))
+    ApiRefusal::Invalid(manifest::Refusal::of(&object, pointer, message.as_ref()))
 }
 
 /// Builds a refusal of the whole object, such as `pods "redis-0" is forbidden: …`.
 #[track_caller]
-pub(super) fn forbidden(object: &Value, message: impl AsRef<str>) -> Refusal {
+pub(super) fn forbidden(object: &Value, message: impl AsRef<str>) -> ApiRefusal {
     let reason = format!(
         "{} {:?} is forbidden: {}",
-        resource(object),
+        qualified_resource(object),
         text(object, "/metadata/name"),
         message.as_ref()
     );
     #[cfg(test)]
     manifest::Refusal::note_site(&reason);
-    Refusal::Forbidden(reason)
+    ApiRefusal::Forbidden(reason)
 }
 
 /// Returns the object's resource type with its API group, such as `pods` or `statefulsets.apps`.
-pub(super) fn resource(object: &Value) -> String {
+pub(super) fn qualified_resource(object: &Value) -> String {
     let kind = text(object, "/kind").to_lowercase();
     let plural = match kind.strip_suffix('y') {
         Some(stem) => format!("{stem}ies"),

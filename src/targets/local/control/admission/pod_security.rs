@@ -3,7 +3,7 @@
 use super::{
     super::{
         json::{self, has, key_of, list, strings, text},
-        store::{Refusal, Store},
+        store::{ApiRefusal, ClusterStore},
     },
     forbidden,
 };
@@ -28,7 +28,7 @@ const SAFE_SYSCTLS: &str = "kernel.shm_rmid_forced \
      net.ipv4.tcp_rmem net.ipv4.tcp_syncookies net.ipv4.tcp_wmem";
 
 /// One control of the Pod Security Standards.
-pub(in super::super) struct Control {
+pub(in super::super) struct PodSecurityControl {
     pub(in super::super) name: &'static str,
     /// The Pod Security levels that include the control.
     levels: &'static [&'static str],
@@ -41,22 +41,22 @@ pub(in super::super) struct Control {
 }
 
 /// All controls, in the order of the API server's message.
-pub(in super::super) const CONTROLS: &[Control] = &[
-    Control {
+pub(in super::super) const CONTROLS: &[PodSecurityControl] = &[
+    PodSecurityControl {
         name: "forbidden AppArmor profile",
         levels: BOTH_LEVELS,
         since: 0,
         must: "not set securityContext.appArmorProfile.type to \"Unconfined\"",
         is_violated: |_, part| text(part, "/securityContext/appArmorProfile/type") == "Unconfined",
     },
-    Control {
+    PodSecurityControl {
         name: "non-default capabilities",
         levels: BASELINE_ONLY,
         since: 0,
         must: "add only the default capabilities of a container",
         is_violated: |_, part| adds_capability_beyond(part, DEFAULT_CAPABILITIES),
     },
-    Control {
+    PodSecurityControl {
         name: "host namespaces",
         levels: BOTH_LEVELS,
         since: 0,
@@ -65,14 +65,14 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             ["hostNetwork", "hostPID", "hostIPC"].into_iter().any(|field| part[field] == true)
         },
     },
-    Control {
+    PodSecurityControl {
         name: "hostPath volumes",
         levels: BASELINE_ONLY,
         since: 0,
         must: "not have one",
         is_violated: |_, part| list(part, "/volumes").iter().any(|volume| has(volume, "/hostPath")),
     },
-    Control {
+    PodSecurityControl {
         name: "hostPort",
         levels: BOTH_LEVELS,
         since: 0,
@@ -83,21 +83,21 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             })
         },
     },
-    Control {
+    PodSecurityControl {
         name: "privileged",
         levels: BOTH_LEVELS,
         since: 0,
         must: "not set securityContext.privileged=true",
         is_violated: |_, part| part["securityContext"]["privileged"] == true,
     },
-    Control {
+    PodSecurityControl {
         name: "seccompProfile",
         levels: BASELINE_ONLY,
         since: 19,
         must: "not set securityContext.seccompProfile.type to \"Unconfined\"",
         is_violated: |_, part| text(part, "/securityContext/seccompProfile/type") == "Unconfined",
     },
-    Control {
+    PodSecurityControl {
         name: "forbidden sysctls",
         levels: BOTH_LEVELS,
         since: 0,
@@ -108,7 +108,7 @@ pub(in super::super) const CONTROLS: &[Control] = &[
                 .any(|sysctl| !contains_word(SAFE_SYSCTLS, text(sysctl, "/name")))
         },
     },
-    Control {
+    PodSecurityControl {
         name: "allowPrivilegeEscalation != false",
         levels: RESTRICTED_ONLY,
         since: 8,
@@ -117,7 +117,7 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             is_container(part) && part["securityContext"]["allowPrivilegeEscalation"] != false
         },
     },
-    Control {
+    PodSecurityControl {
         name: "unrestricted capabilities",
         levels: RESTRICTED_ONLY,
         since: 22,
@@ -128,7 +128,7 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             is_container(part) && (!drops_all || adds_capability_beyond(part, "NET_BIND_SERVICE"))
         },
     },
-    Control {
+    PodSecurityControl {
         name: "restricted volume types",
         levels: RESTRICTED_ONLY,
         since: 0,
@@ -139,7 +139,7 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             })
         },
     },
-    Control {
+    PodSecurityControl {
         name: "runAsNonRoot != true",
         levels: RESTRICTED_ONLY,
         since: 0,
@@ -148,14 +148,14 @@ pub(in super::super) const CONTROLS: &[Control] = &[
             lacks_setting(pod_spec, part, "/securityContext/runAsNonRoot", |value| *value == true)
         },
     },
-    Control {
+    PodSecurityControl {
         name: "runAsUser=0",
         levels: RESTRICTED_ONLY,
         since: 23,
         must: "not set securityContext.runAsUser=0",
         is_violated: |_, part| part["securityContext"]["runAsUser"] == 0,
     },
-    Control {
+    PodSecurityControl {
         name: "seccompProfile",
         levels: RESTRICTED_ONLY,
         since: 19,
@@ -169,7 +169,7 @@ pub(in super::super) const CONTROLS: &[Control] = &[
 ];
 
 /// Refuses a new pod that violates any control. The refusal lists all violations.
-pub(in super::super) fn check(store: &Store, pod: &Value) -> Result<(), Refusal> {
+pub(in super::super) fn check(store: &ClusterStore, pod: &Value) -> Result<(), ApiRefusal> {
     let namespace_key = key_of("Namespace", "", text(pod, "/metadata/namespace"));
     let Some(namespace) = store.get(&namespace_key) else {
         return Ok(());
@@ -197,7 +197,7 @@ pub(in super::super) fn check(store: &Store, pod: &Value) -> Result<(), Refusal>
 }
 
 /// Describes which parts of a pod violate the control, or returns `None` if no part does.
-fn describe_violation(control: &Control, pod_spec: &Value) -> Option<String> {
+fn describe_violation(control: &PodSecurityControl, pod_spec: &Value) -> Option<String> {
     let parts = [pod_spec]
         .into_iter()
         .chain(list(pod_spec, "/initContainers"))

@@ -5,11 +5,11 @@
 use super::{
     super::{
         json::{self, has, list, text},
-        store::{Refusal, Store},
+        store::{ApiRefusal, ClusterStore},
     },
-    forbidden, is_client,
+    forbidden, is_client_pod,
     limit_range::{amounts_at, pod_total},
-    resource,
+    qualified_resource,
 };
 use crate::manifest::{Quantity, selector};
 use serde_json::{Map, Value, json};
@@ -22,7 +22,7 @@ type QuotaUsage = BTreeMap<String, u64>;
 const ONE: u64 = 1000;
 
 /// Refuses a new or changed object that needs more than a quota has left.
-pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refusal> {
+pub(in super::super) fn check(store: &ClusterStore, object: &Value) -> Result<(), ApiRefusal> {
     for quota in store.list("ResourceQuota", Some(text(object, "/metadata/namespace"))) {
         if covers(&quota, object) {
             check_resources_are_specified(&quota, object)?;
@@ -33,7 +33,7 @@ pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refus
 }
 
 /// Under a quota of CPU or memory, each container must specify its own amount.
-fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), Refusal> {
+fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), ApiRefusal> {
     let unspecified: Vec<String> = amounts_at(quota, "/spec/hard")
         .keys()
         .filter_map(|quota_key| describe_unspecified(object, quota_key))
@@ -67,14 +67,18 @@ fn describe_unspecified(pod: &Value, quota_key: &str) -> Option<String> {
     Some(format!("{quota_key} for: {}", Vec::from_iter(lacking).join(",")))
 }
 
-fn check_hard_limits(store: &Store, quota: &Value, object: &Value) -> Result<(), Refusal> {
+fn check_hard_limits(
+    store: &ClusterStore,
+    quota: &Value,
+    object: &Value,
+) -> Result<(), ApiRefusal> {
     let key = json::key(object);
     let before = store.get(&key).map(|live| usage(&live)).unwrap_or_default();
     let after = usage(object);
     let existing: Vec<QuotaUsage> = store
         .list(&key.kind, Some(&key.namespace))
         .iter()
-        .filter(|other| covers(quota, other) && !is_client(other))
+        .filter(|other| covers(quota, other) && !is_client_pod(other))
         .map(|other| usage(other))
         .collect();
 
@@ -149,8 +153,8 @@ fn meets_scope_expression(expression: &Value, scopes: &Map<String, Value>) -> bo
 /// Returns the amounts that the object counts towards a quota.
 fn usage(object: &Value) -> QuotaUsage {
     let mut usage = QuotaUsage::new();
-    usage.insert(format!("count/{}", resource(object)), ONE);
-    usage.insert(resource(object), ONE);
+    usage.insert(format!("count/{}", qualified_resource(object)), ONE);
+    usage.insert(qualified_resource(object), ONE);
 
     match text(object, "/kind") {
         "Pod" if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {

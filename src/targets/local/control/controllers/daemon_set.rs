@@ -2,11 +2,11 @@
 
 use super::{
     super::{
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, entry, list_mut, number, text},
         pods, random,
     },
-    Context,
+    ControllerContext,
     rollout::{self, Rounding},
     scheduler,
 };
@@ -37,15 +37,15 @@ struct DaemonCounts {
     unavailable: usize,
 }
 
-pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     let hash = random::hash(&set["spec"]["template"].to_string());
-    let owned_pods = pods::of(context.store, set);
+    let owned_pods = pods::controlled_by(context.store, set);
 
     let mut counts = DaemonCounts::default();
     let mut outdated = Vec::new();
     for node in context.store.list("Node", None) {
         let new_pod = daemon_pod(set);
-        let is_rejected = scheduler::filter(&new_pod, &node).is_some();
+        let is_rejected = scheduler::node_rejection(&new_pod, &node).is_some();
         if is_rejected {
             continue;
         }
@@ -95,26 +95,33 @@ fn daemon_pod(set: &Value) -> Value {
     pod
 }
 
-fn create_pod(context: &Context<'_>, set: &Value, mut pod: Value, node_name: &str, hash: &str) {
+fn create_pod(
+    context: &ControllerContext<'_>,
+    set: &Value,
+    mut pod: Value,
+    node_name: &str,
+    hash: &str,
+) {
     pod["spec"]["nodeName"] = node_name.into();
     json::set(&mut pod, HASH_LABEL, hash.into());
 
     let store = context.store;
     if let Err(refusal) = pods::create(store, pod, context.options.toleration) {
         let message = format!("Error creating: {refusal}");
-        events::record_event_once(store, set, Level::Warning, "FailedCreate", &message, SOURCE);
+        events::record_event_once(store, set, EventType::Warning, "FailedCreate", &message, SOURCE);
     }
 }
 
 /// Deletes as many outdated pods as `maxUnavailable` allows. A later round replaces them.
 fn delete_outdated(
-    context: &Context<'_>,
+    context: &ControllerContext<'_>,
     set: &Value,
     outdated: &[Arc<Value>],
     counts: &DaemonCounts,
 ) {
     let setting = &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
-    let max_unavailable = rollout::share(setting, counts.desired, Rounding::Up).unwrap_or(1);
+    let max_unavailable =
+        rollout::resolve_int_or_percent(setting, counts.desired, Rounding::Up).unwrap_or(1);
     let allowed = usize::try_from(max_unavailable).unwrap_or(1).saturating_sub(counts.unavailable);
 
     for pod in outdated.iter().take(allowed) {
@@ -122,7 +129,7 @@ fn delete_outdated(
     }
 }
 
-fn update_status(context: &Context<'_>, set: &Value, counts: &DaemonCounts) {
+fn update_status(context: &ControllerContext<'_>, set: &Value, counts: &DaemonCounts) {
     context.update(set, |set| {
         set["status"] = json!({
             "observedGeneration": number(set, "/metadata/generation"),

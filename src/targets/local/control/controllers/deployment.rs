@@ -6,13 +6,13 @@
 use super::{
     super::{
         clock,
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, number, set_condition, text},
         pods, random,
-        store::Refusal,
+        store::ApiRefusal,
     },
-    Context,
-    rollout::{self, Limits, Set},
+    ControllerContext,
+    rollout::{self, ReplicaCounts, RolloutLimits},
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -29,7 +29,7 @@ const KUBELET_LAG_SECONDS: i64 = 2;
 /// A Deployment's desired size and its ReplicaSets, as they are at the start of a round.
 struct DeploymentRollout {
     replicas: i64,
-    limits: Limits,
+    limits: RolloutLimits,
     /// The ReplicaSet with the current template, if it exists yet.
     new: Option<Arc<Value>>,
     /// The ReplicaSets with other templates, oldest first.
@@ -37,7 +37,7 @@ struct DeploymentRollout {
 }
 
 impl DeploymentRollout {
-    fn read(context: &Context<'_>, deployment: &Value) -> Self {
+    fn read(context: &ControllerContext<'_>, deployment: &Value) -> Self {
         let namespace = text(deployment, "/metadata/namespace");
         let mut sets = context.store.list("ReplicaSet", Some(namespace));
         sets.retain(|set| json::is_controlled_by(set, deployment));
@@ -48,7 +48,7 @@ impl DeploymentRollout {
             sets.into_iter().partition(|set| without_hash(&set["spec"]["template"]) == *template);
 
         let replicas = number(deployment, "/spec/replicas").unwrap_or(1);
-        let limits = Limits::of(replicas, &deployment["spec"]["strategy"]);
+        let limits = RolloutLimits::from_strategy(replicas, &deployment["spec"]["strategy"]);
         Self { replicas, limits, new: matching.pop(), old }
     }
 
@@ -57,7 +57,7 @@ impl DeploymentRollout {
     }
 }
 
-pub(super) fn reconcile(context: &Context<'_>, deployment: &Value) {
+pub(super) fn reconcile(context: &ControllerContext<'_>, deployment: &Value) {
     let state = DeploymentRollout::read(context, deployment);
 
     let is_paused = deployment["spec"]["paused"] == true;
@@ -76,13 +76,13 @@ pub(super) fn reconcile(context: &Context<'_>, deployment: &Value) {
     update_status(context, deployment, &state);
 }
 
-fn recreate(context: &Context<'_>, deployment: &Value, state: &DeploymentRollout) {
+fn recreate(context: &ControllerContext<'_>, deployment: &Value, state: &DeploymentRollout) {
     for set in &state.old {
         scale(context, deployment, set, 0);
     }
 
     // The old pods must be gone, not only terminating. This keeps two Redis servers off one claim.
-    let mut old_pods = state.old.iter().flat_map(|set| pods::of(context.store, set));
+    let mut old_pods = state.old.iter().flat_map(|set| pods::controlled_by(context.store, set));
     if old_pods.any(|pod| !pods::is_finished(&pod)) {
         return;
     }
@@ -94,7 +94,7 @@ fn recreate(context: &Context<'_>, deployment: &Value, state: &DeploymentRollout
 }
 
 /// Takes one step: creates the new ReplicaSet, or scales it, or scales the old ones down.
-fn rolling_update(context: &Context<'_>, deployment: &Value, state: &DeploymentRollout) {
+fn rolling_update(context: &ControllerContext<'_>, deployment: &Value, state: &DeploymentRollout) {
     let old_replicas = state.old_replicas();
     let Some(new) = &state.new else {
         let size = rollout::new_size(state.replicas, state.limits, 0, old_replicas);
@@ -115,7 +115,7 @@ fn rolling_update(context: &Context<'_>, deployment: &Value, state: &DeploymentR
         return;
     }
 
-    let old_counts: Vec<Set> = state.old.iter().map(|set| pod_counts(set)).collect();
+    let old_counts: Vec<ReplicaCounts> = state.old.iter().map(|set| pod_counts(set)).collect();
     let sizes = rollout::old_sizes(state.replicas, state.limits, pod_counts(new), &old_counts);
     for (set, size) in state.old.iter().zip(sizes) {
         scale(context, deployment, set, size);
@@ -126,7 +126,7 @@ fn rolling_update(context: &Context<'_>, deployment: &Value, state: &DeploymentR
 /// Redis loads a volume to which the old one still writes.
 ///
 /// Returns `None` if the pods have no such volume, or if no new pod became ready just now.
-fn kubelet_lag(context: &Context<'_>, new_set: &Value) -> Option<Duration> {
+fn kubelet_lag(context: &ControllerContext<'_>, new_set: &Value) -> Option<Duration> {
     let volumes = new_set["spec"]["template"]["spec"]["volumes"].as_array()?;
     let has_persistent_volume = volumes.iter().any(|volume| {
         volume["persistentVolumeClaim"].is_object() || volume["hostPath"].is_object()
@@ -135,14 +135,14 @@ fn kubelet_lag(context: &Context<'_>, new_set: &Value) -> Option<Duration> {
         return None;
     }
 
-    pods::of(context.store, new_set)
+    pods::controlled_by(context.store, new_set)
         .iter()
         .filter_map(|pod| pods::is_available(pod, KUBELET_LAG_SECONDS).err())
         .max()
 }
 
 fn create_replica_set(
-    context: &Context<'_>,
+    context: &ControllerContext<'_>,
     deployment: &Value,
     replicas: i64,
     old_sets: &[Arc<Value>],
@@ -178,11 +178,11 @@ fn create_replica_set(
     match context.store.create(set) {
         Ok(_) => record_scaling(context, deployment, &name, 0, replicas),
         // This round has already created it.
-        Err(Refusal::AlreadyExists(_)) => {}
+        Err(ApiRefusal::AlreadyExists(_)) => {}
         Err(refusal) => events::record_event_once(
             context.store,
             deployment,
-            Level::Warning,
+            EventType::Warning,
             "ReplicaSetCreateError",
             &refusal.to_string(),
             SOURCE,
@@ -190,7 +190,7 @@ fn create_replica_set(
     }
 }
 
-fn scale(context: &Context<'_>, deployment: &Value, set: &Value, size: i64) {
+fn scale(context: &ControllerContext<'_>, deployment: &Value, set: &Value, size: i64) {
     let before = desired_replicas(set);
     if before != size {
         context.update(set, |set| set["spec"]["replicas"] = json!(size));
@@ -198,15 +198,21 @@ fn scale(context: &Context<'_>, deployment: &Value, set: &Value, size: i64) {
     }
 }
 
-fn record_scaling(context: &Context<'_>, deployment: &Value, set_name: &str, from: i64, to: i64) {
+fn record_scaling(
+    context: &ControllerContext<'_>,
+    deployment: &Value,
+    set_name: &str,
+    from: i64,
+    to: i64,
+) {
     let direction = if to >= from { "up" } else { "down" };
     let message = format!("Scaled {direction} replica set {set_name} from {from} to {to}");
     let reason = "ScalingReplicaSet";
-    events::record_event(context.store, deployment, Level::Normal, reason, &message, SOURCE);
+    events::record_event(context.store, deployment, EventType::Normal, reason, &message, SOURCE);
 }
 
 /// Removes the oldest ReplicaSets beyond `revisionHistoryLimit`, once they are empty.
-fn prune_history(context: &Context<'_>, deployment: &Value, old_sets: &[Arc<Value>]) {
+fn prune_history(context: &ControllerContext<'_>, deployment: &Value, old_sets: &[Arc<Value>]) {
     let limit =
         number(deployment, "/spec/revisionHistoryLimit").unwrap_or(DEFAULT_REVISION_HISTORY_LIMIT);
     let excess = old_sets.len().saturating_sub(usize::try_from(limit).unwrap_or(0));
@@ -214,7 +220,7 @@ fn prune_history(context: &Context<'_>, deployment: &Value, old_sets: &[Arc<Valu
     for set in old_sets.iter().take(excess) {
         if desired_replicas(set) == 0
             && number(set, "/status/replicas") == Some(0)
-            && pods::of(context.store, set).is_empty()
+            && pods::controlled_by(context.store, set).is_empty()
         {
             context.store.remove(&json::key(set));
         }
@@ -261,7 +267,7 @@ enum RolloutProgress {
     TimedOut,
 }
 
-fn update_status(context: &Context<'_>, deployment: &Value, state: &DeploymentRollout) {
+fn update_status(context: &ControllerContext<'_>, deployment: &Value, state: &DeploymentRollout) {
     // This round may have changed or removed ReplicaSets.
     let new_set = state.new.as_ref().map(|set| reload(context, set));
     let mut all_sets: Vec<Arc<Value>> = state.old.iter().map(|set| reload(context, set)).collect();
@@ -306,7 +312,7 @@ fn update_status(context: &Context<'_>, deployment: &Value, state: &DeploymentRo
 }
 
 /// Reads an object from the store again. Returns null if it is gone.
-fn reload(context: &Context<'_>, object: &Value) -> Arc<Value> {
+fn reload(context: &ControllerContext<'_>, object: &Value) -> Arc<Value> {
     context.store.get(&json::key(object)).unwrap_or_else(|| Arc::new(Value::Null))
 }
 
@@ -322,7 +328,7 @@ fn differs_from_status(deployment: &Value, counts: &DeploymentCounts) -> bool {
 
 /// Whether `progressDeadlineSeconds` have passed since the last progress. If not, asks for another
 /// round at the deadline.
-fn is_overdue_or_requeue(context: &Context<'_>, deployment: &Value) -> bool {
+fn is_overdue_or_requeue(context: &ControllerContext<'_>, deployment: &Value) -> bool {
     let seconds = number(deployment, "/spec/progressDeadlineSeconds")
         .and_then(|seconds| u64::try_from(seconds).ok())
         .unwrap_or(DEFAULT_PROGRESS_DEADLINE_SECONDS);
@@ -400,9 +406,9 @@ fn desired_replicas(set: &Value) -> i64 {
     number(set, "/spec/replicas").unwrap_or(0)
 }
 
-fn pod_counts(set: &Value) -> Set {
+fn pod_counts(set: &Value) -> ReplicaCounts {
     let available = number(set, "/status/availableReplicas").unwrap_or(0);
-    Set { wanted: desired_replicas(set), available }
+    ReplicaCounts { desired: desired_replicas(set), available }
 }
 
 /// Returns the ReplicaSet's revision, or 0 if it has none.

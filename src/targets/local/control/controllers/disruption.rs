@@ -6,23 +6,23 @@ use super::{
     super::{
         json::{self, labels, number, text},
         pods,
-        store::Store,
+        store::ClusterStore,
     },
-    Context,
+    ControllerContext,
     rollout::{self, Rounding},
 };
 use crate::manifest::selector;
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     for budget in context.store.list("PodDisruptionBudget", None) {
-        let status = Standing::of(context.store, &budget);
+        let status = DisruptionCounts::for_budget(context.store, &budget);
         context.update(&budget, |budget| write_status(budget, status));
     }
 }
 
-fn write_status(budget: &mut Value, status: Standing) {
+fn write_status(budget: &mut Value, status: DisruptionCounts) {
     let counts = [
         ("expectedPods", status.expected),
         ("currentHealthy", status.healthy),
@@ -44,7 +44,7 @@ fn write_status(budget: &mut Value, status: Standing) {
 
 /// The pod counts of a PodDisruptionBudget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in super::super) struct Standing {
+pub(in super::super) struct DisruptionCounts {
     /// Pods that should exist.
     pub(in super::super) expected: i64,
     /// Pods that are ready and not being deleted.
@@ -53,10 +53,10 @@ pub(in super::super) struct Standing {
     pub(in super::super) desired: i64,
 }
 
-impl Standing {
+impl DisruptionCounts {
     /// Counts as the disruption controller of Kubernetes does. Percentages are rounded up. See
     /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>.
-    pub(in super::super) fn of(store: &Store, budget: &Value) -> Self {
+    pub(in super::super) fn for_budget(store: &ClusterStore, budget: &Value) -> Self {
         let selected = selected_pods(store, budget);
         let healthy_pods =
             selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod));
@@ -65,7 +65,9 @@ impl Standing {
         // No pod may be evicted if the scale is needed but unknown, or if the budget sets neither
         // of its two fields.
         let scale = total_scale(store, &selected).unwrap_or(0);
-        let resolve = |setting: &Value| rollout::share(setting, scale, Rounding::Up).unwrap_or(0);
+        let resolve = |setting: &Value| {
+            rollout::resolve_int_or_percent(setting, scale, Rounding::Up).unwrap_or(0)
+        };
         let max_unavailable = &budget["spec"]["maxUnavailable"];
         let min_available = &budget["spec"]["minAvailable"];
 
@@ -88,7 +90,7 @@ impl Standing {
 }
 
 /// Returns the budgets that select a pod.
-pub(in super::super) fn budgets_of(store: &Store, pod: &Value) -> Vec<Arc<Value>> {
+pub(in super::super) fn budgets_selecting(store: &ClusterStore, pod: &Value) -> Vec<Arc<Value>> {
     let budgets = store.list("PodDisruptionBudget", Some(text(pod, "/metadata/namespace")));
     budgets
         .into_iter()
@@ -96,7 +98,7 @@ pub(in super::super) fn budgets_of(store: &Store, pod: &Value) -> Vec<Arc<Value>
         .collect()
 }
 
-fn selected_pods(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
+fn selected_pods(store: &ClusterStore, budget: &Value) -> Vec<Arc<Value>> {
     let pods = store.list("Pod", Some(text(budget, "/metadata/namespace")));
     pods.into_iter()
         .filter(|pod| selector::matches(&budget["spec"]["selector"], labels(pod)))
@@ -106,7 +108,7 @@ fn selected_pods(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
 /// Sums the replicas of the workloads that control the pods. A Deployment counts in place of its
 /// ReplicaSets. Returns `None` if a pod has no controller, or one without replicas, such as a
 /// DaemonSet.
-fn total_scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
+fn total_scale(store: &ClusterStore, selected: &[Arc<Value>]) -> Option<i64> {
     let mut replicas_by_uid = BTreeMap::new();
     for pod in selected {
         let namespace = text(pod, "/metadata/namespace");
@@ -122,7 +124,7 @@ fn total_scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
     Some(replicas_by_uid.values().sum())
 }
 
-fn get_controller(store: &Store, namespace: &str, object: &Value) -> Option<Arc<Value>> {
+fn get_controller(store: &ClusterStore, namespace: &str, object: &Value) -> Option<Arc<Value>> {
     let reference = json::controller(object)?;
     store.get(&json::key_of(text(reference, "/kind"), namespace, text(reference, "/name")))
 }
@@ -143,13 +145,13 @@ mod tests {
     #[case(json!("100%"), 3, 3)]
     #[case(json!("0%"), 3, 0)]
     fn a_share_is_rounded_up(#[case] asked: Value, #[case] all: i64, #[case] pods: i64) {
-        assert_eq!(rollout::share(&asked, all, Rounding::Up), Some(pods));
+        assert_eq!(rollout::resolve_int_or_percent(&asked, all, Rounding::Up), Some(pods));
     }
 
     #[test]
     fn nothing_is_allowed_of_what_should_not_be_there() {
-        assert_eq!(Standing { expected: 3, healthy: 3, desired: 2 }.allowed(), 1);
-        assert_eq!(Standing { expected: 3, healthy: 1, desired: 2 }.allowed(), 0);
-        assert_eq!(Standing { expected: 0, healthy: 1, desired: 0 }.allowed(), 0);
+        assert_eq!(DisruptionCounts { expected: 3, healthy: 3, desired: 2 }.allowed(), 1);
+        assert_eq!(DisruptionCounts { expected: 3, healthy: 1, desired: 2 }.allowed(), 0);
+        assert_eq!(DisruptionCounts { expected: 0, healthy: 1, desired: 0 }.allowed(), 0);
     }
 }

@@ -8,7 +8,7 @@ use super::{
         json::{self, labels, list, map, text},
         pods, random,
     },
-    Context,
+    ControllerContext,
 };
 use crate::manifest::{compose, selector};
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ struct SliceContent {
     endpoints: Vec<Value>,
 }
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     for service in context.store.list("Service", None) {
         let pod_selector = map(&service, "/spec/selector");
         if pod_selector.is_empty() || service["spec"]["type"] == "ExternalName" {
@@ -43,7 +43,7 @@ pub(super) fn reconcile(context: &Context<'_>) {
     }
 }
 
-fn sync_slices(context: &Context<'_>, service: &Value, selected: &[Arc<Value>]) {
+fn sync_slices(context: &ControllerContext<'_>, service: &Value, selected: &[Arc<Value>]) {
     let namespace = text(service, "/metadata/namespace");
     let service_name = text(service, "/metadata/name");
     let mut stale = context.store.list("EndpointSlice", Some(namespace));
@@ -111,7 +111,7 @@ fn slice_endpoint(service: &Value, pod: &Value) -> Value {
     with_pod_reference(endpoint, service, pod)
 }
 
-fn sync_endpoints(context: &Context<'_>, service: &Value, selected: &[Arc<Value>]) {
+fn sync_endpoints(context: &ControllerContext<'_>, service: &Value, selected: &[Arc<Value>]) {
     let publish_all = publishes_not_ready(service);
     let mut subsets: BTreeMap<String, Value> = BTreeMap::new();
     for pod in selected.iter().filter(|pod| publish_all || !pods::is_terminating(pod)) {
@@ -138,7 +138,7 @@ fn sync_endpoints(context: &Context<'_>, service: &Value, selected: &[Arc<Value>
 }
 
 /// Mirrors the hand-written Endpoints of a Service without a selector into EndpointSlices.
-fn mirror_endpoints(context: &Context<'_>, service: &Value) {
+fn mirror_endpoints(context: &ControllerContext<'_>, service: &Value) {
     let namespace = text(service, "/metadata/namespace");
     let service_name = text(service, "/metadata/name");
     let key = json::key_of("Endpoints", namespace, service_name);
@@ -243,7 +243,7 @@ fn with_pod_reference(mut address: Value, service: &Value, pod: &Value) -> Value
 }
 
 /// Creates the object. If it exists, updates only the given top-level fields.
-fn create_or_update(context: &Context<'_>, object: &Value, fields: &[&str]) {
+fn create_or_update(context: &ControllerContext<'_>, object: &Value, fields: &[&str]) {
     let updated = context.store.update(&json::key(object), |live| {
         for field in fields {
             live[*field] = object[*field].clone();

@@ -6,12 +6,12 @@ use super::{
         deletion,
         json::{self, key_of, list, text},
     },
-    Context,
+    ControllerContext,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     let objects = context.store.all();
     let uids: BTreeSet<&str> = objects.iter().map(|object| text(object, "/metadata/uid")).collect();
     let terminating_namespaces: BTreeSet<&str> = objects

@@ -3,11 +3,11 @@
 use super::{
     super::{
         clock,
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, holds, number, set_condition, text},
         pods,
     },
-    Context,
+    ControllerContext,
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -20,12 +20,12 @@ const MAX_BACKOFF: Duration = Duration::from_secs(360);
 /// After this many doublings, the wait is beyond [`MAX_BACKOFF`].
 const MAX_DOUBLINGS: usize = 6;
 
-pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
+pub(super) fn reconcile(context: &ControllerContext<'_>, job: &Value) {
     if holds(job, "Complete") || holds(job, "Failed") {
         return;
     }
 
-    let job_pods = pods::of(context.store, job);
+    let job_pods = pods::controlled_by(context.store, job);
     let succeeded = count_in_phase(&job_pods, "Succeeded");
     let failed = count_in_phase(&job_pods, "Failed");
     let active = job_pods.iter().filter(|pod| pods::is_active(pod)).count();
@@ -106,19 +106,19 @@ fn remaining_backoff(job_pods: &[Arc<Value>], failed: usize) -> Option<Duration>
 }
 
 /// Creates `count` pods, and stops at the first that is refused.
-fn create_pods(context: &Context<'_>, job: &Value, count: usize) {
+fn create_pods(context: &ControllerContext<'_>, job: &Value, count: usize) {
     let store = context.store;
     for _ in 0..count {
         match pods::create(store, job_pod(job), context.options.toleration) {
             Ok(pod) => {
                 let message = format!("Created pod: {}", text(&pod, "/metadata/name"));
                 let reason = "SuccessfulCreate";
-                events::record_event(store, job, Level::Normal, reason, &message, SOURCE);
+                events::record_event(store, job, EventType::Normal, reason, &message, SOURCE);
             }
             Err(refusal) => {
                 let message = format!("Error creating: {refusal}");
                 let reason = "FailedCreate";
-                events::record_event_once(store, job, Level::Warning, reason, &message, SOURCE);
+                events::record_event_once(store, job, EventType::Warning, reason, &message, SOURCE);
                 return;
             }
         }

@@ -2,7 +2,7 @@
 //! state.
 //!
 //! [`reconcile`] runs each controller once. A controller that waits for time to pass asks for
-//! another round with [`Context::requeue_after`].
+//! another round with [`ControllerContext::requeue_after`].
 
 mod claims;
 mod daemon_set;
@@ -18,24 +18,24 @@ mod rollout;
 mod scheduler;
 mod stateful_set;
 
-use super::{json, node::Nodes, options::LocalOptions, pods, store::Store};
+use super::{json, node::NodePower, options::LocalOptions, pods, store::ClusterStore};
 pub(super) use claims::admit as admit_claim;
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};
 
 /// The state that the controllers share during one round.
-struct Context<'a> {
-    store: &'a Store,
+struct ControllerContext<'a> {
+    store: &'a ClusterStore,
     /// The options with which the cluster was started.
     options: &'a LocalOptions,
     /// The power state of the nodes.
-    nodes: &'a Nodes,
+    nodes: &'a NodePower,
     /// The shortest delay after which a controller has asked for another round.
     requeue_delay: Cell<Option<Duration>>,
 }
 
-impl<'a> Context<'a> {
-    fn new(store: &'a Store, options: &'a LocalOptions, nodes: &'a Nodes) -> Self {
+impl<'a> ControllerContext<'a> {
+    fn new(store: &'a ClusterStore, options: &'a LocalOptions, nodes: &'a NodePower) -> Self {
         Self { store, options, nodes, requeue_delay: Cell::new(None) }
     }
 
@@ -54,7 +54,11 @@ impl<'a> Context<'a> {
 
 /// Whether the pod has been ready for `min_ready_seconds`. If it is ready but not yet for that
 /// long, asks for another round at the time when it will be.
-fn is_available_or_requeue(context: &Context<'_>, pod: &Value, min_ready_seconds: i64) -> bool {
+fn is_available_or_requeue(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+    min_ready_seconds: i64,
+) -> bool {
     match pods::is_available(pod, min_ready_seconds) {
         Ok(is_available) => is_available,
         Err(remaining) => {
@@ -65,7 +69,7 @@ fn is_available_or_requeue(context: &Context<'_>, pod: &Value, min_ready_seconds
 }
 
 /// A function that reconciles one workload.
-type Reconciler = fn(&Context<'_>, &Value);
+type Reconciler = fn(&ControllerContext<'_>, &Value);
 
 /// The controller for each kind of workload.
 const WORKLOAD_CONTROLLERS: [(&str, Reconciler); 5] = [
@@ -78,8 +82,12 @@ const WORKLOAD_CONTROLLERS: [(&str, Reconciler); 5] = [
 
 /// Runs every controller once. Returns the delay after which another round is due even if no
 /// object changes, or `None` if no controller is waiting for time to pass.
-pub(super) fn reconcile(store: &Store, options: &LocalOptions, nodes: &Nodes) -> Option<Duration> {
-    let context = &Context::new(store, options, nodes);
+pub(super) fn reconcile(
+    store: &ClusterStore,
+    options: &LocalOptions,
+    nodes: &NodePower,
+) -> Option<Duration> {
+    let context = &ControllerContext::new(store, options, nodes);
     nodes::reconcile(context);
     garbage::reconcile(context);
 

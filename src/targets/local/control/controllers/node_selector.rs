@@ -5,7 +5,7 @@ use crate::manifest::selector;
 use serde_json::{Map, Value};
 
 /// Whether the volume may be used on the node.
-pub(super) fn volume_is_for(volume: &Value, node: &Value) -> bool {
+pub(super) fn volume_allows_node(volume: &Value, node: &Value) -> bool {
     volume
         .pointer("/spec/nodeAffinity/required")
         .is_none_or(|required| node_matches(required, node))

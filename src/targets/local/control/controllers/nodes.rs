@@ -4,11 +4,11 @@
 use super::{
     super::{
         clock,
-        events::{self, Level},
+        events::{self, EventType},
         json::{entry, holds, list, list_mut, number, set_condition, text},
         pods, taint,
     },
-    Context,
+    ControllerContext,
 };
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -17,10 +17,10 @@ const SOURCE: &str = "node-controller";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     let grace = context.options.monitor_grace;
     for node in context.store.list("Node", None) {
-        match context.nodes.silent_for(text(&node, "/metadata/name")) {
+        match context.nodes.powered_off_for(text(&node, "/metadata/name")) {
             None => mark_ready(context, &node),
             Some(silence) if silence < grace => {
                 context.requeue_after(grace.saturating_sub(silence));
@@ -40,7 +40,7 @@ pub(super) fn reconcile(context: &Context<'_>) {
     }
 }
 
-fn mark_ready(context: &Context<'_>, node: &Value) {
+fn mark_ready(context: &ControllerContext<'_>, node: &Value) {
     if holds(node, "Ready") && !list(node, "/spec/taints").iter().any(is_unreachable_taint) {
         return;
     }
@@ -57,7 +57,7 @@ fn is_unreachable_taint(taint: &Value) -> bool {
 }
 
 /// Taints a node that was ready, and marks it and its pods as not ready.
-fn mark_unreachable(context: &Context<'_>, node: &Value) {
+fn mark_unreachable(context: &ControllerContext<'_>, node: &Value) {
     if !holds(node, "Ready") {
         return;
     }
@@ -75,24 +75,31 @@ fn mark_unreachable(context: &Context<'_>, node: &Value) {
     for pod in pods_on(context, node).iter().filter(|pod| pods::is_ready(pod)) {
         context.update(pod, |pod| set_condition(pod, "Ready", "False", "", ""));
         let message = "Node is not ready";
-        events::record_event(context.store, pod, Level::Warning, "NodeNotReady", message, SOURCE);
+        events::record_event(
+            context.store,
+            pod,
+            EventType::Warning,
+            "NodeNotReady",
+            message,
+            SOURCE,
+        );
     }
 }
 
-fn record_node_status(context: &Context<'_>, node: &Value, status: &str, source: &str) {
+fn record_node_status(context: &ControllerContext<'_>, node: &Value, status: &str, source: &str) {
     let message = format!("Node {} status is now: {status}", text(node, "/metadata/name"));
-    events::record_event(context.store, node, Level::Normal, status, &message, source);
+    events::record_event(context.store, node, EventType::Normal, status, &message, source);
 }
 
-fn pods_on(context: &Context<'_>, node: &Value) -> Vec<Arc<Value>> {
+fn pods_on(context: &ControllerContext<'_>, node: &Value) -> Vec<Arc<Value>> {
     let node_name = text(node, "/metadata/name");
     let all_pods = context.store.list("Pod", None);
     all_pods.into_iter().filter(|pod| text(pod, "/spec/nodeName") == node_name).collect()
 }
 
 /// Deletes the pod if it does not tolerate a `NoExecute` taint of its node, or no longer does.
-fn evict_if_due(context: &Context<'_>, pod: &Value, node: &Value, taint: &Value) {
-    let toleration = taint::tolerates(pod, taint);
+fn evict_if_due(context: &ControllerContext<'_>, pod: &Value, node: &Value, taint: &Value) {
+    let toleration = taint::find_toleration(pod, taint);
     let is_out_of_service = text(taint, "/key") == OUT_OF_SERVICE && !holds(node, "Ready");
     if is_out_of_service && toleration.is_none() {
         // With this taint the operator confirms that the node is off, so its pods are removed
@@ -126,7 +133,7 @@ fn evict_if_due(context: &Context<'_>, pod: &Value, node: &Value, taint: &Value)
     events::record_event(
         context.store,
         pod,
-        Level::Normal,
+        EventType::Normal,
         "TaintManagerEviction",
         &message,
         "taint-eviction-controller",

@@ -2,12 +2,12 @@
 
 use super::{
     super::{
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, labels, map, number, set_condition, text},
         pods,
-        store::Refusal,
+        store::ApiRefusal,
     },
-    Context, is_available_or_requeue,
+    ControllerContext, is_available_or_requeue,
 };
 use crate::manifest::selector;
 use serde_json::{Value, json};
@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 const SOURCE: &str = "replicaset-controller";
 
-pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     let desired = usize::try_from(number(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
-    let mut active = pods::of(context.store, set);
+    let mut active = pods::controlled_by(context.store, set);
     active.retain(|pod| pods::is_active(pod));
 
     let mut failure = None;
@@ -41,7 +41,7 @@ pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     update_status(context, set, &active, failure.as_deref());
 }
 
-fn create_pod(context: &Context<'_>, set: &Value) -> Result<Arc<Value>, Refusal> {
+fn create_pod(context: &ControllerContext<'_>, set: &Value) -> Result<Arc<Value>, ApiRefusal> {
     let store = context.store;
     let pod = pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
     let created = pods::create(store, pod, context.options.toleration);
@@ -49,24 +49,50 @@ fn create_pod(context: &Context<'_>, set: &Value) -> Result<Arc<Value>, Refusal>
     match &created {
         Ok(pod) => {
             let message = format!("Created pod: {}", text(pod, "/metadata/name"));
-            events::record_event(store, set, Level::Normal, "SuccessfulCreate", &message, SOURCE);
+            events::record_event(
+                store,
+                set,
+                EventType::Normal,
+                "SuccessfulCreate",
+                &message,
+                SOURCE,
+            );
         }
         Err(refusal) => {
             let message = format!("Error creating: {refusal}");
-            events::record_event_once(store, set, Level::Warning, "FailedCreate", &message, SOURCE);
+            events::record_event_once(
+                store,
+                set,
+                EventType::Warning,
+                "FailedCreate",
+                &message,
+                SOURCE,
+            );
         }
     }
     created
 }
 
-fn delete_pod(context: &Context<'_>, set: &Value, pod: &Value) {
+fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
     pods::delete(context.store, pod, None);
     let message = format!("Deleted pod: {}", text(pod, "/metadata/name"));
-    events::record_event(context.store, set, Level::Normal, "SuccessfulDelete", &message, SOURCE);
+    events::record_event(
+        context.store,
+        set,
+        EventType::Normal,
+        "SuccessfulDelete",
+        &message,
+        SOURCE,
+    );
 }
 
 /// `failure` is the reason why a pod could not be created in this round.
-fn update_status(context: &Context<'_>, set: &Value, active: &[Arc<Value>], failure: Option<&str>) {
+fn update_status(
+    context: &ControllerContext<'_>,
+    set: &Value,
+    active: &[Arc<Value>],
+    failure: Option<&str>,
+) {
     let ready = active.iter().filter(|pod| pods::is_ready(pod)).count();
     let min_ready_seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
     let available = active

@@ -5,24 +5,27 @@ use serde_json::Value;
 
 /// How far a rollout may deviate from the desired number of replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(super) struct RolloutLimits {
     /// How many pods may exist beyond the desired number.
     pub(super) surge: i64,
     /// How many pods may be unavailable.
     pub(super) unavailable: i64,
 }
 
-impl Limits {
+impl RolloutLimits {
     /// Resolves `maxSurge` (rounded up) and `maxUnavailable` (rounded down).
-    pub(super) fn of(replicas: i64, strategy: &Value) -> Self {
+    pub(super) fn from_strategy(replicas: i64, strategy: &Value) -> Self {
         if strategy["type"] == "Recreate" {
             return Self { surge: 0, unavailable: replicas };
         }
 
         let settings = &strategy["rollingUpdate"];
-        let surge = share(&settings["maxSurge"], replicas, Rounding::Up).unwrap_or(1);
+        let surge =
+            resolve_int_or_percent(&settings["maxSurge"], replicas, Rounding::Up).unwrap_or(1);
         let unavailable =
-            share(&settings["maxUnavailable"], replicas, Rounding::Down).unwrap_or(1).min(replicas);
+            resolve_int_or_percent(&settings["maxUnavailable"], replicas, Rounding::Down)
+                .unwrap_or(1)
+                .min(replicas);
 
         // With both limits at zero, the rollout could never move.
         if surge == 0 && unavailable == 0 {
@@ -41,7 +44,7 @@ pub(super) enum Rounding {
 
 /// Resolves a field that holds a number or a percentage of `total`. Returns `None` if it holds
 /// neither.
-pub(super) fn share(value: &Value, total: i64, rounding: Rounding) -> Option<i64> {
+pub(super) fn resolve_int_or_percent(value: &Value, total: i64, rounding: Rounding) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64(),
         Value::String(text) => {
@@ -58,16 +61,16 @@ pub(super) fn share(value: &Value, total: i64, rounding: Rounding) -> Option<i64
 
 /// The pod counts of one ReplicaSet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Set {
+pub(super) struct ReplicaCounts {
     /// `spec.replicas`.
-    pub(super) wanted: i64,
+    pub(super) desired: i64,
     /// `status.availableReplicas`.
     pub(super) available: i64,
 }
 
 /// Returns the next size of the new ReplicaSet, given its `current` size and the total size of the
 /// old ones.
-pub(super) fn new_size(replicas: i64, limits: Limits, current: i64, old_total: i64) -> i64 {
+pub(super) fn new_size(replicas: i64, limits: RolloutLimits, current: i64, old_total: i64) -> i64 {
     if current >= replicas {
         return replicas;
     }
@@ -76,11 +79,16 @@ pub(super) fn new_size(replicas: i64, limits: Limits, current: i64, old_total: i
 }
 
 /// Returns the sizes of the old ReplicaSets (oldest first) after one step of scaling down.
-pub(super) fn old_sizes(replicas: i64, limits: Limits, new: Set, old: &[Set]) -> Vec<i64> {
-    let mut sizes: Vec<i64> = old.iter().map(|set| set.wanted).collect();
-    let total = new.wanted + sizes.iter().sum::<i64>();
+pub(super) fn old_sizes(
+    replicas: i64,
+    limits: RolloutLimits,
+    new: ReplicaCounts,
+    old: &[ReplicaCounts],
+) -> Vec<i64> {
+    let mut sizes: Vec<i64> = old.iter().map(|set| set.desired).collect();
+    let total = new.desired + sizes.iter().sum::<i64>();
     let min_available = replicas - limits.unavailable;
-    let new_unavailable = (new.wanted - new.available).max(0);
+    let new_unavailable = (new.desired - new.available).max(0);
     let mut removable = total - min_available - new_unavailable;
     if removable <= 0 {
         return sizes;
@@ -125,28 +133,31 @@ mod tests {
         #[case] fewer: i64,
     ) {
         let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": { "maxSurge": surge, "maxUnavailable": unavailable } });
-        assert_eq!(Limits::of(replicas, &strategy), Limits { surge: more, unavailable: fewer });
+        assert_eq!(
+            RolloutLimits::from_strategy(replicas, &strategy),
+            RolloutLimits { surge: more, unavailable: fewer }
+        );
     }
 
     #[test]
     fn one_replica_with_a_surge_runs_two_until_the_new_one_is_available() {
-        let limits = Limits { surge: 1, unavailable: 0 };
+        let limits = RolloutLimits { surge: 1, unavailable: 0 };
         assert_eq!(new_size(1, limits, 0, 1), 1);
-        let old = [Set { wanted: 1, available: 1 }];
-        assert_eq!(old_sizes(1, limits, Set { wanted: 1, available: 0 }, &old), [1]);
-        assert_eq!(old_sizes(1, limits, Set { wanted: 1, available: 1 }, &old), [0]);
+        let old = [ReplicaCounts { desired: 1, available: 1 }];
+        assert_eq!(old_sizes(1, limits, ReplicaCounts { desired: 1, available: 0 }, &old), [1]);
+        assert_eq!(old_sizes(1, limits, ReplicaCounts { desired: 1, available: 1 }, &old), [0]);
     }
 
     #[test]
     fn without_a_surge_the_old_pod_goes_first() {
-        let limits = Limits { surge: 0, unavailable: 1 };
+        let limits = RolloutLimits { surge: 0, unavailable: 1 };
         assert_eq!(new_size(1, limits, 0, 1), 0);
         assert_eq!(
             old_sizes(
                 1,
                 limits,
-                Set { wanted: 0, available: 0 },
-                &[Set { wanted: 1, available: 1 }]
+                ReplicaCounts { desired: 0, available: 0 },
+                &[ReplicaCounts { desired: 1, available: 1 }]
             ),
             [0]
         );
@@ -154,8 +165,11 @@ mod tests {
 
     #[test]
     fn unhealthy_pods_of_old_sets_go_first() {
-        let limits = Limits { surge: 1, unavailable: 0 };
-        let old = [Set { wanted: 2, available: 1 }, Set { wanted: 2, available: 2 }];
-        assert_eq!(old_sizes(3, limits, Set { wanted: 0, available: 0 }, &old), [1, 2]);
+        let limits = RolloutLimits { surge: 1, unavailable: 0 };
+        let old = [
+            ReplicaCounts { desired: 2, available: 1 },
+            ReplicaCounts { desired: 2, available: 2 },
+        ];
+        assert_eq!(old_sizes(3, limits, ReplicaCounts { desired: 0, available: 0 }, &old), [1, 2]);
     }
 }

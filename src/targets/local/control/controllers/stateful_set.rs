@@ -7,12 +7,12 @@
 use super::{
     super::{
         deletion,
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, entry, key_of, list, number, text},
         pods, random,
-        store::Refusal,
+        store::ApiRefusal,
     },
-    Context, claims, is_available_or_requeue,
+    ControllerContext, claims, is_available_or_requeue,
 };
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
@@ -31,7 +31,7 @@ struct RevisionNames<'a> {
     update: &'a str,
 }
 
-pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
+pub(super) fn reconcile(context: &ControllerContext<'_>, set: &Value) {
     let update = ensure_revision(context, set);
     let current = match text(set, "/status/currentRevision") {
         "" => update.as_str(),
@@ -45,8 +45,8 @@ pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
 }
 
 /// Moves the pods one step towards the spec. With ordered pods, makes at most one change.
-fn sync_pods(context: &Context<'_>, set: &Value, revisions: RevisionNames<'_>) {
-    let existing: PodsByOrdinal = pods::of(context.store, set)
+fn sync_pods(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNames<'_>) {
+    let existing: PodsByOrdinal = pods::controlled_by(context.store, set)
         .into_iter()
         .filter_map(|pod| Some((pod_ordinal(set, &pod)?, pod)))
         .collect();
@@ -76,7 +76,7 @@ fn sync_pods(context: &Context<'_>, set: &Value, revisions: RevisionNames<'_>) {
 /// Creates the pods that are missing or have ended, from the lowest ordinal up. Returns whether
 /// this round may go on to scale down and to update pods.
 fn create_missing_pods(
-    context: &Context<'_>,
+    context: &ControllerContext<'_>,
     set: &Value,
     existing: &PodsByOrdinal,
     revisions: RevisionNames<'_>,
@@ -112,7 +112,7 @@ fn create_missing_pods(
 /// Takes one step of a rolling update, from the highest ordinal down to the partition. An outdated
 /// pod is deleted only once all pods above it have settled.
 fn delete_next_outdated_pod(
-    context: &Context<'_>,
+    context: &ControllerContext<'_>,
     set: &Value,
     existing: &PodsByOrdinal,
     update_revision: &str,
@@ -135,14 +135,14 @@ fn delete_next_outdated_pod(
 }
 
 /// Whether the pod is running, has been ready for long enough, and is not being deleted.
-fn is_settled(context: &Context<'_>, set: &Value, pod: &Value) -> bool {
+fn is_settled(context: &ControllerContext<'_>, set: &Value, pod: &Value) -> bool {
     is_available_or_requeue(context, pod, min_ready_seconds(set))
         && !pods::is_terminating(pod)
         && text(pod, "/status/phase") == "Running"
 }
 
 /// Creates the pod of an ordinal and its claims. Returns whether the pod was created.
-fn create_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> bool {
+fn create_pod(context: &ControllerContext<'_>, set: &Value, ordinal: i64, revision: &str) -> bool {
     if !ensure_claims(context, set, ordinal) {
         return false;
     }
@@ -155,7 +155,7 @@ fn create_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) 
             true
         }
         // The previous pod of this name is still terminating.
-        Err(Refusal::AlreadyExists(_)) => false,
+        Err(ApiRefusal::AlreadyExists(_)) => false,
         Err(refusal) => {
             record_failed_create(context, set, &format!("{action} failed error: {refusal}"));
             false
@@ -164,7 +164,7 @@ fn create_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) 
 }
 
 /// Builds the pod of an ordinal from the template of a revision.
-fn build_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> Value {
+fn build_pod(context: &ControllerContext<'_>, set: &Value, ordinal: i64, revision: &str) -> Value {
     let revision_key = key_of("ControllerRevision", text(set, "/metadata/namespace"), revision);
     let template = match context.store.get(&revision_key) {
         Some(stored) => stored["data"]["spec"]["template"].clone(),
@@ -193,14 +193,14 @@ fn build_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -
     pod
 }
 
-fn delete_pod(context: &Context<'_>, set: &Value, pod: &Value) {
+fn delete_pod(context: &ControllerContext<'_>, set: &Value, pod: &Value) {
     pods::delete(context.store, pod, None);
     let message = format!("delete Pod {} in StatefulSet {} successful", name(pod), name(set));
     record_event(context, set, "SuccessfulDelete", &message);
 }
 
 /// Creates the missing claims of an ordinal. Returns `false` at the first that is refused.
-fn ensure_claims(context: &Context<'_>, set: &Value, ordinal: i64) -> bool {
+fn ensure_claims(context: &ControllerContext<'_>, set: &Value, ordinal: i64) -> bool {
     for template in list(set, "/spec/volumeClaimTemplates") {
         let claim = build_claim(set, template, ordinal);
         if context.store.get(&json::key(&claim)).is_some() {
@@ -247,7 +247,7 @@ fn build_claim(set: &Value, template: &Value, ordinal: i64) -> Value {
 
 /// Under the policy `whenScaled: Delete`, deletes the claims of ordinals that were scaled away,
 /// once their pods are gone.
-fn delete_scaled_down_claims(context: &Context<'_>, set: &Value) {
+fn delete_scaled_down_claims(context: &ControllerContext<'_>, set: &Value) {
     if set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] != "Delete" {
         return;
     }
@@ -267,7 +267,7 @@ fn delete_scaled_down_claims(context: &Context<'_>, set: &Value) {
 
 /// Returns the name of the ControllerRevision that holds the set's template, and creates it if the
 /// template is new.
-fn ensure_revision(context: &Context<'_>, set: &Value) -> String {
+fn ensure_revision(context: &ControllerContext<'_>, set: &Value) -> String {
     let namespace = text(set, "/metadata/namespace");
     let mut revisions = context.store.list("ControllerRevision", Some(namespace));
     revisions.retain(|revision| json::is_controlled_by(revision, set));
@@ -297,8 +297,8 @@ fn ensure_revision(context: &Context<'_>, set: &Value) -> String {
     revision_name
 }
 
-fn update_status(context: &Context<'_>, set: &Value, revisions: RevisionNames<'_>) {
-    let mut live_pods = pods::of(context.store, set);
+fn update_status(context: &ControllerContext<'_>, set: &Value, revisions: RevisionNames<'_>) {
+    let mut live_pods = pods::controlled_by(context.store, set);
     live_pods.retain(|pod| pod_ordinal(set, pod).is_some() && !pods::is_finished(pod));
 
     let total = live_pods.len();
@@ -389,10 +389,17 @@ fn claim_ordinal(set: &Value, template: &Value, claim: &Value) -> Option<i64> {
     name(claim).strip_prefix(&prefix)?.parse().ok()
 }
 
-fn record_event(context: &Context<'_>, set: &Value, reason: &str, message: &str) {
-    events::record_event(context.store, set, Level::Normal, reason, message, SOURCE);
+fn record_event(context: &ControllerContext<'_>, set: &Value, reason: &str, message: &str) {
+    events::record_event(context.store, set, EventType::Normal, reason, message, SOURCE);
 }
 
-fn record_failed_create(context: &Context<'_>, set: &Value, message: &str) {
-    events::record_event_once(context.store, set, Level::Warning, "FailedCreate", message, SOURCE);
+fn record_failed_create(context: &ControllerContext<'_>, set: &Value, message: &str) {
+    events::record_event_once(
+        context.store,
+        set,
+        EventType::Warning,
+        "FailedCreate",
+        message,
+        SOURCE,
+    );
 }

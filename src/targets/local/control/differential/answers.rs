@@ -5,7 +5,7 @@
 
 use super::{
     super::json::{self, list, text},
-    cases::{Case, Cases, Request},
+    cases::{ApplyRequest, DifferentialCase, DifferentialCases},
 };
 use crate::manifest::{Quantity, pointer};
 use serde_json::{Value, json};
@@ -20,11 +20,11 @@ const NOT_SENT: &str = "not sent";
 pub(super) const MALFORMED: &str = "malformed";
 
 /// An API server under test: ours or the real one.
-pub(super) trait Server {
+pub(super) trait ComparedServer {
     /// Creates an object that the cases need beforehand.
     fn create(&mut self, object: &Value);
     /// Returns the object as it is stored, or the refusal.
-    fn apply(&mut self, request: &Request) -> Result<Value, String>;
+    fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String>;
     /// Changes the spec or the status as a controller would.
     fn control(&mut self, object: &Value, patch: &Value);
     /// Deletes the object if it exists.
@@ -32,32 +32,35 @@ pub(super) trait Server {
 }
 
 /// Creates the objects that must exist before the first request.
-pub(super) fn prepare(server: &mut dyn Server, cases: &Cases) {
+pub(super) fn prepare(server: &mut dyn ComparedServer, cases: &DifferentialCases) {
     let shared_objects = list(&cases.file, "/cluster");
-    let case_objects = cases.all.iter().flat_map(|case| &case.setting);
+    let case_objects = cases.all.iter().flat_map(|case| &case.setup);
     for object in shared_objects.iter().chain(case_objects) {
         server.create(object);
         if object["kind"] == "ResourceQuota" {
-            start_counting(server, object);
+            initialize_quota_status(server, object);
         }
     }
 
-    for case in cases.all.iter().filter(|case| case.is_deleted) {
-        let namespace = &case.setting[0];
+    for case in cases.all.iter().filter(|case| case.is_namespace_deleted) {
+        let namespace = &case.setup[0];
         server.delete(namespace);
     }
 }
 
 /// Sets a quota's status as its controller does in an empty namespace. The API server counts on
 /// from there.
-pub(super) fn start_counting(server: &mut dyn Server, quota: &Value) {
+pub(super) fn initialize_quota_status(server: &mut dyn ComparedServer, quota: &Value) {
     let used: BTreeMap<&String, &str> =
         json::map(quota, "/spec/hard").keys().map(|name| (name, "0")).collect();
     server.control(quota, &json!({ "status": { "hard": quota["spec"]["hard"], "used": used } }));
 }
 
 /// Sends all requests, and returns one answer for each.
-pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
+pub(super) fn collect_answers(
+    server: &mut dyn ComparedServer,
+    cases: &DifferentialCases,
+) -> Vec<String> {
     let mut answers = Vec::new();
     // The defaults of the first accepted object of each kind, which is the plain one.
     let mut plain_defaults: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
@@ -103,7 +106,7 @@ fn accepted_answer(defaults: &BTreeSet<String>, plain_defaults: &BTreeSet<String
 }
 
 /// Binds a claim as the controller would, unless it has the label `pending`.
-fn bind_claim(server: &mut dyn Server, claim: &Value) {
+fn bind_claim(server: &mut dyn ComparedServer, claim: &Value) {
     if claim["status"]["phase"] == "Bound" || json::has(claim, "/metadata/labels/pending") {
         return;
     }
@@ -118,7 +121,12 @@ fn bind_claim(server: &mut dyn Server, claim: &Value) {
 ///
 /// `~` stands for the spec of a pod template, `NS` for the case's namespace, and `*` for a value
 /// that each server allocates itself.
-fn applied_defaults(cases: &Cases, case: &Case, sent: &Value, stored: &Value) -> BTreeSet<String> {
+fn applied_defaults(
+    cases: &DifferentialCases,
+    case: &DifferentialCase,
+    sent: &Value,
+    stored: &Value,
+) -> BTreeSet<String> {
     let sent = flatten(sent);
     let stored = flatten(stored);
     let ignored = json::strings(&cases.file, "/ignored");
@@ -182,7 +190,7 @@ fn leaf_text(value: &Value, path: &str) -> String {
 }
 
 /// Removes everything from each `open` up to and including the next `close`.
-pub(super) fn without(text: &str, open: &str, close: char) -> String {
+pub(super) fn strip_bracketed(text: &str, open: &str, close: char) -> String {
     let mut parts = text.split(open);
     let mut kept = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -194,8 +202,8 @@ pub(super) fn without(text: &str, open: &str, close: char) -> String {
 }
 
 /// Normalizes the path of a field, so that both servers name it alike.
-pub(super) fn field(path: &str) -> String {
-    without(path, "[", ']').replace("template.metadata", "template")
+pub(super) fn normalize_field(path: &str) -> String {
+    strip_bracketed(path, "[", ']').replace("template.metadata", "template")
 }
 
 /// Returns the field on which our refusal and the real one agree, or `None` if they disagree.
@@ -203,14 +211,14 @@ pub(super) fn field(path: &str) -> String {
 /// They agree if our field is one that the real server refuses, or is above or below it. If they
 /// agree on a refusal that names no field, the result is empty.
 pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
-    let our_summary = without(ours, " (", ')');
+    let our_summary = strip_bracketed(ours, " (", ')');
     if real == MALFORMED || real.strip_prefix("forbidden ") == Some(our_summary.as_str()) {
         return Some("");
     }
 
     let (_, our_details) = ours.split_once(" is invalid: ")?;
     let (our_path, _) = our_details.split_once(": ")?;
-    let our_field = field(our_path);
+    let our_field = normalize_field(our_path);
 
     let real_fields = real.strip_prefix("invalid ")?.split(' ');
     real_fields
@@ -219,8 +227,12 @@ pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
 }
 
 /// Describes each request to which the servers give different answers.
-pub(super) fn disagreements(cases: &Cases, ours: &[String], real: &[String]) -> Vec<String> {
-    let requests: Vec<&Request> = cases.requests().collect();
+pub(super) fn disagreements(
+    cases: &DifferentialCases,
+    ours: &[String],
+    real: &[String],
+) -> Vec<String> {
+    let requests: Vec<&ApplyRequest> = cases.requests().collect();
     assert_eq!([ours.len(), real.len()], [requests.len(); 2]);
 
     let mut differences = Vec::new();

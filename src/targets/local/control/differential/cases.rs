@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::{env, fs, path::PathBuf};
 
 /// One `apply` of an object.
-pub(super) struct Request {
+pub(super) struct ApplyRequest {
     /// Such as `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake,
     /// and the step.
     pub(super) title: String,
@@ -23,20 +23,20 @@ pub(super) struct Request {
 }
 
 /// A sequence of requests in a namespace of their own.
-pub(super) struct Case {
+pub(super) struct DifferentialCase {
     pub(super) namespace: String,
     /// The objects that exist before the first request: the Namespace, then its content.
-    pub(super) setting: Vec<Value>,
+    pub(super) setup: Vec<Value>,
     /// Whether the Namespace is deleted before the first request.
-    pub(super) is_deleted: bool,
-    pub(super) requests: Vec<Request>,
+    pub(super) is_namespace_deleted: bool,
+    pub(super) requests: Vec<ApplyRequest>,
 }
 
 /// All cases for one seed.
-pub(super) struct Cases {
+pub(super) struct DifferentialCases {
     /// The content of `cases.yaml`.
     pub(super) file: Value,
-    pub(super) all: Vec<Case>,
+    pub(super) all: Vec<DifferentialCase>,
     seed: u64,
 }
 
@@ -52,7 +52,7 @@ impl CaseStep {
     }
 }
 
-impl Cases {
+impl DifferentialCases {
     pub(super) fn new(seed: u64) -> Self {
         let yaml = fs::read_to_string(fixture("cases.yaml")).expect("the cases");
         let file = manifest::embedded(&yaml).expect("the cases are YAML");
@@ -76,7 +76,7 @@ impl Cases {
     }
 
     /// Returns the requests of all cases, in the order in which they are sent.
-    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
+    pub(super) fn requests(&self) -> impl Iterator<Item = &ApplyRequest> {
         self.all.iter().flat_map(|case| &case.requests)
     }
 
@@ -84,7 +84,7 @@ impl Cases {
     pub(super) fn digest(&self) -> String {
         let mut sent = String::new();
         for case in &self.all {
-            sent.extend(case.setting.iter().map(Value::to_string));
+            sent.extend(case.setup.iter().map(Value::to_string));
             sent.extend(case.requests.iter().map(|request| request.object.to_string()));
         }
         random::hash(&sent)
@@ -154,12 +154,12 @@ impl Cases {
             if is_cluster_scoped(kind) {
                 object["metadata"]["name"] = format!("{namespace}-own").into();
             } else {
-                json::default(&mut object, "/metadata/namespace", namespace.as_str().into());
+                json::set_default(&mut object, "/metadata/namespace", namespace.as_str().into());
             }
             if topic["apart"] == true {
                 object["metadata"]["name"] = format!("redis-{number}").into();
             }
-            requests.push(Request {
+            requests.push(ApplyRequest {
                 title: format!("{} {kind} {id} {name}", text(topic, "/name")),
                 object: with_explicit_nulls(&object),
                 is_mistake: is_mistake(id),
@@ -168,7 +168,12 @@ impl Cases {
 
         let setting = setup_objects(topic, kind, &namespace);
         let is_deleted = topic["namespace"]["deleted"] == true;
-        self.all.push(Case { namespace, setting, is_deleted, requests });
+        self.all.push(DifferentialCase {
+            namespace,
+            setup: setting,
+            is_namespace_deleted: is_deleted,
+            requests,
+        });
     }
 }
 
@@ -208,7 +213,7 @@ fn setup_objects(topic: &Value, kind: &str, namespace: &str) -> Vec<Value> {
     let mut objects =
         vec![json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })];
     for mut object in content {
-        json::default(&mut object, "/metadata/name", "limits".into());
+        json::set_default(&mut object, "/metadata/name", "limits".into());
         object["metadata"]["namespace"] = namespace.into();
         objects.push(object);
     }

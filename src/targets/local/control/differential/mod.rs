@@ -15,9 +15,9 @@ mod ours;
 mod real;
 
 use super::admission::pod_security::CONTROLS;
-use cases::{Cases, fixture};
-use ours::Ours;
-use real::Real;
+use cases::{DifferentialCases, fixture};
+use ours::OurApiServer;
+use real::RealApiServer;
 use std::{collections::BTreeSet, env, fs, path::Path};
 
 const ANSWERS_FILE: &str = "answers.tsv";
@@ -30,7 +30,7 @@ const REFUSING: &str = "refuse refuse_as required needed forbidden invalid dupli
                         not_negative port port_name name";
 
 /// Reads the recorded answers of the real server. Fails if they were recorded for other cases.
-fn recorded_answers(cases: &Cases) -> Vec<String> {
+fn recorded_answers(cases: &DifferentialCases) -> Vec<String> {
     let file = fs::read_to_string(fixture(ANSWERS_FILE)).expect("the recorded answers");
     let is_current = file.lines().next().is_some_and(|header| header.ends_with(&cases.digest()));
     assert!(is_current, "the cases have changed; run {RECORD_COMMAND}");
@@ -41,7 +41,7 @@ fn recorded_answers(cases: &Cases) -> Vec<String> {
         .collect()
 }
 
-fn record_answers(cases: &Cases, server_version: &str, real_answers: &[String]) {
+fn record_answers(cases: &DifferentialCases, server_version: &str, real_answers: &[String]) {
     let mut file = format!(
         "# Recorded from kube-apiserver {server_version} by {RECORD_COMMAND}, for the cases {}\n",
         cases.digest()
@@ -53,14 +53,14 @@ fn record_answers(cases: &Cases, server_version: &str, real_answers: &[String]) 
 }
 
 /// Sends the cases to a new instance of our server. Returns that server and its answers.
-fn run_our_server(cases: &Cases) -> (Ours, Vec<String>) {
-    let mut server = Ours::new();
+fn run_our_server(cases: &DifferentialCases) -> (OurApiServer, Vec<String>) {
+    let mut server = OurApiServer::new();
     answers::prepare(&mut server, cases);
-    let answers = answers::answers(&mut server, cases);
+    let answers = answers::collect_answers(&mut server, cases);
     (server, answers)
 }
 
-fn assert_agreement(cases: &Cases, real_answers: &[String]) {
+fn assert_agreement(cases: &DifferentialCases, real_answers: &[String]) {
     let (_, our_answers) = run_our_server(cases);
     let differences = answers::disagreements(cases, &our_answers, real_answers);
     assert!(
@@ -74,7 +74,7 @@ fn assert_agreement(cases: &Cases, real_answers: &[String]) {
 
 #[test]
 fn our_answers_are_the_recorded_ones() {
-    let cases = Cases::new(SEED);
+    let cases = DifferentialCases::new(SEED);
     let real_answers = recorded_answers(&cases);
     for (answer, minimum) in [("ok", 300), ("invalid", 300), ("forbidden", 50)] {
         let count = real_answers.iter().filter(|line| line.starts_with(answer)).count();
@@ -87,7 +87,7 @@ fn our_answers_are_the_recorded_ones() {
 /// the real server refuses for the same field.
 #[test]
 fn the_real_server_confirms_every_refusal() {
-    let cases = Cases::new(SEED);
+    let cases = DifferentialCases::new(SEED);
     let (our_server, _) = run_our_server(&cases);
     let real_answers = recorded_answers(&cases);
     let confirmed = confirmed_lines(&cases, &our_server, &real_answers);
@@ -114,9 +114,13 @@ fn the_real_server_confirms_every_refusal() {
 }
 
 /// Returns `file:line` for each refusal of our server that the real server's answer confirms.
-fn confirmed_lines(cases: &Cases, our_server: &Ours, real_answers: &[String]) -> BTreeSet<String> {
+fn confirmed_lines(
+    cases: &DifferentialCases,
+    our_server: &OurApiServer,
+    real_answers: &[String],
+) -> BTreeSet<String> {
     let mut confirmed = BTreeSet::new();
-    let mut results = our_server.sites.iter().zip(real_answers);
+    let mut results = our_server.refusal_sites.iter().zip(real_answers);
     for case in &cases.all {
         for (refusals, real_answer) in results.by_ref().take(case.requests.len()) {
             for (location, reason) in refusals {
@@ -169,9 +173,9 @@ fn collect_refusing_lines(path: &Path, lines: &mut BTreeSet<String>) {
 #[ignore = "slow: starts kube-apiserver and etcd"]
 async fn our_answers_are_those_of_the_live_server() {
     let seed: u64 = env::var("SEED").map_or(SEED, |seed| seed.parse().expect("SEED is a number"));
-    let cases = Cases::new(seed);
-    let mut server = Real::start(&cases).await;
-    let real_answers = answers::answers(&mut server, &cases);
+    let cases = DifferentialCases::new(seed);
+    let mut server = RealApiServer::start(&cases).await;
+    let real_answers = answers::collect_answers(&mut server, &cases);
 
     if seed == SEED && env::var_os("UPDATE").is_some_and(|value| value == "1") {
         record_answers(&cases, &server.version(), &real_answers);

@@ -2,9 +2,9 @@
 //! the same way as during the `upgrade` event.
 
 use super::{
-    super::{api, deletion, json, merge, store::Store},
-    answers::Server,
-    cases::Request,
+    super::{api, deletion, json, merge, store::ClusterStore},
+    answers::ComparedServer,
+    cases::ApplyRequest,
 };
 use crate::{
     manifest::{Object, Place, Refusal},
@@ -17,15 +17,15 @@ use std::{panic::Location, time::Duration};
 const TOLERATION: Duration = Duration::from_secs(300);
 
 /// Our API server, without controllers.
-pub(super) struct Ours {
-    store: Store,
+pub(super) struct OurApiServer {
+    store: ClusterStore,
     /// For each request, the refusals that it met, with the source line that gave each.
-    pub(super) sites: Vec<Vec<(&'static Location<'static>, String)>>,
+    pub(super) refusal_sites: Vec<Vec<(&'static Location<'static>, String)>>,
 }
 
-impl Ours {
+impl OurApiServer {
     pub(super) fn new() -> Self {
-        Self { store: Store::new(), sites: Vec::new() }
+        Self { store: ClusterStore::new(), refusal_sites: Vec::new() }
     }
 
     /// Applies the object. Returns it as it is stored, or the refusal.
@@ -39,27 +39,27 @@ impl Ours {
         {
             let mut changed = Value::clone(&live);
             merge::patch(&mut changed, &patch);
-            api::change(&self.store, &live, changed, TOLERATION)
+            api::update(&self.store, &live, changed, TOLERATION)
                 .map_err(|refusal| refusal.to_string())?;
         }
 
-        api::put(&self.store, &object.json, TOLERATION)
+        api::server_side_apply(&self.store, &object.json, TOLERATION)
             .map(|stored| Value::clone(&stored))
             .map_err(|refusal| refusal.to_string())
     }
 }
 
-impl Server for Ours {
+impl ComparedServer for OurApiServer {
     fn create(&mut self, object: &Value) {
-        api::put(&self.store, object, TOLERATION).expect("the setting is valid");
+        api::server_side_apply(&self.store, object, TOLERATION).expect("the setting is valid");
     }
 
-    fn apply(&mut self, request: &Request) -> Result<Value, String> {
+    fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String> {
         let object = Object::made(request.object.clone(), Place::default());
         // The `check` command validates the object as it is written, without defaults.
         let predicted = object.refusals();
         let reply = self.put(&object);
-        self.sites.push(Refusal::take_sites());
+        self.refusal_sites.push(Refusal::take_sites());
 
         if reply.is_ok()
             && let Some(refusal) = predicted.first()

@@ -7,8 +7,8 @@ use super::{
         json::{self, list, text},
         random,
     },
-    answers::{self, MALFORMED, ONLY_SERVER_SIDE, Server},
-    cases::{Cases, Request},
+    answers::{self, ComparedServer, MALFORMED, ONLY_SERVER_SIDE},
+    cases::{ApplyRequest, DifferentialCases},
 };
 use crate::{
     base::wait::{Look, TimedOut, Until},
@@ -50,7 +50,7 @@ const API_SERVER_ARGUMENTS: &str = "--etcd-servers=unix://client:0 --bind-addres
     --service-account-signing-key-file=accounts.key";
 
 /// A running kube-apiserver with its etcd. Both are killed on drop.
-pub(super) struct Real {
+pub(super) struct RealApiServer {
     processes: Vec<Child>,
     /// The working directory of all programs.
     folder: TempDir,
@@ -58,9 +58,9 @@ pub(super) struct Real {
     bearer: String,
 }
 
-impl Real {
+impl RealApiServer {
     /// Starts a server, and creates the objects that the cases need beforehand.
-    pub(super) async fn start(cases: &Cases) -> Self {
+    pub(super) async fn start(cases: &DifferentialCases) -> Self {
         let port = TcpListener::bind("127.0.0.1:0")
             .and_then(|listener| listener.local_addr())
             .expect("a free port")
@@ -109,7 +109,7 @@ impl Real {
     }
 
     /// Creates the objects that the cases need, and waits until their quotas are enforced.
-    async fn prepare(&mut self, cases: &Cases) {
+    async fn prepare(&mut self, cases: &DifferentialCases) {
         // Admission reads quotas from a cache. This extra quota gets its status last, so all others
         // are enforced once it is.
         let namespace =
@@ -124,7 +124,7 @@ impl Real {
         self.create(&namespace);
         self.create(&quota);
         answers::prepare(self, cases);
-        answers::start_counting(self, &quota);
+        answers::initialize_quota_status(self, &quota);
 
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
         let dry_run = format!("{}?fieldManager=test&dryRun=All", object_path(&secret));
@@ -219,10 +219,13 @@ impl Real {
     }
 
     /// Turns the `Status` with which the server refused a request into an answer line.
-    fn describe_refusal(&self, request: &Request, status: &Value) -> String {
+    fn describe_refusal(&self, request: &ApplyRequest, status: &Value) -> String {
         match json::number(status, "/code") {
             Some(FORBIDDEN) => {
-                format!("forbidden {}", answers::without(text(status, "/message"), " (", ')'))
+                format!(
+                    "forbidden {}",
+                    answers::strip_bracketed(text(status, "/message"), " (", ')')
+                )
             }
             Some(UNPROCESSABLE) if !request.is_mistake && self.kubectl_applies(&request.object) => {
                 ONLY_SERVER_SIDE.to_owned()
@@ -230,7 +233,7 @@ impl Real {
             Some(UNPROCESSABLE) => {
                 let fields: BTreeSet<String> = list(status, "/details/causes")
                     .iter()
-                    .map(|cause| answers::field(text(cause, "/field")))
+                    .map(|cause| answers::normalize_field(text(cause, "/field")))
                     .collect();
                 format!("invalid {}", Vec::from_iter(fields).join(" "))
             }
@@ -242,13 +245,13 @@ impl Real {
     }
 }
 
-impl Server for Real {
+impl ComparedServer for RealApiServer {
     fn create(&mut self, object: &Value) {
         let stored = self.server_side_apply(object);
         assert_eq!(stored["kind"], object["kind"], "{stored}");
     }
 
-    fn apply(&mut self, request: &Request) -> Result<Value, String> {
+    fn apply(&mut self, request: &ApplyRequest) -> Result<Value, String> {
         // kubectl reads from this annotation which fields an update removes.
         let mut object = request.object.clone();
         json::set(&mut object, LAST_APPLIED, request.object.to_string().into());
@@ -274,7 +277,7 @@ impl Server for Real {
     }
 }
 
-impl Drop for Real {
+impl Drop for RealApiServer {
     fn drop(&mut self) {
         for process in self.processes.iter_mut().rev() {
             process.kill().and_then(|()| process.wait()).expect("the server ends");
@@ -294,7 +297,7 @@ fn object_path(object: &Value) -> String {
         format!("/namespaces/{}", key.namespace)
     };
 
-    let resource_and_group = admission::resource(object);
+    let resource_and_group = admission::qualified_resource(object);
     let plural = resource_and_group.split('.').next().unwrap_or_default();
     format!("/{root}/{version}{namespace}/{plural}/{}", key.name)
 }

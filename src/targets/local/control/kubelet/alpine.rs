@@ -6,11 +6,11 @@
 use super::super::{
     super::runtime::{ContainerSpec, Mount},
     json::text,
-    store::Store,
+    store::ClusterStore,
 };
 use crate::{
     base::products,
-    manifest::{ImageRef, Index, ManifestSet, Object, Place, Workload},
+    manifest::{ImageRef, ManifestSet, Object, ObjectIndex, Place, Workload},
     targets::image::shell,
 };
 use serde_json::Value;
@@ -19,7 +19,7 @@ use std::{io, path::Path};
 /// Changes the container's spec to use BusyBox, if its image would.
 pub(super) fn adapt(
     spec: &mut ContainerSpec,
-    store: &Store,
+    store: &ClusterStore,
     pod: &Value,
     container: &Value,
 ) -> io::Result<()> {
@@ -60,7 +60,11 @@ pub(super) fn adapt(
 
 /// Returns the BusyBox tools that would not work for the container's commands, and that the tools
 /// of this machine replace. Returns `None` if the pod has no such container.
-fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&'static str>> {
+fn replaced_tools(
+    store: &ClusterStore,
+    pod: &Value,
+    container: &Value,
+) -> Option<Vec<&'static str>> {
     // The container may run scripts from ConfigMaps and Secrets.
     let mut objects = Vec::new();
     for kind in ["ConfigMap", "Secret"] {
@@ -73,7 +77,7 @@ fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&
 
     let workload = Workload::of(set.objects.last()?)?;
     let container = workload.containers().find(|other| other.json["name"] == container["name"])?;
-    Some(shell::replaced_tools(&Index::of(&set), &container))
+    Some(shell::replaced_tools(&ObjectIndex::new(&set), &container))
 }
 
 /// Puts `exec` before the last command of a `sh -c` script, if that command starts a server.

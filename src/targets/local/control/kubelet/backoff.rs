@@ -33,12 +33,12 @@ impl Backoff {
     }
 
     /// Returns the length of the current back-off.
-    pub(super) fn wait(&self) -> Duration {
+    pub(super) fn current_wait(&self) -> Duration {
         self.last_restart.map_or(INITIAL_WAIT, |restart| restart.next_wait)
     }
 
     /// Records the restart of a container that exited at `exited_at`.
-    pub(super) fn restarted(&mut self, exited_at: Instant) {
+    pub(super) fn record_restart(&mut self, exited_at: Instant) {
         let next_wait = match self.wait_after(exited_at) {
             Some(wait) => (wait * 2).min(MAX_WAIT),
             None => INITIAL_WAIT,
@@ -67,7 +67,7 @@ mod tests {
             let wait = backoff.ready_at(ended).saturating_duration_since(ended);
             waits.push(wait.as_secs());
             tokio::time::advance(wait).await;
-            backoff.restarted(ended);
+            backoff.record_restart(ended);
         }
         assert_eq!(waits, [0, 10, 20, 40, 80, 160, 300, 300]);
     }
@@ -75,7 +75,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn ten_quiet_minutes_are_forgiven() {
         let mut backoff = Backoff::default();
-        backoff.restarted(Instant::now());
+        backoff.record_restart(Instant::now());
         tokio::time::advance(Duration::from_secs(601)).await;
         let ended = Instant::now();
         assert_eq!(backoff.ready_at(ended), ended);

@@ -5,9 +5,9 @@
 
 use super::{
     super::{super::runtime::Running, json::text},
-    pod::Worker,
-    probe::{Found, Rhythm},
-    watching::{FIRST_REPORT, first_tick, given},
+    pod::PodWorker,
+    probe::{ProbeOutcome, ProbeTiming},
+    watching::{FIRST_REPORT, configured_probe, first_tick},
 };
 use crate::base::wait::pause;
 use serde_json::Value;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Worker {
+impl PodWorker {
     /// Polls the container's probes, and marks it ready as soon as they all pass. Returns `false`
     /// if it became ready in the normal way, or if probe delays may not be skipped.
     pub(super) async fn becomes_ready_early(
@@ -27,8 +27,8 @@ impl Worker {
         started: Instant,
     ) -> bool {
         let name = text(spec, "/name");
-        let startup = given(spec, "startupProbe").map(Rhythm::of);
-        let readiness = given(spec, "readinessProbe").map(Rhythm::of);
+        let startup = configured_probe(spec, "startupProbe").map(ProbeTiming::from_probe);
+        let readiness = configured_probe(spec, "readinessProbe").map(ProbeTiming::from_probe);
 
         // Probes without a delay run at once anyway.
         let has_no_delay = ready_after(startup, readiness, Duration::ZERO).is_zero();
@@ -50,16 +50,18 @@ impl Worker {
     }
 
     fn may_become_ready_early(&self, name: &str) -> bool {
-        self.cluster.skips_waits().probe_delays
-            && self.status_of(name, |status| !status.ready).unwrap_or(false)
+        self.cluster.waits_to_skip().probe_delays
+            && self.read_status(name, |status| !status.ready).unwrap_or(false)
     }
 
     /// Runs each probe once. All must pass, so that skipping the delays does not hide a probe that
     /// would kill the container.
     async fn passes_all_probes(&self, spec: &Value, running: &Running) -> bool {
         for field in ["startupProbe", "readinessProbe", "livenessProbe"] {
-            let Some(probe) = given(spec, field) else { continue };
-            if self.found(spec, probe, Rhythm::of(probe), running).await != Found::Success {
+            let Some(probe) = configured_probe(spec, field) else { continue };
+            if self.probe_once(spec, probe, ProbeTiming::from_probe(probe), running).await
+                != ProbeOutcome::Success
+            {
                 return false;
             }
         }
@@ -74,7 +76,7 @@ impl Worker {
         let latest = skipped_until.entry(self.key.clone()).or_insert(due);
         *latest = due.max(*latest);
 
-        self.change(name, |status| {
+        self.update_status(name, |status| {
             status.started = true;
             status.ready = true;
         });
@@ -82,7 +84,11 @@ impl Worker {
 }
 
 /// Returns the age at which a kubelet finds a container ready whose probes pass from `age` on.
-fn ready_after(startup: Option<Rhythm>, readiness: Option<Rhythm>, age: Duration) -> Duration {
+fn ready_after(
+    startup: Option<ProbeTiming>,
+    readiness: Option<ProbeTiming>,
+    age: Duration,
+) -> Duration {
     let started = match startup {
         Some(timing) => first_success(timing, Duration::ZERO, first_tick(timing), age),
         None => Duration::ZERO,
@@ -97,7 +103,7 @@ fn ready_after(startup: Option<Rhythm>, readiness: Option<Rhythm>, age: Duration
 /// Returns the container's age when a probe first succeeds. The probe is enabled at `enabled_at`,
 /// has its first periodic run at `first_run`, and would pass from `passes_from` on.
 fn first_success(
-    timing: Rhythm,
+    timing: ProbeTiming,
     enabled_at: Duration,
     first_run: Duration,
     passes_from: Duration,
@@ -134,7 +140,7 @@ mod tests {
         #[case] ready_ms: u128,
     ) {
         let rhythm = |[delay, period, successes]: [u64; 3]| {
-            Rhythm::of(
+            ProbeTiming::from_probe(
                 &json!({ "initialDelaySeconds": delay, "periodSeconds": period, "successThreshold": successes }),
             )
         };

@@ -4,18 +4,18 @@
 use super::{
     super::{
         json::{key_of, list, number, text},
-        store::Store,
+        store::ClusterStore,
     },
     fields,
 };
-use crate::manifest::{expand_within, guard::Guard, json::bytes};
+use crate::manifest::{expand_within_budget, guard::Guard, json::bytes};
 use serde_json::Value;
 
 /// Environment variables, in the order in which they were first set.
 #[derive(Debug, Default)]
-pub(super) struct Environment(Vec<(String, String)>);
+pub(super) struct ContainerEnvironment(Vec<(String, String)>);
 
-impl Environment {
+impl ContainerEnvironment {
     /// Sets a variable, replacing any earlier value.
     pub(super) fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let name = name.into();
@@ -38,12 +38,16 @@ impl Environment {
 
 /// Returns the variables that the cluster gives a container in addition to those of its image. The
 /// error is the kubelet's reason not to start the container.
-pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Environment, String> {
+pub(super) fn for_container(
+    store: &ClusterStore,
+    pod: &Value,
+    container: &Value,
+) -> Result<ContainerEnvironment, String> {
     let namespace = text(pod, "/metadata/namespace");
     let has_service_links = pod["spec"]["enableServiceLinks"] != false;
     let services = service_variables(store, namespace, has_service_links);
 
-    let mut declared = Environment::default();
+    let mut declared = ContainerEnvironment::default();
     for source in list(container, "/envFrom") {
         import_variables(&mut declared, store, namespace, source)?;
     }
@@ -54,7 +58,7 @@ pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Enviro
         let value_from = &variable["valueFrom"];
         if value_from.is_null() {
             let lookup = |name: &str| declared.get(name).or_else(|| services.get(name));
-            let value = expand_within(&guard, text(variable, "/value"), &lookup)
+            let value = expand_within_budget(&guard, text(variable, "/value"), &lookup)
                 .map_err(|refused| format!("the variable {name} {refused}"))?;
             declared.set(name, value);
         } else if let Some(value) = resolve_value_from(store, pod, container, value_from)? {
@@ -71,8 +75,8 @@ pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Enviro
 
 /// Sets a variable for each key of the ConfigMap or Secret that an `envFrom` entry names.
 fn import_variables(
-    environment: &mut Environment,
-    store: &Store,
+    environment: &mut ContainerEnvironment,
+    store: &ClusterStore,
     namespace: &str,
     source: &Value,
 ) -> Result<(), String> {
@@ -110,7 +114,7 @@ fn decode_value(kind: &str, value: &Value) -> String {
 
 /// Returns the value that a `valueFrom` refers to, or `None` if the variable stays unset.
 fn resolve_value_from(
-    store: &Store,
+    store: &ClusterStore,
     pod: &Value,
     container: &Value,
     value_from: &Value,
@@ -134,7 +138,7 @@ fn resolve_value_from(
 
 /// Returns the value of a key of a ConfigMap or Secret, or `None` if it is optional and missing.
 fn resolve_key_reference(
-    store: &Store,
+    store: &ClusterStore,
     kind: &str,
     namespace: &str,
     reference: &Value,
@@ -157,8 +161,12 @@ fn resolve_key_reference(
 
 /// Returns the variables that Kubernetes sets for existing Services, such as `REDIS_SERVICE_HOST`
 /// and `REDIS_PORT=tcp://…`.
-fn service_variables(store: &Store, namespace: &str, has_service_links: bool) -> Environment {
-    let mut environment = Environment::default();
+fn service_variables(
+    store: &ClusterStore,
+    namespace: &str,
+    has_service_links: bool,
+) -> ContainerEnvironment {
+    let mut environment = ContainerEnvironment::default();
     for service in store.list("Service", None) {
         let name = text(&service, "/metadata/name");
         let service_namespace = text(&service, "/metadata/namespace");
@@ -174,7 +182,7 @@ fn service_variables(store: &Store, namespace: &str, has_service_links: bool) ->
     environment
 }
 
-fn add_service(environment: &mut Environment, name: &str, address: &str, ports: &[Value]) {
+fn add_service(environment: &mut ContainerEnvironment, name: &str, address: &str, ports: &[Value]) {
     let prefix = to_variable_name(name);
     environment.set(format!("{prefix}_SERVICE_HOST"), address);
 
@@ -212,8 +220,8 @@ mod tests {
     use rstest::rstest;
     use serde_json::json;
 
-    fn store() -> Store {
-        let store = Store::new();
+    fn store() -> ClusterStore {
+        let store = ClusterStore::new();
         for object in [
             json!({ "kind": "Service", "metadata": { "namespace": "n", "name": "my-redis" }, "spec": { "clusterIP": "10.97.0.1", "ports": [{ "name": "tcp-redis", "port": 6379 }] } }),
             json!({ "kind": "Service", "metadata": { "namespace": "n", "name": "headless" }, "spec": { "clusterIP": "None", "ports": [{ "port": 1 }] } }),
@@ -226,9 +234,9 @@ mod tests {
         store
     }
 
-    fn environment(container: &Value, links: bool) -> Result<Environment, String> {
+    fn environment(container: &Value, links: bool) -> Result<ContainerEnvironment, String> {
         let pod = json!({ "metadata": { "namespace": "n", "name": "redis-0" }, "spec": { "enableServiceLinks": links } });
-        of(&store(), &pod, container)
+        for_container(&store(), &pod, container)
     }
 
     #[rstest]

@@ -22,11 +22,11 @@ use super::{
         node,
         runtime::{self, Network},
     },
-    cluster::Cluster,
+    cluster::LocalCluster,
     json::text,
     pods,
 };
-pub(super) use pod::{Instance, PodRuntime};
+pub(super) use pod::{ContainerInstance, PodRuntime};
 use std::{
     collections::BTreeMap,
     net::Ipv4Addr,
@@ -63,7 +63,7 @@ impl Kubelets {
     }
 
     /// Starts a worker for each pod that needs one, and forgets deleted pods whose worker is done.
-    pub(super) fn reconcile(&self, cluster: &Arc<Cluster>) {
+    pub(super) fn reconcile(&self, cluster: &Arc<LocalCluster>) {
         let stored_pods = cluster.store.list("Pod", None);
         let mut tracked = self.lock();
         tracked.retain(|uid, pod| {
@@ -109,7 +109,7 @@ impl Kubelets {
     ///
     /// The pods are not taken off the network first. That would cost the kernel tens of
     /// milliseconds, and nothing observes the order in which they stop.
-    pub(super) async fn end(&self) {
+    pub(super) async fn stop_all(&self) {
         let runtimes: Vec<Arc<PodRuntime>> =
             self.lock().values().map(|pod| pod.runtime.clone()).collect();
         Self::power_off(&runtimes).await;
@@ -145,11 +145,11 @@ impl Kubelets {
 }
 
 /// Whether processes and files can belong to other users and groups on this machine.
-fn has_users() -> bool {
+fn can_switch_users() -> bool {
     runtime::facts().run_as_user.is_ok()
 }
 
 /// Returns the directory that holds the container logs of a cluster.
-pub(super) fn logs(cluster: &str) -> PathBuf {
+pub(super) fn log_directory(cluster: &str) -> PathBuf {
     node::run_directory().join("logs").join(cluster)
 }

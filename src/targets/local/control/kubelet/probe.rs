@@ -27,7 +27,7 @@ const TOO_MANY_REDIRECTS: u16 = 310;
 
 /// The outcome of one run of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum ProbeOutcome {
     Success,
     /// The probe failed, with this output or error.
     Failure(String),
@@ -37,7 +37,7 @@ pub(super) enum Found {
 
 /// The timing and thresholds of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rhythm {
+pub(super) struct ProbeTiming {
     /// `initialDelaySeconds`.
     pub(super) delay: Duration,
     pub(super) period: Duration,
@@ -48,9 +48,9 @@ pub(super) struct Rhythm {
     pub(super) failures: u32,
 }
 
-impl Rhythm {
+impl ProbeTiming {
     /// Reads the fields of a probe. A field that is missing or zero gets its Kubernetes default.
-    pub(super) fn of(probe: &Value) -> Self {
+    pub(super) fn from_probe(probe: &Value) -> Self {
         Self {
             delay: seconds_or(probe, "initialDelaySeconds", 0),
             period: seconds_or(probe, "periodSeconds", 10),
@@ -74,14 +74,14 @@ fn seconds_or(probe: &Value, field: &str, default: u32) -> Duration {
 
 /// Counts the consecutive successes or failures of a probe.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub(super) struct ProbeStreak {
     last_result: Option<bool>,
     length: u32,
 }
 
-impl Row {
+impl ProbeStreak {
     /// Records a result. Returns the result if its threshold is reached, and `None` until then.
-    pub(super) fn add(&mut self, success: bool, timing: Rhythm) -> Option<bool> {
+    pub(super) fn add(&mut self, success: bool, timing: ProbeTiming) -> Option<bool> {
         self.length = if self.last_result == Some(success) { self.length + 1 } else { 1 };
         self.last_result = Some(success);
 
@@ -98,7 +98,7 @@ pub(super) async fn run_probe(
     pod_address: Ipv4Addr,
     running: &Running,
     time_limit: Duration,
-) -> Found {
+) -> ProbeOutcome {
     if !probe["exec"].is_null() {
         return probe_exec(probe, running, time_limit).await;
     }
@@ -106,7 +106,7 @@ pub(super) async fn run_probe(
     let is_http = !probe["httpGet"].is_null();
     let handler = if is_http { &probe["httpGet"] } else { &probe["tcpSocket"] };
     let Some(port) = resolve_port(container, &handler["port"]) else {
-        return Found::Unknown(format!("couldn't find port: {}", handler["port"]));
+        return ProbeOutcome::Unknown(format!("couldn't find port: {}", handler["port"]));
     };
 
     let host = text(handler, "/host");
@@ -115,7 +115,7 @@ pub(super) async fn run_probe(
     } else if let Ok(ip) = host.parse() {
         SocketAddr::new(ip, port)
     } else {
-        return Found::Failure(format!("dial tcp: lookup {host}: no such host"));
+        return ProbeOutcome::Failure(format!("dial tcp: lookup {host}: no such host"));
     };
 
     if is_http {
@@ -139,37 +139,37 @@ fn named_port(container: &Value, name: &str) -> Option<u16> {
     u16::try_from(number(port, "/containerPort")?).ok()
 }
 
-async fn probe_exec(probe: &Value, running: &Running, time_limit: Duration) -> Found {
+async fn probe_exec(probe: &Value, running: &Running, time_limit: Duration) -> ProbeOutcome {
     let command: Vec<String> = list(probe, "/exec/command")
         .iter()
         .map(|word| word.as_str().unwrap_or_default().to_owned())
         .collect();
 
     match running.exec(&command, &[], &[], Some(time_limit)).await {
-        Ok(output) if output.code == 0 => Found::Success,
+        Ok(output) if output.code == 0 => ProbeOutcome::Success,
         Ok(output) => {
             let mut printed = [output.stdout, output.stderr].concat();
             printed.truncate(MAX_OUTPUT_BYTES);
-            Found::Failure(String::from_utf8_lossy(&printed).into_owned())
+            ProbeOutcome::Failure(String::from_utf8_lossy(&printed).into_owned())
         }
-        Err(ExecError::TimedOut { .. }) => Found::Failure(format!(
+        Err(ExecError::TimedOut { .. }) => ProbeOutcome::Failure(format!(
             "command timed out: {:?} timed out after {}s",
             command.join(" "),
             time_limit.as_secs()
         )),
         // Kubernetes does not count a command that the container runtime could not start.
-        Err(error) => Found::Unknown(format!(
+        Err(error) => ProbeOutcome::Unknown(format!(
             "failed to exec in container: failed to start exec: OCI runtime exec failed: exec \
              failed: {error}"
         )),
     }
 }
 
-async fn probe_tcp(network: &Network, address: SocketAddr, time_limit: Duration) -> Found {
+async fn probe_tcp(network: &Network, address: SocketAddr, time_limit: Duration) -> ProbeOutcome {
     match timeout(time_limit, network.dial(address)).await {
-        Ok(Ok(_)) => Found::Success,
-        Ok(Err(error)) => Found::Failure(format!("dial tcp {address}: connect: {error}")),
-        Err(_) => Found::Failure(format!("dial tcp {address}: i/o timeout")),
+        Ok(Ok(_)) => ProbeOutcome::Success,
+        Ok(Err(error)) => ProbeOutcome::Failure(format!("dial tcp {address}: connect: {error}")),
+        Err(_) => ProbeOutcome::Failure(format!("dial tcp {address}: i/o timeout")),
     }
 }
 
@@ -178,7 +178,7 @@ async fn probe_http(
     network: &Network,
     address: SocketAddr,
     time_limit: Duration,
-) -> Found {
+) -> ProbeOutcome {
     let path = match text(handler, "/path") {
         "" => "/".to_owned(),
         path if path.starts_with('/') => path.to_owned(),
@@ -188,10 +188,10 @@ async fn probe_http(
     let url = format!("http://{address}{}", text(handler, "/path"));
 
     match timeout(time_limit, final_status_code(network, address, path, &headers)).await {
-        Ok(Ok(code)) if (200..400).contains(&code) => Found::Success,
-        Ok(Ok(code)) => Found::Failure(format!("HTTP probe failed with statuscode: {code}")),
-        Ok(Err(error)) => Found::Failure(format!("Get {url:?}: {error}")),
-        Err(Elapsed { .. }) => Found::Failure(format!(
+        Ok(Ok(code)) if (200..400).contains(&code) => ProbeOutcome::Success,
+        Ok(Ok(code)) => ProbeOutcome::Failure(format!("HTTP probe failed with statuscode: {code}")),
+        Ok(Err(error)) => ProbeOutcome::Failure(format!("Get {url:?}: {error}")),
+        Err(Elapsed { .. }) => ProbeOutcome::Failure(format!(
             "Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting \
              headers)"
         )),
@@ -301,8 +301,9 @@ mod tests {
 
     #[test]
     fn a_verdict_needs_its_threshold_in_a_row() {
-        let rhythm = Rhythm::of(&json!({ "failureThreshold": 2, "successThreshold": 1 }));
-        let mut row = Row::default();
+        let rhythm =
+            ProbeTiming::from_probe(&json!({ "failureThreshold": 2, "successThreshold": 1 }));
+        let mut row = ProbeStreak::default();
         let verdicts: Vec<_> = [false, true, false, false, false]
             .into_iter()
             .map(|success| row.add(success, rhythm))
@@ -323,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_probe_has_the_defaults_of_kubernetes() {
-        let rhythm = Rhythm::of(&json!({}));
+        let rhythm = ProbeTiming::from_probe(&json!({}));
         assert_eq!(
             (
                 rhythm.delay.as_secs(),

@@ -5,10 +5,10 @@ use super::super::json::{list, number, strings, text};
 use serde_json::Value;
 
 /// The UID, the GID and the supplementary groups, in the form that the container runtime takes.
-pub(super) type User = (u32, u32, Vec<u32>);
+pub(super) type ProcessUser = (u32, u32, Vec<u32>);
 
 /// The user settings of an image.
-pub(super) struct OfImage<'a> {
+pub(super) struct ImageUsers<'a> {
     /// The default UID and GID.
     pub(super) user: (u32, u32),
     /// The default user's name, if the image gives a name instead of a number. The kubelet cannot
@@ -20,7 +20,11 @@ pub(super) struct OfImage<'a> {
 
 /// Returns the user that a container runs as. The error is the kubelet's reason not to create the
 /// container.
-pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Result<User, String> {
+pub(super) fn user(
+    pod: &Value,
+    container: &Value,
+    image: &ImageUsers<'_>,
+) -> Result<ProcessUser, String> {
     let run_as_user = configured_id(pod, container, "runAsUser");
     if must_run_as_non_root(pod, container) {
         verify_non_root(pod, container, run_as_user, image)?;
@@ -55,7 +59,7 @@ fn verify_non_root(
     pod: &Value,
     container: &Value,
     run_as_user: Option<u32>,
-    image: &OfImage<'_>,
+    image: &ImageUsers<'_>,
 ) -> Result<(), String> {
     let subject = describe_container(pod, container);
     let (image_uid, _) = image.user;
@@ -141,16 +145,16 @@ mod tests {
     fn the_nearer_context_wins(
         #[case] of_pod: Value,
         #[case] own: Value,
-        #[case] expected: Result<User, String>,
+        #[case] expected: Result<ProcessUser, String>,
     ) {
         let pod = json!({ "metadata": { "name": "p", "namespace": "n", "uid": "1" }, "spec": { "securityContext": of_pod } });
-        let image = OfImage { user: (0, 0), name: None, group_of: &|uid| group_of(PASSWD, uid) };
+        let image = ImageUsers { user: (0, 0), name: None, group_of: &|uid| group_of(PASSWD, uid) };
         assert_eq!(user(&pod, &json!({ "name": "c", "securityContext": own }), &image), expected);
     }
 
     #[test]
     fn who_has_a_name_only_may_be_root() {
-        let image = OfImage { user: (999, 999), name: Some("redis"), group_of: &|_| None };
+        let image = ImageUsers { user: (999, 999), name: Some("redis"), group_of: &|_| None };
         let container =
             |non_root| json!({ "name": "c", "securityContext": { "runAsNonRoot": non_root } });
         assert_eq!(user(&json!({}), &container(false), &image), Ok((999, 999, vec![])));

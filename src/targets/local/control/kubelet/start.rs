@@ -8,14 +8,14 @@ use super::{
         super::runtime::{ContainerSpec, Mount, Root},
         addresses,
         json::{key_of, list, strings, text},
-        store::Store,
+        store::ClusterStore,
     },
-    environment::{self, Environment},
-    security::{self, OfImage, User},
-    volumes::{self, Volume},
+    environment::{self, ContainerEnvironment},
+    security::{self, ImageUsers, ProcessUser},
+    volumes::{self, PreparedVolume},
 };
 use crate::{
-    manifest::{ImageRef, Quantity, expand_within, guard::Guard},
+    manifest::{ImageRef, Quantity, expand_within_budget, guard::Guard},
     targets::image::Image,
 };
 use serde_json::Value;
@@ -32,19 +32,19 @@ const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/name
 /// Builds the specification of a container. `pod` is the current object, including its address.
 /// The error is the message of the kubelet's `CreateContainerConfigError`.
 pub(super) fn specification(
-    store: &Store,
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
     container: &Value,
     image: &Image,
-    volumes: &BTreeMap<String, Volume>,
+    volumes: &BTreeMap<String, PreparedVolume>,
     log: PathBuf,
 ) -> Result<ContainerSpec, String> {
     let user = effective_user(pod, container, image)?;
 
     // Only these variables are expanded. `$(HOSTNAME)` and the image's own variables stay as they
     // are written.
-    let variables = environment::of(store, pod, container)?;
+    let variables = environment::for_container(store, pod, container)?;
     let command = command_line(container, image, &variables)?;
 
     let mut mounts = volumes::mounts(container, volumes, &|name| variables.get(name))?;
@@ -62,7 +62,7 @@ pub(super) fn specification(
     add_kubelet_files(&mut root, store, pod);
     adjust_directories(&mut root, image, &directory, &mounts);
 
-    let memory_limit = Quantity::of_limit(&container["resources"]["limits"]["memory"]);
+    let memory_limit = Quantity::parse_limit(&container["resources"]["limits"]["memory"]);
     Ok(ContainerSpec {
         name: format!("{}-{}", text(pod, "/metadata/name"), text(container, "/name")),
         command,
@@ -80,10 +80,10 @@ pub(super) fn specification(
 
 /// Returns the user of the container's process. It is root if this machine has no other users to
 /// give.
-fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<User, String> {
+fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<ProcessUser, String> {
     let group_of = |uid: u32| primary_group(image, uid);
     let image_users =
-        OfImage { user: image.user, name: non_numeric_user(image), group_of: &group_of };
+        ImageUsers { user: image.user, name: non_numeric_user(image), group_of: &group_of };
     let (uid, gid, mut groups) = security::user(pod, container, &image_users)?;
 
     // As in containerd, the user also gets the groups that the image lists for it.
@@ -93,7 +93,7 @@ fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<User,
         groups.extend(account.groups);
     }
 
-    if super::has_users() { Ok((uid, gid, groups)) } else { Ok((0, 0, Vec::new())) }
+    if super::can_switch_users() { Ok((uid, gid, groups)) } else { Ok((0, 0, Vec::new())) }
 }
 
 /// Looks up the primary group of a UID in the image's `/etc/passwd`.
@@ -117,7 +117,7 @@ fn non_numeric_user(image: &Image) -> Option<&str> {
 fn command_line(
     container: &Value,
     image: &Image,
-    variables: &Environment,
+    variables: &ContainerEnvironment,
 ) -> Result<Vec<String>, String> {
     let guard = Guard::default();
     let command = expand_words(&guard, container, "command", variables)?;
@@ -141,11 +141,11 @@ fn expand_words(
     guard: &Guard,
     container: &Value,
     field: &str,
-    variables: &Environment,
+    variables: &ContainerEnvironment,
 ) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     for word in strings(container, &format!("/{field}")) {
-        let expanded = expand_within(guard, &word, &|name| variables.get(name))
+        let expanded = expand_within_budget(guard, &word, &|name| variables.get(name))
             .map_err(|refused| format!("`{field}` {refused}"))?;
         words.push(expanded);
     }
@@ -153,8 +153,12 @@ fn expand_words(
 }
 
 /// Merges `HOSTNAME`, the image's variables and the cluster's variables. Later ones win.
-fn process_environment(pod: &Value, image: &Image, variables: Environment) -> Environment {
-    let mut merged = Environment::default();
+fn process_environment(
+    pod: &Value,
+    image: &Image,
+    variables: ContainerEnvironment,
+) -> ContainerEnvironment {
+    let mut merged = ContainerEnvironment::default();
     merged.set("HOSTNAME", hostname(pod));
     for (name, value) in &image.environment {
         merged.set(name, value);
@@ -188,7 +192,7 @@ fn is_mount_target(mounts: &[Mount], path: &Path) -> bool {
 }
 
 /// Adds the files that the kubelet provides: those for name resolution, and the namespace file.
-fn add_kubelet_files(root: &mut Root, store: &Store, pod: &Value) {
+fn add_kubelet_files(root: &mut Root, store: &ClusterStore, pod: &Value) {
     let mut files = Vec::from(network_files(pod, &hostname(pod)));
     if mounts_service_account(store, pod) {
         files.push((NAMESPACE_FILE, text(pod, "/metadata/namespace").to_owned()));
@@ -207,7 +211,7 @@ fn adjust_directories(root: &mut Root, image: &Image, working_directory: &Path, 
         root.directories.entry(working_directory.to_owned()).or_insert((0o755, 0, 0));
     }
 
-    if !super::has_users() {
+    if !super::can_switch_users() {
         for (_mode, uid, gid) in root.directories.values_mut() {
             *uid = 0;
             *gid = 0;
@@ -229,7 +233,7 @@ pub(super) fn hostname(pod: &Value) -> String {
 }
 
 /// Reads `automountServiceAccountToken` from the pod, or else from its ServiceAccount.
-fn mounts_service_account(store: &Store, pod: &Value) -> bool {
+fn mounts_service_account(store: &ClusterStore, pod: &Value) -> bool {
     let namespace = text(pod, "/metadata/namespace");
     let account_name = text(pod, "/spec/serviceAccountName");
     let account = store.get(&key_of("ServiceAccount", namespace, account_name));

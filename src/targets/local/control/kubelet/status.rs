@@ -14,7 +14,7 @@ const UNKNOWN_EXIT_CODE: i32 = 255;
 /// The state of a container, in the format of the Kubernetes API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(super) enum State {
+pub(super) enum ReportedState {
     /// The container has not started yet, or waits for its restart.
     Waiting {
         reason: String,
@@ -24,13 +24,13 @@ pub(super) enum State {
     Running {
         started_at: Value,
     },
-    Terminated(Ended),
+    Terminated(ReportedTermination),
 }
 
 /// The details of a container's exit, in the format of the Kubernetes API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Ended {
+pub(super) struct ReportedTermination {
     #[serde(rename = "exitCode")]
     pub(super) code: i32,
     pub(super) reason: String,
@@ -44,10 +44,10 @@ pub(super) struct Ended {
 
 /// The status of one container.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Container {
-    pub(super) state: State,
+pub(super) struct ReportedContainer {
+    pub(super) state: ReportedState,
     /// The previous exit, reported as `lastState`.
-    pub(super) last: Option<Ended>,
+    pub(super) last: Option<ReportedTermination>,
     pub(super) restarts: u32,
     pub(super) ready: bool,
     pub(super) started: bool,
@@ -55,16 +55,16 @@ pub(super) struct Container {
     pub(super) id: String,
 }
 
-impl Container {
+impl ReportedContainer {
     /// Returns the status of a container that has never been started.
     pub(super) fn waiting(reason: &str) -> Self {
-        let state = State::Waiting { reason: reason.to_owned(), message: String::new() };
+        let state = ReportedState::Waiting { reason: reason.to_owned(), message: String::new() };
         Self { state, last: None, restarts: 0, ready: false, started: false, id: String::new() }
     }
 
     /// Returns the status of an init container that is skipped and counts as completed.
     pub(super) fn completed() -> Self {
-        let termination = Ended {
+        let termination = ReportedTermination {
             code: 0,
             reason: "Completed".to_owned(),
             started_at: clock::now(),
@@ -73,7 +73,7 @@ impl Container {
             message: String::new(),
         };
         Self {
-            state: State::Terminated(termination),
+            state: ReportedState::Terminated(termination),
             last: None,
             restarts: 0,
             ready: true,
@@ -98,7 +98,7 @@ impl Container {
         self.id = text(stored, "/containerID").to_owned();
 
         let now = clock::now();
-        self.last = Some(Ended {
+        self.last = Some(ReportedTermination {
             code: UNKNOWN_EXIT_CODE,
             reason: "Unknown".to_owned(),
             started_at: now.clone(),
@@ -109,23 +109,23 @@ impl Container {
     }
 
     /// Changes the state. If the container had terminated, that exit becomes its `lastState`.
-    pub(super) fn enter(&mut self, state: State) {
-        if let State::Terminated(termination) = std::mem::replace(&mut self.state, state) {
+    pub(super) fn enter(&mut self, state: ReportedState) {
+        if let ReportedState::Terminated(termination) = std::mem::replace(&mut self.state, state) {
             self.last = Some(termination);
         }
     }
 
     /// Whether the container has terminated with exit code 0.
     pub(super) fn has_succeeded(&self) -> bool {
-        matches!(&self.state, State::Terminated(termination) if termination.code == 0)
+        matches!(&self.state, ReportedState::Terminated(termination) if termination.code == 0)
     }
 
     fn has_failed(&self) -> bool {
-        matches!(&self.state, State::Terminated(termination) if termination.code != 0)
+        matches!(&self.state, ReportedState::Terminated(termination) if termination.code != 0)
     }
 
     fn is_running(&self) -> bool {
-        matches!(self.state, State::Running { .. })
+        matches!(self.state, ReportedState::Running { .. })
     }
 
     fn to_json(&self, spec: &Value) -> Value {
@@ -151,9 +151,9 @@ impl Container {
 
 /// Everything that goes into a pod's status.
 #[derive(Clone, Default)]
-pub(super) struct Report {
+pub(super) struct PodStatusReport {
     /// The status of each container, by name.
-    pub(super) containers: BTreeMap<String, Container>,
+    pub(super) containers: BTreeMap<String, ReportedContainer>,
     /// The containers whose image cannot run here, in a pod whose other containers do run. They
     /// affect neither the phase nor the readiness of the pod.
     pub(super) left_out: Vec<String>,
@@ -184,7 +184,7 @@ struct ContainerCounts {
     succeeded: usize,
 }
 
-impl Report {
+impl PodStatusReport {
     /// Writes the status into the pod.
     pub(super) fn write(&self, pod: &mut Value) {
         let main_specs = list(pod, "/spec/containers").to_vec();
@@ -217,7 +217,7 @@ impl Report {
     }
 
     fn container_statuses(&self, specs: &[Value]) -> Vec<Value> {
-        let waiting = Container::waiting("PodInitializing");
+        let waiting = ReportedContainer::waiting("PodInitializing");
         specs.iter().map(|spec| self.status_for(spec).unwrap_or(&waiting).to_json(spec)).collect()
     }
 
@@ -312,13 +312,13 @@ impl Report {
                 continue;
             };
             match &container.state {
-                State::Running { .. } => counts.running += 1,
-                State::Terminated(termination) => {
+                ReportedState::Running { .. } => counts.running += 1,
+                ReportedState::Terminated(termination) => {
                     counts.stopped += 1;
                     counts.succeeded += usize::from(termination.code == 0);
                 }
-                State::Waiting { .. } if container.last.is_some() => counts.stopped += 1,
-                State::Waiting { .. } => counts.waiting += 1,
+                ReportedState::Waiting { .. } if container.last.is_some() => counts.stopped += 1,
+                ReportedState::Waiting { .. } => counts.waiting += 1,
             }
         }
         counts
@@ -329,7 +329,7 @@ impl Report {
             .iter()
             .filter(|spec| !is_sidecar(spec))
             .filter_map(|spec| self.status_for(spec))
-            .any(Container::has_failed)
+            .any(ReportedContainer::has_failed)
     }
 
     fn has_running_sidecar(&self, init_specs: &[Value]) -> bool {
@@ -337,10 +337,10 @@ impl Report {
             .iter()
             .filter(|spec| is_sidecar(spec))
             .filter_map(|spec| self.status_for(spec))
-            .any(Container::is_running)
+            .any(ReportedContainer::is_running)
     }
 
-    fn status_for(&self, spec: &Value) -> Option<&Container> {
+    fn status_for(&self, spec: &Value) -> Option<&ReportedContainer> {
         self.containers.get(text(spec, "/name"))
     }
 
@@ -385,13 +385,13 @@ mod tests {
     use super::*;
     use rstest::rstest;
 
-    fn container(state: State, last: Option<Ended>) -> Container {
-        Container { state, last, ..Container::waiting("") }
+    fn container(state: ReportedState, last: Option<ReportedTermination>) -> ReportedContainer {
+        ReportedContainer { state, last, ..ReportedContainer::waiting("") }
     }
 
-    fn ended(code: i32) -> Ended {
+    fn ended(code: i32) -> ReportedTermination {
         let now = clock::now();
-        Ended {
+        ReportedTermination {
             code,
             reason: "Error".into(),
             started_at: now.clone(),
@@ -402,39 +402,43 @@ mod tests {
     }
 
     #[rstest]
-    #[case::not_started(container(State::Waiting { reason: "ContainerCreating".into(), message: String::new() }, None), "Always", "Pending")]
-    #[case::runs(container(State::Running { started_at: clock::now() }, None), "Always", "Running")]
-    #[case::crash_loop(container(State::Waiting { reason: "CrashLoopBackOff".into(), message: String::new() }, Some(ended(1))), "Always", "Running")]
-    #[case::done(container(State::Terminated(ended(0)), None), "Never", "Succeeded")]
-    #[case::failed(container(State::Terminated(ended(1)), None), "Never", "Failed")]
-    #[case::to_be_retried(container(State::Terminated(ended(1)), None), "OnFailure", "Running")]
+    #[case::not_started(container(ReportedState::Waiting { reason: "ContainerCreating".into(), message: String::new() }, None), "Always", "Pending")]
+    #[case::runs(container(ReportedState::Running { started_at: clock::now() }, None), "Always", "Running")]
+    #[case::crash_loop(container(ReportedState::Waiting { reason: "CrashLoopBackOff".into(), message: String::new() }, Some(ended(1))), "Always", "Running")]
+    #[case::done(container(ReportedState::Terminated(ended(0)), None), "Never", "Succeeded")]
+    #[case::failed(container(ReportedState::Terminated(ended(1)), None), "Never", "Failed")]
+    #[case::to_be_retried(
+        container(ReportedState::Terminated(ended(1)), None),
+        "OnFailure",
+        "Running"
+    )]
     fn a_phase_follows_from_the_containers(
-        #[case] container: Container,
+        #[case] container: ReportedContainer,
         #[case] policy: &str,
         #[case] phase: &str,
     ) {
         let mut pod = json!({ "spec": { "restartPolicy": policy, "containers": [{ "name": "a", "image": "redis" }] } });
         let containers = BTreeMap::from([("a".to_owned(), container)]);
-        Report { containers, ..Report::default() }.write(&mut pod);
+        PodStatusReport { containers, ..PodStatusReport::default() }.write(&mut pod);
         assert_eq!(pod["status"]["phase"], phase);
     }
 
     #[test]
     fn a_container_that_is_left_out_does_not_keep_the_pod_from_being_ready() {
         let mut pod = json!({ "spec": { "restartPolicy": "Always", "containers": [{ "name": "a" }, { "name": "exporter" }] } });
-        let running = Container {
+        let running = ReportedContainer {
             ready: true,
-            ..container(State::Running { started_at: clock::now() }, None)
+            ..container(ReportedState::Running { started_at: clock::now() }, None)
         };
         let containers = BTreeMap::from([
             ("a".to_owned(), running),
-            ("exporter".to_owned(), Container::waiting("ErrImagePull")),
+            ("exporter".to_owned(), ReportedContainer::waiting("ErrImagePull")),
         ]);
-        Report {
+        PodStatusReport {
             containers,
             left_out: vec!["exporter".to_owned()],
             initialized: true,
-            ..Report::default()
+            ..PodStatusReport::default()
         }
         .write(&mut pod);
         assert!(json::holds(&pod, "Ready"));

@@ -6,11 +6,11 @@
 use super::{
     super::{
         super::runtime::{Exit, Running},
-        events::Level,
+        events::EventType,
         json::text,
     },
-    pod::Worker,
-    probe::{self, Found, Rhythm, Row},
+    pod::PodWorker,
+    probe::{self, ProbeOutcome, ProbeStreak, ProbeTiming},
 };
 use crate::base::wait::pause;
 use serde_json::Value;
@@ -32,7 +32,7 @@ pub(super) struct FailedProbe<'a> {
     pub(super) spec: &'a Value,
 }
 
-impl Worker {
+impl PodWorker {
     /// Runs the startup probe and then the liveness probe. Resolves only when one of them reaches
     /// its failure threshold.
     pub(super) async fn until_unhealthy<'a>(
@@ -42,22 +42,24 @@ impl Worker {
         started: Instant,
         ready_early: &CancellationToken,
     ) -> FailedProbe<'a> {
-        if let Some(startup) = given(spec, "startupProbe") {
+        if let Some(startup) = configured_probe(spec, "startupProbe") {
             let probing = self.passes_startup_probe(spec, startup, running, started);
             if ready_early.run_until_cancelled(probing).await == Some(false) {
                 return FailedProbe { kind: "startup", spec: startup };
             }
         }
 
-        let has_readiness_probe = given(spec, "readinessProbe").is_some();
-        self.change(text(spec, "/name"), |status| {
+        let has_readiness_probe = configured_probe(spec, "readinessProbe").is_some();
+        self.update_status(text(spec, "/name"), |status| {
             status.started = true;
             status.ready = !has_readiness_probe || ready_early.is_cancelled();
         });
 
-        let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
-        let timing = Rhythm::of(liveness);
-        let mut streak = Row::default();
+        let Some(liveness) = configured_probe(spec, "livenessProbe") else {
+            return pending().await;
+        };
+        let timing = ProbeTiming::from_probe(liveness);
+        let mut streak = ProbeStreak::default();
         let mut next_run = started + first_tick(timing);
         loop {
             wait_for_next_run(next_run, timing, ready_early).await;
@@ -81,7 +83,7 @@ impl Worker {
         &self,
         spec: &Value,
         probe: &Value,
-        timing: Rhythm,
+        timing: ProbeTiming,
         running: &Running,
     ) -> bool {
         if !timing.delay.is_zero() {
@@ -91,7 +93,7 @@ impl Worker {
         let began = Instant::now();
         let mut interval = FIRST_RETRY_INTERVAL;
         while began.elapsed() < FIRST_REPORT.min(timing.period) {
-            if self.found(spec, probe, timing, running).await == Found::Success {
+            if self.probe_once(spec, probe, timing, running).await == ProbeOutcome::Success {
                 return true;
             }
             pause(interval).await;
@@ -108,12 +110,12 @@ impl Worker {
         running: &Running,
         started: Instant,
     ) -> bool {
-        let timing = Rhythm::of(startup);
+        let timing = ProbeTiming::from_probe(startup);
         if self.succeeds_early(spec, startup, timing, running).await {
             return true;
         }
 
-        let mut streak = Row::default();
+        let mut streak = ProbeStreak::default();
         let mut next_run = started + first_tick(timing);
         loop {
             pause(next_run.saturating_duration_since(Instant::now())).await;
@@ -129,7 +131,7 @@ impl Worker {
     }
 
     /// Keeps the container's readiness in step with its readiness probe. Never resolves.
-    pub(super) async fn keep_readiness(
+    pub(super) async fn track_readiness(
         &self,
         spec: &Value,
         running: &Running,
@@ -137,22 +139,24 @@ impl Worker {
         ready_early: &CancellationToken,
     ) -> Exit {
         let name = text(spec, "/name");
-        let Some(readiness) = given(spec, "readinessProbe") else { return pending().await };
-        let timing = Rhythm::of(readiness);
+        let Some(readiness) = configured_probe(spec, "readinessProbe") else {
+            return pending().await;
+        };
+        let timing = ProbeTiming::from_probe(readiness);
 
         // The store announces a change when the container is reported as started.
         let mut changes = self.cluster.store.state_changes();
-        while !self.status_of(name, |status| status.started).unwrap_or(false) {
+        while !self.read_status(name, |status| status.started).unwrap_or(false) {
             if changes.changed().await.is_err() {
                 return pending().await;
             }
         }
 
-        let mut streak = Row::default();
+        let mut streak = ProbeStreak::default();
         if self.succeeds_early(spec, readiness, timing, running).await
             && streak.add(true, timing) == Some(true)
         {
-            self.change(name, |status| status.ready = true);
+            self.update_status(name, |status| status.ready = true);
         }
 
         let first_wait = if timing.delay.is_zero() { timing.period } else { timing.delay };
@@ -164,7 +168,7 @@ impl Worker {
             next_run = began + timing.period;
 
             let may_reuse_success =
-                began < success_valid_until && self.cluster.skips_waits().repeated_probes;
+                began < success_valid_until && self.cluster.waits_to_skip().repeated_probes;
             if may_reuse_success && !running.frozen() {
                 continue;
             }
@@ -172,7 +176,7 @@ impl Worker {
             let result = self.probe_and_record("Readiness", spec, readiness, timing, running).await;
             let verdict = result.and_then(|success| streak.add(success, timing));
             if let Some(is_ready) = verdict {
-                self.change(name, |status| status.ready = is_ready);
+                self.update_status(name, |status| status.ready = is_ready);
             }
             success_valid_until = if verdict == Some(true) {
                 began + MAX_SUCCESS_REUSE.min(timing.period * timing.failures)
@@ -183,15 +187,15 @@ impl Worker {
     }
 
     /// Runs a probe once, without recording an event.
-    pub(super) async fn found(
+    pub(super) async fn probe_once(
         &self,
         spec: &Value,
         probe: &Value,
-        timing: Rhythm,
+        timing: ProbeTiming,
         running: &Running,
-    ) -> Found {
+    ) -> ProbeOutcome {
         let Some(sandbox) = self.sandbox.get() else {
-            return Found::Unknown("the pod has no sandbox".into());
+            return ProbeOutcome::Unknown("the pod has no sandbox".into());
         };
         let network = &self.cluster.network;
         probe::run_probe(probe, spec, network, sandbox.address(), running, timing.timeout).await
@@ -204,21 +208,21 @@ impl Worker {
         kind: &str,
         spec: &Value,
         probe: &Value,
-        timing: Rhythm,
+        timing: ProbeTiming,
         running: &Running,
     ) -> Option<bool> {
-        match self.found(spec, probe, timing, running).await {
-            Found::Success => Some(true),
-            Found::Failure(_) | Found::Unknown(_) if running.exit().is_some() => None,
-            Found::Failure(output) => {
+        match self.probe_once(spec, probe, timing, running).await {
+            ProbeOutcome::Success => Some(true),
+            ProbeOutcome::Failure(_) | ProbeOutcome::Unknown(_) if running.exit().is_some() => None,
+            ProbeOutcome::Failure(output) => {
                 let message = format!("{kind} probe failed: {output}");
-                self.record_event(Level::Warning, "Unhealthy", &message);
+                self.record_event(EventType::Warning, "Unhealthy", &message);
                 Some(false)
             }
-            Found::Unknown(reason) => {
+            ProbeOutcome::Unknown(reason) => {
                 let message =
                     format!("{kind} probe errored and resulted in unknown state: {reason}");
-                self.record_event(Level::Warning, "Unhealthy", &message);
+                self.record_event(EventType::Warning, "Unhealthy", &message);
                 None
             }
         }
@@ -226,20 +230,24 @@ impl Worker {
 }
 
 /// Waits until `next_run`. Once the container has become ready early, waits at most one period.
-async fn wait_for_next_run(next_run: Instant, timing: Rhythm, ready_early: &CancellationToken) {
+async fn wait_for_next_run(
+    next_run: Instant,
+    timing: ProbeTiming,
+    ready_early: &CancellationToken,
+) {
     let remaining = || next_run.saturating_duration_since(Instant::now());
     ready_early.run_until_cancelled(pause(remaining())).await;
     pause(remaining().min(timing.period)).await;
 }
 
 /// Returns the probe in a field such as `livenessProbe`, or `None` if the container has none.
-pub(super) fn given<'a>(spec: &'a Value, field: &str) -> Option<&'a Value> {
+pub(super) fn configured_probe<'a>(spec: &'a Value, field: &str) -> Option<&'a Value> {
     spec.get(field).filter(|probe| !probe.is_null())
 }
 
 /// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
 /// periods, and not before the initial delay.
-pub(super) fn first_tick(timing: Rhythm) -> Duration {
+pub(super) fn first_tick(timing: ProbeTiming) -> Duration {
     let period_seconds = timing.period.as_secs().max(1);
     let periods = timing.delay.as_secs().div_ceil(period_seconds).max(1);
     timing.period * u32::try_from(periods).unwrap_or(1)
@@ -261,7 +269,9 @@ mod tests {
         #[case] period: u64,
         #[case] first: u64,
     ) {
-        let rhythm = Rhythm::of(&json!({ "initialDelaySeconds": delay, "periodSeconds": period }));
+        let rhythm = ProbeTiming::from_probe(
+            &json!({ "initialDelaySeconds": delay, "periodSeconds": period }),
+        );
         assert_eq!(first_tick(rhythm), Duration::from_secs(first));
     }
 }

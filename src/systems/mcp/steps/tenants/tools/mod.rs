@@ -6,7 +6,7 @@
 
 use super::backend::port;
 use crate::{
-    base::redact::names::{Kind, usual_words},
+    base::redact::names::{SecretKind, usual_words},
     config_file::mcp::{ServerKind, ToolConfig},
     manifest::words,
     survival::traffic::Tool,
@@ -34,14 +34,14 @@ const MUTATING_WORDS: [&str; 10] = [
 
 /// The job that a tool is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum ToolPurpose {
     /// To register a tenant.
     Register,
     /// To show that a registered tenant works.
     Call,
 }
 
-impl Purpose {
+impl ToolPurpose {
     /// Returns the line that starts the section for this purpose in the config file.
     fn config_key(self) -> &'static str {
         match self {
@@ -53,14 +53,14 @@ impl Purpose {
 
 /// A tool and its arguments, which contain placeholders.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Invocation {
+pub(super) struct ToolInvocation {
     pub(super) tool: String,
     pub(super) arguments: Map<String, Value>,
 }
 
-impl Invocation {
+impl ToolInvocation {
     /// Returns the invocation as lines of the config file.
-    pub(super) fn lines(&self, purpose: Purpose) -> Vec<String> {
+    pub(super) fn config_lines(&self, purpose: ToolPurpose) -> Vec<String> {
         let mut lines = vec![
             purpose.config_key().to_owned(),
             format!("  tool: {}", self.tool),
@@ -92,7 +92,7 @@ impl Invocation {
 
 /// The reason why a tool or an argument could not be discovered.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Undiscovered {
+pub(super) struct DiscoveryError {
     /// Continues "the … server".
     pub(super) problem: String,
     /// Lines for the server's section of the config file, which the user must adapt.
@@ -103,12 +103,12 @@ pub(super) struct Undiscovered {
 pub(super) fn discover(
     tools: &[Tool],
     kind: ServerKind,
-    purpose: Purpose,
+    purpose: ToolPurpose,
     config: &ToolConfig,
-) -> Result<Invocation, Undiscovered> {
+) -> Result<ToolInvocation, DiscoveryError> {
     let tool = choose_tool(tools, kind, purpose, config)?;
 
-    let mut arguments = Schema { root: &tool.input_schema, kind, purpose }.arguments();
+    let mut arguments = ToolInputSchema { root: &tool.input_schema, kind, purpose }.arguments();
     arguments.retain(|name, _| !config.arguments.contains_key(name));
     let unknown: Vec<String> = arguments
         .iter()
@@ -116,7 +116,7 @@ pub(super) fn discover(
         .map(|(name, _)| name.clone())
         .collect();
     arguments.extend(config.arguments.clone());
-    let invocation = Invocation { tool: tool.name.clone(), arguments };
+    let invocation = ToolInvocation { tool: tool.name.clone(), arguments };
 
     let problem = if !unknown.is_empty() {
         format!("needs a value for {} in {}", unknown.join(" and "), tool.name)
@@ -125,16 +125,16 @@ pub(super) fn discover(
     } else {
         return Ok(invocation);
     };
-    Err(Undiscovered { problem, lines: invocation.lines(purpose) })
+    Err(DiscoveryError { problem, lines: invocation.config_lines(purpose) })
 }
 
 /// Returns the tool that the config file names, or else the only one that fits the purpose.
 fn choose_tool<'a>(
     tools: &'a [Tool],
     kind: ServerKind,
-    purpose: Purpose,
+    purpose: ToolPurpose,
     config: &ToolConfig,
-) -> Result<&'a Tool, Undiscovered> {
+) -> Result<&'a Tool, DiscoveryError> {
     let candidates: Vec<&Tool> = match &config.tool {
         Some(name) => tools.iter().filter(|tool| tool.name == *name).collect(),
         None => candidate_tools(tools, kind, purpose),
@@ -144,8 +144,8 @@ fn choose_tool<'a>(
     }
 
     let job = match purpose {
-        Purpose::Register => "registers a tenant",
-        Purpose::Call => "shows that a tenant works",
+        ToolPurpose::Register => "registers a tenant",
+        ToolPurpose::Call => "shows that a tenant works",
     };
     let problem = match &config.tool {
         Some(name) => format!("has no tool {name}"),
@@ -156,16 +156,16 @@ fn choose_tool<'a>(
     let names: Vec<&str> = choices.iter().map(|tool| tool.name.as_str()).collect();
     let suggestion = names.first().unwrap_or(&"NAME");
     let line = format!("  tool: {suggestion}  # one of: {}", names.join(", "));
-    Err(Undiscovered { problem, lines: vec![purpose.config_key().to_owned(), line] })
+    Err(DiscoveryError { problem, lines: vec![purpose.config_key().to_owned(), line] })
 }
 
 /// Returns the tools that could serve the purpose.
-fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: Purpose) -> Vec<&Tool> {
+fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: ToolPurpose) -> Vec<&Tool> {
     let keywords: &[&str] = match (purpose, kind) {
-        (Purpose::Register, _) => &["register", "tenant"],
-        (Purpose::Call, ServerKind::Postgres) => &["list", "tables"],
-        (Purpose::Call, ServerKind::Minio) => &["list", "buckets"],
-        (Purpose::Call, ServerKind::PdfGenerator) => &["generate"],
+        (ToolPurpose::Register, _) => &["register", "tenant"],
+        (ToolPurpose::Call, ServerKind::Postgres) => &["list", "tables"],
+        (ToolPurpose::Call, ServerKind::Minio) => &["list", "buckets"],
+        (ToolPurpose::Call, ServerKind::PdfGenerator) => &["generate"],
     };
     let prefixes: &[&str] = match kind {
         ServerKind::Postgres => &["postgres", "postgresql", "pg"],
@@ -175,7 +175,7 @@ fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: Purpose) -> Vec<&T
 
     let mut candidates: Vec<&Tool> =
         tools.iter().filter(|tool| has_all_words(&tool.name, keywords)).collect();
-    if candidates.is_empty() && purpose == Purpose::Call {
+    if candidates.is_empty() && purpose == ToolPurpose::Call {
         candidates = tools.iter().filter(|tool| can_test_a_tenant(tool, kind)).collect();
     }
 
@@ -189,7 +189,8 @@ fn candidate_tools(tools: &[Tool], kind: ServerKind, purpose: Purpose) -> Vec<&T
 
 /// Whether the tool takes a tenant, needs no unknown argument, and seems to change nothing.
 fn can_test_a_tenant(tool: &Tool, kind: ServerKind) -> bool {
-    let arguments = Schema { root: &tool.input_schema, kind, purpose: Purpose::Call }.arguments();
+    let arguments =
+        ToolInputSchema { root: &tool.input_schema, kind, purpose: ToolPurpose::Call }.arguments();
     let is_complete = !arguments.values().any(is_incomplete);
     let is_harmless = !has_any_word(&tool.name, &MUTATING_WORDS);
     names_tenant(&arguments) && is_complete && is_harmless
@@ -218,13 +219,13 @@ fn names_tenant(arguments: &Map<String, Value>) -> bool {
 }
 
 /// The input schema of a tool, which is a JSON Schema.
-struct Schema<'a> {
+struct ToolInputSchema<'a> {
     root: &'a Value,
     kind: ServerKind,
-    purpose: Purpose,
+    purpose: ToolPurpose,
 }
 
-impl<'a> Schema<'a> {
+impl<'a> ToolInputSchema<'a> {
     /// Guesses the tool's arguments. A required argument whose meaning is unknown is `null`.
     fn arguments(&self) -> Map<String, Value> {
         self.guess_object(self.root, 0)
@@ -308,8 +309,8 @@ impl<'a> Schema<'a> {
 
         // Only the registration may tell the server how to reach the tenant's backend.
         match self.purpose {
-            Purpose::Register => guess_connection_setting(argument, &name, self.kind),
-            Purpose::Call => None,
+            ToolPurpose::Register => guess_connection_setting(argument, &name, self.kind),
+            ToolPurpose::Call => None,
         }
     }
 }
@@ -369,16 +370,21 @@ fn is_tenant_id(argument: &ToolArgument<'_>, name: &[&str]) -> bool {
 fn guess_for_documents(
     argument: &ToolArgument<'_>,
     name: &[&str],
-    purpose: Purpose,
+    purpose: ToolPurpose,
 ) -> Option<&'static str> {
     if !argument.is_required || !argument.is_text() {
         return None;
     }
-    if purpose == Purpose::Call {
+    if purpose == ToolPurpose::Call {
         return Some("sample");
     }
 
-    let secret_words = usual_words(&[Kind::Password, Kind::Secret, Kind::Token, Kind::Key]);
+    let secret_words = usual_words(&[
+        SecretKind::Password,
+        SecretKind::Secret,
+        SecretKind::Token,
+        SecretKind::Key,
+    ]);
     match name {
         [.., last] if secret_words.contains(last) => Some("{password}"),
         _ => Some("{text}"),
@@ -411,7 +417,7 @@ fn guess_connection_text(
     name: &[&str],
     kind: ServerKind,
 ) -> Option<&'static str> {
-    let password_words = usual_words(&[Kind::Password, Kind::Secret]);
+    let password_words = usual_words(&[SecretKind::Password, SecretKind::Secret]);
     let value = match name {
         // Credentials
         [.., last] if password_words.contains(last) => "{password}",

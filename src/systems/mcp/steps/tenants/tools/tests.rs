@@ -13,25 +13,25 @@ fn tool(name: &str, arguments: &[&str]) -> Tool {
     }
 }
 
-fn registration(kind: ServerKind, input_schema: Value) -> Result<Invocation, Undiscovered> {
+fn registration(kind: ServerKind, input_schema: Value) -> Result<ToolInvocation, DiscoveryError> {
     discover(
         &[Tool { name: "register_tenant".into(), input_schema }],
         kind,
-        Purpose::Register,
+        ToolPurpose::Register,
         &ToolConfig::default(),
     )
 }
 
 #[rstest]
-#[case::with_a_prefix(Purpose::Register, &["db_unregister_tenant", "db_register_tenant"], Some("db_register_tenant"))]
-#[case::in_camel_case(Purpose::Register, &["registerTenant"], Some("registerTenant"))]
-#[case::of_two_backends(Purpose::Register, &["minio_register_tenant", "pg_register_tenant"], Some("pg_register_tenant"))]
-#[case::ambiguous(Purpose::Register, &["eu_register_tenant", "us_register_tenant"], None)]
-#[case::of_the_document(Purpose::Call, &["list_foreign_tables", "pg.list-tables", "vacuum"], Some("pg.list-tables"))]
-#[case::the_only_harmless_one(Purpose::Call, &["register_tenant", "remove_tenant", "show_schema"], Some("show_schema"))]
-#[case::one_of_several(Purpose::Call, &["show_schema", "vacuum"], None)]
+#[case::with_a_prefix(ToolPurpose::Register, &["db_unregister_tenant", "db_register_tenant"], Some("db_register_tenant"))]
+#[case::in_camel_case(ToolPurpose::Register, &["registerTenant"], Some("registerTenant"))]
+#[case::of_two_backends(ToolPurpose::Register, &["minio_register_tenant", "pg_register_tenant"], Some("pg_register_tenant"))]
+#[case::ambiguous(ToolPurpose::Register, &["eu_register_tenant", "us_register_tenant"], None)]
+#[case::of_the_document(ToolPurpose::Call, &["list_foreign_tables", "pg.list-tables", "vacuum"], Some("pg.list-tables"))]
+#[case::the_only_harmless_one(ToolPurpose::Call, &["register_tenant", "remove_tenant", "show_schema"], Some("show_schema"))]
+#[case::one_of_several(ToolPurpose::Call, &["show_schema", "vacuum"], None)]
 fn a_tool_is_chosen_only_if_there_is_no_doubt(
-    #[case] purpose: Purpose,
+    #[case] purpose: ToolPurpose,
     #[case] names: &[&str],
     #[case] expected: Option<&str>,
 ) {
@@ -77,7 +77,7 @@ fn nested_models_are_filled_in_and_tls_is_turned_off() {
 #[test]
 fn an_unknown_argument_comes_from_the_config_file() {
     let tools = [tool("register_tenant", &["tenant_id", "plan"])];
-    let open = discover(&tools, Postgres, Purpose::Register, &ToolConfig::default())
+    let open = discover(&tools, Postgres, ToolPurpose::Register, &ToolConfig::default())
         .expect_err("the plan is unknown");
     assert_eq!(open.problem, "needs a value for plan in register_tenant");
     assert_eq!(
@@ -92,7 +92,7 @@ fn an_unknown_argument_comes_from_the_config_file() {
     );
     let config =
         ToolConfig { tool: None, arguments: Map::from_iter([("plan".into(), json!("gold"))]) };
-    let found = discover(&tools, Postgres, Purpose::Register, &config).expect("configured");
+    let found = discover(&tools, Postgres, ToolPurpose::Register, &config).expect("configured");
     assert_eq!(Value::Object(found.arguments), json!({ "tenant_id": "{tenant}", "plan": "gold" }));
 }
 
@@ -128,7 +128,7 @@ proptest! {
 
     #[test]
     fn any_schema_gets_all_required_arguments_and_no_others(schema in schemas()) {
-        let arguments = Schema { root: &schema, kind: Postgres, purpose: Purpose::Register }.arguments();
+        let arguments = ToolInputSchema { root: &schema, kind: Postgres, purpose: ToolPurpose::Register }.arguments();
         prop_assert!(arguments.keys().all(|name| schema["properties"].get(name).is_some()));
         prop_assert!(schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).all(|name| arguments.contains_key(name)));
         prop_assert!(!arguments.values().any(is_incomplete) || registration(Postgres, schema.clone()).is_err());

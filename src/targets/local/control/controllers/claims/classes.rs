@@ -4,9 +4,9 @@ use super::super::{
     super::{
         json::{key_of, text},
         options::DISK,
-        store::Store,
+        store::ClusterStore,
     },
-    Context,
+    ControllerContext,
 };
 use serde_json::Value;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ const IS_DEFAULT_BETA: &str =
     "/metadata/annotations/storageclass.beta.kubernetes.io~1is-default-class";
 
 /// Returns the class that a claim names, or `None` if the name is missing, empty or unknown.
-pub(super) fn of(store: &Store, claim: &Value) -> Option<Arc<Value>> {
+pub(super) fn for_claim(store: &ClusterStore, claim: &Value) -> Option<Arc<Value>> {
     store.get(&key_of("StorageClass", "", text(claim, "/spec/storageClassName")))
 }
 
 /// Returns the class for claims that name none: the newest of those marked as default.
-pub(super) fn default(store: &Store) -> Option<Arc<Value>> {
+pub(super) fn default_class(store: &ClusterStore) -> Option<Arc<Value>> {
     store
         .list("StorageClass", None)
         .into_iter()
@@ -33,8 +33,8 @@ pub(super) fn default(store: &Store) -> Option<Arc<Value>> {
 }
 
 /// Whether the claim's volume is chosen or provisioned only once a pod needs it.
-pub(in super::super) fn waits_for_consumer(context: &Context<'_>, claim: &Value) -> bool {
-    of(context.store, claim)
+pub(in super::super) fn waits_for_consumer(context: &ControllerContext<'_>, claim: &Value) -> bool {
+    for_claim(context.store, claim)
         .is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer")
 }
 

@@ -7,13 +7,13 @@ mod provision;
 use super::{
     super::{
         admission, deletion,
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, key_of, list, text},
         pods,
-        store::{Refusal, Store},
+        store::{ApiRefusal, ClusterStore},
     },
-    Context,
-    node_selector::volume_is_for,
+    ControllerContext,
+    node_selector::volume_allows_node,
 };
 use crate::manifest::{Quantity, defaults, selector};
 pub(super) use classes::waits_for_consumer;
@@ -27,7 +27,10 @@ const SOURCE: &str = "persistentvolume-controller";
 
 /// Validates and stores a new claim, with its defaults. A claim that names no class gets the
 /// default class.
-pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Value>, Refusal> {
+pub(in super::super) fn admit(
+    store: &ClusterStore,
+    mut claim: Value,
+) -> Result<Arc<Value>, ApiRefusal> {
     defaults::fill(&mut claim);
     admission::check_new(&claim)?;
     admission::limit_range::check(store, &claim)?;
@@ -38,7 +41,7 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
         metadata.remove("labels");
     }
     if !json::has(&claim, "/spec/storageClassName")
-        && let Some(class) = classes::default(store)
+        && let Some(class) = classes::default_class(store)
     {
         claim["spec"]["storageClassName"] = class["metadata"]["name"].clone();
     }
@@ -47,7 +50,7 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
     store.create(claim)
 }
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     for claim in context.store.list("PersistentVolumeClaim", None) {
         if json::has(&claim, "/metadata/deletionTimestamp") {
             if !is_in_use(context, &claim) {
@@ -66,7 +69,7 @@ pub(super) fn reconcile(context: &Context<'_>) {
 }
 
 /// Whether a scheduled pod uses the claim. A pod that has completed counts too.
-fn is_in_use(context: &Context<'_>, claim: &Value) -> bool {
+fn is_in_use(context: &ControllerContext<'_>, claim: &Value) -> bool {
     let claim_name = text(claim, "/metadata/name");
     let pods = context.store.list("Pod", Some(text(claim, "/metadata/namespace")));
     pods.iter().any(|pod| !text(pod, "/spec/nodeName").is_empty() && uses_claim(pod, claim_name))
@@ -80,10 +83,10 @@ fn uses_claim(pod: &Value, claim_name: &str) -> bool {
 }
 
 /// Binds the claim to an existing or a new volume, or records an event that says why it must wait.
-fn sync_unbound_claim(context: &Context<'_>, claim: &Value) {
+fn sync_unbound_claim(context: &ControllerContext<'_>, claim: &Value) {
     // A claim that was created before there was a default class gets it later.
     if !json::has(claim, "/spec/storageClassName")
-        && let Some(class) = classes::default(context.store)
+        && let Some(class) = classes::default_class(context.store)
     {
         context.update(claim, |claim| {
             claim["spec"]["storageClassName"] = class["metadata"]["name"].clone();
@@ -94,41 +97,45 @@ fn sync_unbound_claim(context: &Context<'_>, claim: &Value) {
     let selected_node = text(claim, SELECTED_NODE);
     if waits_for_consumer(context, claim) && selected_node.is_empty() {
         let message = "waiting for first consumer to be created before binding";
-        record_event(context, claim, Level::Normal, "WaitForFirstConsumer", message);
+        record_event(context, claim, EventType::Normal, "WaitForFirstConsumer", message);
         return;
     }
 
     let node = context.store.get(&key_of("Node", "", selected_node));
     if let Some(volume) = find_volume(context, claim, node.as_deref()) {
-        marry(context, claim, &volume);
+        bind_volume(context, claim, &volume);
         return;
     }
 
     let class_name = text(claim, "/spec/storageClassName");
-    match classes::of(context.store, claim) {
+    match classes::for_claim(context.store, claim) {
         Some(class) => provision::provision(context, claim, &class, selected_node),
         None if class_name.is_empty() => {
             let message =
                 "no persistent volumes available for this claim and no storage class is set";
-            record_event(context, claim, Level::Normal, "FailedBinding", message);
+            record_event(context, claim, EventType::Normal, "FailedBinding", message);
         }
         None => {
             let message = format!("storageclass.storage.k8s.io {class_name:?} not found");
-            record_event(context, claim, Level::Warning, "ProvisioningFailed", &message);
+            record_event(context, claim, EventType::Warning, "ProvisioningFailed", &message);
         }
     }
 }
 
 /// Returns the smallest free volume that fits the claim and, if one is given, the node. A volume
 /// that is reserved for this claim comes before all others.
-fn find_volume(context: &Context<'_>, claim: &Value, node: Option<&Value>) -> Option<Arc<Value>> {
+fn find_volume(
+    context: &ControllerContext<'_>,
+    claim: &Value,
+    node: Option<&Value>,
+) -> Option<Arc<Value>> {
     let requested = quantity_at(claim, "/spec/resources/requests/storage")?;
     let volumes = context.store.list("PersistentVolume", None);
     volumes
         .into_iter()
         .filter(|volume| is_free_for(volume, claim) && matches_spec(volume, claim))
         .filter(|volume| capacity(volume) >= requested)
-        .filter(|volume| node.is_none_or(|node| volume_is_for(volume, node)))
+        .filter(|volume| node.is_none_or(|node| volume_allows_node(volume, node)))
         .min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume)))
 }
 
@@ -176,14 +183,14 @@ fn quantity_at(object: &Value, pointer: &str) -> Option<Quantity> {
 }
 
 /// Whether the claim can get a volume on the node, either an existing or a provisioned one.
-pub(super) fn can_be_made(context: &Context<'_>, claim: &Value, node: &Value) -> bool {
+pub(super) fn can_get_volume(context: &ControllerContext<'_>, claim: &Value, node: &Value) -> bool {
     find_volume(context, claim, Some(node)).is_some()
-        || classes::of(context.store, claim)
+        || classes::for_claim(context.store, claim)
             .is_some_and(|class| class["provisioner"] != classes::NO_PROVISIONER)
 }
 
 /// Binds the claim and the volume to each other.
-fn marry(context: &Context<'_>, claim: &Value, volume: &Value) {
+fn bind_volume(context: &ControllerContext<'_>, claim: &Value, volume: &Value) {
     context.update(volume, |volume| {
         volume["spec"]["claimRef"] = json!({
             "apiVersion": "v1",
@@ -208,18 +215,18 @@ fn marry(context: &Context<'_>, claim: &Value, volume: &Value) {
 
 /// Expands the volume of a claim that requests more than it has, if its class has a resizer.
 /// Admission has already checked that the claim may request more.
-fn expand_if_requested(context: &Context<'_>, claim: &Value) {
+fn expand_if_requested(context: &ControllerContext<'_>, claim: &Value) {
     let request = &claim["spec"]["resources"]["requests"]["storage"];
     let current = quantity_at(claim, "/status/capacity/storage").unwrap_or_default();
     if Quantity::of(request).unwrap_or_default() <= current {
         return;
     }
 
-    let class = classes::of(context.store, claim);
+    let class = classes::for_claim(context.store, claim);
     let has_resizer = class.is_some_and(|class| classes::has_resizer(&class));
     if !has_resizer {
         let message = "waiting for an external controller to expand this PVC";
-        record_event(context, claim, Level::Normal, "ExternalExpanding", message);
+        record_event(context, claim, EventType::Normal, "ExternalExpanding", message);
         return;
     }
 
@@ -229,12 +236,12 @@ fn expand_if_requested(context: &Context<'_>, claim: &Value) {
     }
     context.update(claim, |claim| claim["status"]["capacity"]["storage"] = request.clone());
     let message = "MountVolume.NodeExpandVolume succeeded for volume";
-    record_event(context, claim, Level::Normal, "FileSystemResizeSuccessful", message);
+    record_event(context, claim, EventType::Normal, "FileSystemResizeSuccessful", message);
 }
 
 /// Removes a deleted volume, marks an unbound one as available, and applies the reclaim policy to
 /// one whose claim is gone.
-fn sync_volume(context: &Context<'_>, volume: &Value) {
+fn sync_volume(context: &ControllerContext<'_>, volume: &Value) {
     if json::has(volume, "/metadata/deletionTimestamp") {
         context.store.remove(&json::key(volume));
         return;
@@ -260,10 +267,16 @@ fn sync_volume(context: &Context<'_>, volume: &Value) {
     }
 }
 
-fn set_phase(context: &Context<'_>, volume: &Value, phase: &str) {
+fn set_phase(context: &ControllerContext<'_>, volume: &Value, phase: &str) {
     context.update(volume, |volume| volume["status"]["phase"] = phase.into());
 }
 
-fn record_event(context: &Context<'_>, claim: &Value, level: Level, reason: &str, message: &str) {
+fn record_event(
+    context: &ControllerContext<'_>,
+    claim: &Value,
+    level: EventType,
+    reason: &str,
+    message: &str,
+) {
     events::record_event_once(context.store, claim, level, reason, message, SOURCE);
 }

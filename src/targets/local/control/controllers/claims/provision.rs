@@ -4,20 +4,26 @@
 use super::{
     super::{
         super::{
-            events::Level,
+            events::EventType,
             json::{list, text},
             options::{DISK, LOCAL_PATH},
         },
-        Context,
+        ControllerContext,
     },
+    bind_volume,
     classes::NO_PROVISIONER,
-    marry, record_event,
+    record_event,
 };
 use serde_json::{Value, json};
 
 /// Creates a volume for the claim and binds it, or records an event that says why not.
 /// `selected_node` is empty if the scheduler has not chosen a node for the claim.
-pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, selected_node: &str) {
+pub(super) fn provision(
+    context: &ControllerContext<'_>,
+    claim: &Value,
+    class: &Value,
+    selected_node: &str,
+) {
     match text(class, "/provisioner") {
         DISK => create_and_bind(context, claim, class, selected_node),
         LOCAL_PATH => match local_path_error(claim, selected_node) {
@@ -27,7 +33,7 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
         NO_PROVISIONER => {
             let message =
                 "no persistent volumes available for this claim and no provisioner is set";
-            record_event(context, claim, Level::Normal, "FailedBinding", message);
+            record_event(context, claim, EventType::Normal, "FailedBinding", message);
         }
         other => {
             let message = format!(
@@ -35,7 +41,7 @@ pub(super) fn provision(context: &Context<'_>, claim: &Value, class: &Value, sel
                  or manually by the system administrator. If volume creation is delayed, please \
                  verify that the provisioner is running and correctly registered."
             );
-            record_event(context, claim, Level::Normal, "ExternalProvisioning", &message);
+            record_event(context, claim, EventType::Normal, "ExternalProvisioning", &message);
         }
     }
 }
@@ -54,20 +60,25 @@ fn local_path_error(claim: &Value, selected_node: &str) -> Option<&'static str> 
     None
 }
 
-fn create_and_bind(context: &Context<'_>, claim: &Value, class: &Value, selected_node: &str) {
+fn create_and_bind(
+    context: &ControllerContext<'_>,
+    claim: &Value,
+    class: &Value,
+    selected_node: &str,
+) {
     let message = format!(
         "External provisioner is provisioning volume for claim \"{}/{}\"",
         text(claim, "/metadata/namespace"),
         text(claim, "/metadata/name")
     );
-    record_event(context, claim, Level::Normal, "Provisioning", &message);
+    record_event(context, claim, EventType::Normal, "Provisioning", &message);
 
     let name = format!("pvc-{}", text(claim, "/metadata/uid"));
     match context.store.create(build_volume(&name, claim, class, selected_node)) {
         Ok(volume) => {
-            marry(context, claim, &volume);
+            bind_volume(context, claim, &volume);
             let message = format!("Successfully provisioned volume {name}");
-            record_event(context, claim, Level::Normal, "ProvisioningSucceeded", &message);
+            record_event(context, claim, EventType::Normal, "ProvisioningSucceeded", &message);
         }
         Err(refusal) => record_failure(context, claim, class, &refusal.to_string()),
     }
@@ -121,8 +132,8 @@ fn build_volume(name: &str, claim: &Value, class: &Value, selected_node: &str) -
     volume
 }
 
-fn record_failure(context: &Context<'_>, claim: &Value, class: &Value, error: &str) {
+fn record_failure(context: &ControllerContext<'_>, claim: &Value, class: &Value, error: &str) {
     let class_name = text(class, "/metadata/name");
     let message = format!("failed to provision volume with StorageClass {class_name:?}: {error}");
-    record_event(context, claim, Level::Warning, "ProvisioningFailed", &message);
+    record_event(context, claim, EventType::Warning, "ProvisioningFailed", &message);
 }

@@ -15,14 +15,14 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// The objects that the scheduler considers while it places one pod.
-pub(super) struct World<'a> {
+pub(super) struct SchedulerView<'a> {
     pub(super) nodes: &'a [Arc<Value>],
     /// All other pods that have not finished.
     pub(super) pods: &'a [Arc<Value>],
     pub(super) namespaces: &'a [Arc<Value>],
 }
 
-impl World<'_> {
+impl SchedulerView<'_> {
     /// Returns the pod's node, or `None` if the pod is not on any.
     fn node_of(&self, pod: &Value) -> Option<&Value> {
         let name = text(pod, "/spec/nodeName");
@@ -72,7 +72,11 @@ impl World<'_> {
 }
 
 /// Returns the reason why other pods rule the node out for this pod, or `None` if they do not.
-pub(super) fn filter(pod: &Value, node: &Value, cluster: &World<'_>) -> Option<String> {
+pub(super) fn rejection_reason(
+    pod: &Value,
+    node: &Value,
+    cluster: &SchedulerView<'_>,
+) -> Option<String> {
     for term in required_terms(pod, "podAntiAffinity") {
         if cluster.count_in_domain(pod, term, node).unwrap_or(0) > 0 {
             return Some("node(s) didn't match pod anti-affinity rules".into());
@@ -101,7 +105,7 @@ fn required_terms<'a>(pod: &'a Value, kind: &str) -> &'a [Value] {
 }
 
 /// Whether the anti-affinity of an existing pod keeps the new pod off the node.
-fn repels(existing: &Value, pod: &Value, node: &Value, cluster: &World<'_>) -> bool {
+fn repels(existing: &Value, pod: &Value, node: &Value, cluster: &SchedulerView<'_>) -> bool {
     required_terms(existing, "podAntiAffinity").iter().any(|term| {
         let key = text(term, "/topologyKey");
         let domain = label(node, key);
@@ -110,7 +114,12 @@ fn repels(existing: &Value, pod: &Value, node: &Value, cluster: &World<'_>) -> b
     })
 }
 
-fn meets_affinity_term(pod: &Value, term: &Value, node: &Value, cluster: &World<'_>) -> bool {
+fn meets_affinity_term(
+    pod: &Value,
+    term: &Value,
+    node: &Value,
+    cluster: &SchedulerView<'_>,
+) -> bool {
     let Some(matches_in_domain) = cluster.count_in_domain(pod, term, node) else {
         return false;
     };
@@ -131,7 +140,7 @@ fn spread_violation(
     pod: &Value,
     constraint: &Value,
     node: &Value,
-    cluster: &World<'_>,
+    cluster: &SchedulerView<'_>,
 ) -> Option<String> {
     let key = text(constraint, "/topologyKey");
     let Some(domain) = label(node, key) else {
@@ -144,7 +153,7 @@ fn spread_violation(
     let mut pods_by_domain: BTreeMap<&str, i64> = cluster
         .nodes
         .iter()
-        .filter(|node| super::filter(pod, node).is_none())
+        .filter(|node| super::node_rejection(pod, node).is_none())
         .filter_map(|node| Some((label(node, key)?, 0)))
         .collect();
     for other in cluster.pods.iter().filter(|other| cluster.selects(pod, constraint, other)) {
@@ -166,7 +175,7 @@ fn spread_violation(
 }
 
 /// Scores a node by the pod's soft rules and the node's soft taints. A higher score is better.
-pub(super) fn preference(pod: &Value, node: &Value, cluster: &World<'_>) -> i64 {
+pub(super) fn score_node(pod: &Value, node: &Value, cluster: &SchedulerView<'_>) -> i64 {
     let weight = |entry: &Value| number(entry, "/weight").unwrap_or(1);
     let mut score = 0;
 
@@ -192,7 +201,7 @@ pub(super) fn preference(pod: &Value, node: &Value, cluster: &World<'_>) -> i64 
     }
 
     for taint in list(node, "/spec/taints") {
-        if taint["effect"] == "PreferNoSchedule" && taint::tolerates(pod, taint).is_none() {
+        if taint["effect"] == "PreferNoSchedule" && taint::find_toleration(pod, taint).is_none() {
             score -= 1;
         }
     }

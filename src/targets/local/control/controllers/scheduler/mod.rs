@@ -7,11 +7,11 @@ mod storage;
 
 use super::{
     super::{
-        events::{self, Level},
+        events::{self, EventType},
         json::{self, labels, list, map, set_condition, text},
         pods, taint,
     },
-    Context,
+    ControllerContext,
     node_selector::node_matches,
 };
 use crate::manifest::selector;
@@ -20,7 +20,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 const SCHEDULER_NAME: &str = "default-scheduler";
 
-pub(super) fn reconcile(context: &Context<'_>) {
+pub(super) fn reconcile(context: &ControllerContext<'_>) {
     let mut pending = context.store.list("Pod", None);
     pending.retain(|pod| {
         pods::is_active(pod)
@@ -30,10 +30,10 @@ pub(super) fn reconcile(context: &Context<'_>) {
 
     // Pods whose volumes were provisioned for a node come first, so that no other pod takes their
     // place on that node.
-    pending.sort_by_cached_key(|pod| storage::promised(context, pod).is_none());
+    pending.sort_by_cached_key(|pod| storage::node_reservation(context, pod).is_none());
     for pod in pending {
         let nodes = context.store.list("Node", None);
-        match place(context, &pod, &nodes) {
+        match choose_node(context, &pod, &nodes) {
             Ok(node_name) => assign(context, &pod, &node_name),
             Err(reasons) => {
                 let message = format!("0/{} nodes are available: {reasons}", nodes.len());
@@ -44,7 +44,7 @@ pub(super) fn reconcile(context: &Context<'_>) {
 }
 
 /// Assigns the pod to the node, once all its claims are bound.
-fn assign(context: &Context<'_>, pod: &Value, node_name: &str) {
+fn assign(context: &ControllerContext<'_>, pod: &Value, node_name: &str) {
     let claims_are_bound = storage::reserve(context, pod, node_name);
     if !claims_are_bound {
         // Its volumes are being provisioned. That change starts another round.
@@ -60,19 +60,37 @@ fn assign(context: &Context<'_>, pod: &Value, node_name: &str) {
         text(pod, "/metadata/namespace"),
         text(pod, "/metadata/name")
     );
-    events::record_event(context.store, pod, Level::Normal, "Scheduled", &message, SCHEDULER_NAME);
+    events::record_event(
+        context.store,
+        pod,
+        EventType::Normal,
+        "Scheduled",
+        &message,
+        SCHEDULER_NAME,
+    );
 }
 
-fn mark_unschedulable(context: &Context<'_>, pod: &Value, message: &str) {
+fn mark_unschedulable(context: &ControllerContext<'_>, pod: &Value, message: &str) {
     context
         .update(pod, |pod| set_condition(pod, "PodScheduled", "False", "Unschedulable", message));
     let reason = "FailedScheduling";
-    events::record_event_once(context.store, pod, Level::Warning, reason, message, SCHEDULER_NAME);
+    events::record_event_once(
+        context.store,
+        pod,
+        EventType::Warning,
+        reason,
+        message,
+        SCHEDULER_NAME,
+    );
 }
 
 /// Returns the name of the best node for the pod, or a message that says why no node fits.
-fn place(context: &Context<'_>, pod: &Value, nodes: &[Arc<Value>]) -> Result<String, String> {
-    let claims = storage::claims(context, pod)?;
+fn choose_node(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+    nodes: &[Arc<Value>],
+) -> Result<String, String> {
+    let claims = storage::usable_claims(context, pod)?;
     let other_pods: Vec<Arc<Value>> = context
         .store
         .list("Pod", None)
@@ -82,14 +100,14 @@ fn place(context: &Context<'_>, pod: &Value, nodes: &[Arc<Value>]) -> Result<Str
         .map(|other| with_assumed_node(context, other))
         .collect();
     let namespaces = context.store.list("Namespace", None);
-    let cluster = affinity::World { nodes, pods: &other_pods, namespaces: &namespaces };
+    let cluster = affinity::SchedulerView { nodes, pods: &other_pods, namespaces: &namespaces };
 
     let mut rejections: BTreeMap<String, usize> = BTreeMap::new();
     let mut feasible = Vec::new();
     for node in nodes {
-        let rejection = filter(pod, node)
-            .or_else(|| storage::filter(context, &claims, node))
-            .or_else(|| affinity::filter(pod, node, &cluster));
+        let rejection = node_rejection(pod, node)
+            .or_else(|| storage::rejection_reason(context, &claims, node))
+            .or_else(|| affinity::rejection_reason(pod, node, &cluster));
         match rejection {
             Some(reason) => *rejections.entry(reason).or_default() += 1,
             None => feasible.push(node),
@@ -114,14 +132,14 @@ struct NodeRank {
     name: Reverse<String>,
 }
 
-fn rank(pod: &Value, node: &Value, cluster: &affinity::World<'_>) -> NodeRank {
+fn rank(pod: &Value, node: &Value, cluster: &affinity::SchedulerView<'_>) -> NodeRank {
     let name = text(node, "/metadata/name");
     let pods_on_node: Vec<&Arc<Value>> =
         cluster.pods.iter().filter(|other| text(other, "/spec/nodeName") == name).collect();
     let siblings = pods_on_node.iter().filter(|other| have_same_controller(pod, other)).count();
 
     NodeRank {
-        score: affinity::preference(pod, node, cluster),
+        score: affinity::score_node(pod, node, cluster),
         siblings: Reverse(siblings),
         pods: Reverse(pods_on_node.len()),
         name: Reverse(name.to_owned()),
@@ -148,9 +166,9 @@ fn describe_rejections(rejections: &BTreeMap<String, usize>, total: usize) -> St
 
 /// If the pod's volumes are still being provisioned for a node, returns the pod as if it were
 /// already on that node.
-fn with_assumed_node(context: &Context<'_>, pod: Arc<Value>) -> Arc<Value> {
-    match storage::promised(context, &pod) {
-        Some(reservation) if !reservation.is_kept => {
+fn with_assumed_node(context: &ControllerContext<'_>, pod: Arc<Value>) -> Arc<Value> {
+    match storage::node_reservation(context, &pod) {
+        Some(reservation) if !reservation.claims_are_bound => {
             let mut assumed = Value::clone(&pod);
             assumed["spec"]["nodeName"] = reservation.node.into();
             Arc::new(assumed)
@@ -161,14 +179,14 @@ fn with_assumed_node(context: &Context<'_>, pod: Arc<Value>) -> Arc<Value> {
 
 /// Returns the reason why the node itself rejects the pod: it is cordoned, has a taint that the
 /// pod does not tolerate, or is not selected by the pod. Returns `None` if it accepts the pod.
-pub(super) fn filter(pod: &Value, node: &Value) -> Option<String> {
+pub(super) fn node_rejection(pod: &Value, node: &Value) -> Option<String> {
     let cordon = json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
-    if node["spec"]["unschedulable"] == true && taint::tolerates(pod, &cordon).is_none() {
+    if node["spec"]["unschedulable"] == true && taint::find_toleration(pod, &cordon).is_none() {
         return Some("node(s) were unschedulable".into());
     }
 
     for taint in list(node, "/spec/taints") {
-        if taint["effect"] != "PreferNoSchedule" && taint::tolerates(pod, taint).is_none() {
+        if taint["effect"] != "PreferNoSchedule" && taint::find_toleration(pod, taint).is_none() {
             return Some(format!(
                 "node(s) had untolerated taint {{{}: {}}}",
                 text(taint, "/key"),

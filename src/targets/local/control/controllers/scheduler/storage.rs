@@ -6,9 +6,9 @@ use super::super::{
         json::{self, key_of, list, text},
         pods,
     },
-    Context, claims,
+    ControllerContext, claims,
     claims::SELECTED_NODE,
-    node_selector::volume_is_for,
+    node_selector::volume_allows_node,
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -17,7 +17,10 @@ const VOLUME_AFFINITY_CONFLICT: &str = "node(s) didn't match PersistentVolume's 
 
 /// Returns the pod's claims, or the reason why they keep the pod off every node. Creates the
 /// claims of `ephemeral` volumes on the way.
-pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value>>, String> {
+pub(super) fn usable_claims(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+) -> Result<Vec<Arc<Value>>, String> {
     let mut pod_claims = Vec::new();
     for volume in list(pod, "/spec/volumes") {
         let Some(name) = pods::claim_name(pod, volume) else { continue };
@@ -30,7 +33,11 @@ pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value
 }
 
 /// Returns the claim of this name, or the reason why the pod cannot use it.
-fn usable_claim(context: &Context<'_>, pod: &Value, name: &str) -> Result<Arc<Value>, String> {
+fn usable_claim(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+    name: &str,
+) -> Result<Arc<Value>, String> {
     let Some(claim) = get_claim(context, pod, name) else {
         return Err(format!("persistentvolumeclaim {name:?} not found."));
     };
@@ -53,22 +60,34 @@ fn usable_claim(context: &Context<'_>, pod: &Value, name: &str) -> Result<Arc<Va
 }
 
 /// Returns the reason why one of the claims cannot be used on the node, or `None` if all can.
-pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value) -> Option<String> {
+pub(super) fn rejection_reason(
+    context: &ControllerContext<'_>,
+    claims: &[Arc<Value>],
+    node: &Value,
+) -> Option<String> {
     claims.iter().find_map(|claim| node_conflict(context, claim, node)).map(str::to_owned)
 }
 
-fn node_conflict(context: &Context<'_>, claim: &Value, node: &Value) -> Option<&'static str> {
+fn node_conflict(
+    context: &ControllerContext<'_>,
+    claim: &Value,
+    node: &Value,
+) -> Option<&'static str> {
     if is_bound(claim) {
         let volume_key = key_of("PersistentVolume", "", text(claim, "/spec/volumeName"));
         let volume = context.store.get(&volume_key)?;
-        return if volume_is_for(&volume, node) { None } else { Some(VOLUME_AFFINITY_CONFLICT) };
+        return if volume_allows_node(&volume, node) {
+            None
+        } else {
+            Some(VOLUME_AFFINITY_CONFLICT)
+        };
     }
 
     let selected_node = text(claim, SELECTED_NODE);
     if !selected_node.is_empty() && selected_node != text(node, "/metadata/name") {
         return Some(VOLUME_AFFINITY_CONFLICT);
     }
-    if !claims::can_be_made(context, claim, node) {
+    if !claims::can_get_volume(context, claim, node) {
         return Some("node(s) didn't find available persistent volumes to bind");
     }
     None
@@ -76,10 +95,10 @@ fn node_conflict(context: &Context<'_>, claim: &Value, node: &Value) -> Option<&
 
 /// Annotates the pod's unbound claims with the chosen node, so that they get their volumes.
 /// Returns whether all claims are already bound.
-pub(super) fn reserve(context: &Context<'_>, pod: &Value, node_name: &str) -> bool {
+pub(super) fn reserve(context: &ControllerContext<'_>, pod: &Value, node_name: &str) -> bool {
     // If a claim has gone since the node was chosen, the pod waits for it and gets an event in the
     // next round.
-    let Ok(pod_claims) = claims(context, pod) else { return false };
+    let Ok(pod_claims) = usable_claims(context, pod) else { return false };
 
     for claim in &pod_claims {
         if !is_bound(claim) && text(claim, SELECTED_NODE).is_empty() {
@@ -90,15 +109,18 @@ pub(super) fn reserve(context: &Context<'_>, pod: &Value, node_name: &str) -> bo
 }
 
 /// The node for which the volumes of an unscheduled pod are provisioned.
-pub(super) struct Promise {
+pub(super) struct NodeReservation {
     pub(super) node: String,
     /// Whether all claims of the pod are bound.
-    pub(super) is_kept: bool,
+    pub(super) claims_are_bound: bool,
 }
 
 /// Returns the node that was chosen for the pod's claims. Returns `None` if none was chosen, or if
 /// the pod is already scheduled.
-pub(super) fn promised(context: &Context<'_>, pod: &Value) -> Option<Promise> {
+pub(super) fn node_reservation(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+) -> Option<NodeReservation> {
     if !text(pod, "/spec/nodeName").is_empty() {
         return None;
     }
@@ -110,11 +132,19 @@ pub(super) fn promised(context: &Context<'_>, pod: &Value) -> Option<Promise> {
         .collect();
     let node =
         pod_claims.iter().map(|claim| text(claim, SELECTED_NODE)).find(|node| !node.is_empty())?;
-    Some(Promise { node: node.to_owned(), is_kept: pod_claims.iter().all(|claim| is_bound(claim)) })
+    Some(NodeReservation {
+        node: node.to_owned(),
+        claims_are_bound: pod_claims.iter().all(|claim| is_bound(claim)),
+    })
 }
 
 /// Creates the claim of an `ephemeral` volume. The pod owns it, so it is deleted with the pod.
-fn create_ephemeral_claim(context: &Context<'_>, pod: &Value, volume: &Value, name: &str) {
+fn create_ephemeral_claim(
+    context: &ControllerContext<'_>,
+    pod: &Value,
+    volume: &Value,
+    name: &str,
+) {
     let template = &volume["ephemeral"]["volumeClaimTemplate"];
     let claim = json!({
         "apiVersion": "v1",
@@ -132,7 +162,7 @@ fn create_ephemeral_claim(context: &Context<'_>, pod: &Value, volume: &Value, na
 }
 
 /// Whether another pod that is scheduled and has not finished uses the claim.
-fn is_used_by_another_pod(context: &Context<'_>, pod: &Value, claim_name: &str) -> bool {
+fn is_used_by_another_pod(context: &ControllerContext<'_>, pod: &Value, claim_name: &str) -> bool {
     let namespace_pods = context.store.list("Pod", Some(text(pod, "/metadata/namespace")));
     namespace_pods
         .iter()
@@ -142,7 +172,7 @@ fn is_used_by_another_pod(context: &Context<'_>, pod: &Value, claim_name: &str) 
         .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim_name)
 }
 
-fn get_claim(context: &Context<'_>, pod: &Value, name: &str) -> Option<Arc<Value>> {
+fn get_claim(context: &ControllerContext<'_>, pod: &Value, name: &str) -> Option<Arc<Value>> {
     context.store.get(&key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), name))
 }
 

@@ -1,14 +1,14 @@
 //! Where a pod goes, and why it goes nowhere.
 
 use super::{super::super::options::LocalOptions, *};
-use crate::targets::{image::Programs, local::control::node::Nodes};
+use crate::targets::{image::Programs, local::control::node::NodePower};
 use rstest::rstest;
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// Three nodes, `c` in another zone; `red` is a pod that avoids its like, on `a`.
 fn placed(pod: &Value) -> Result<String, String> {
-    let store = super::super::super::store::Store::new();
+    let store = super::super::super::store::ClusterStore::new();
     for (name, zone) in [("a", "one"), ("b", "one"), ("c", "two")] {
         store
             .create(json!({ "kind": "Node", "metadata": { "name": name, "labels": { HOSTNAME: name, "zone": zone } }, "spec": {} }))
@@ -21,9 +21,9 @@ fn placed(pod: &Value) -> Result<String, String> {
         .expect("new");
     let mut object = json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": "pod", "uid": "1", "labels": { "colour": "blue" } } });
     object["spec"] = pod.clone();
-    let (options, powers) = (LocalOptions::named("test", Programs::none()), Nodes::default());
-    let context = Context::new(&store, &options, &powers);
-    place(&context, &object, &store.list("Node", None))
+    let (options, powers) = (LocalOptions::named("test", Programs::none()), NodePower::default());
+    let context = ControllerContext::new(&store, &options, &powers);
+    choose_node(&context, &object, &store.list("Node", None))
 }
 
 fn term(key: &str, colour: &str) -> Value {

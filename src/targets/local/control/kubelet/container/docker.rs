@@ -6,7 +6,7 @@ use super::super::{
         super::runtime::{ContainerSpec, Mount, storage},
         json::{labels, text},
     },
-    pod::Worker,
+    pod::PodWorker,
 };
 use crate::{
     base::wait::{Look, TimedOut, Until},
@@ -30,7 +30,7 @@ const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(20);
 /// After this time a service starts although removed containers still run.
 const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 
-impl Worker {
+impl PodWorker {
     /// Whether the container stays stopped after this exit.
     ///
     /// Unlike in Docker, a failure is retried under any restart policy. Otherwise a run could not
@@ -41,7 +41,7 @@ impl Worker {
 
     /// Whether Docker would leave the container stopped after this exit.
     pub(super) fn docker_leaves_stopped(&self, exit_code: i32) -> bool {
-        self.life.as_ref().is_some_and(|life| !life.restart.follows(exit_code))
+        self.life.as_ref().is_some_and(|life| !life.restart.restarts_after(exit_code))
     }
 
     /// Waits until each deployed service in `depends_on` has started, or cannot start.
@@ -100,7 +100,7 @@ impl Worker {
 
     /// Whether the pod's container runs and is reachable by name, has run before, or cannot start.
     fn is_past_its_start(&self, pod: &Value) -> bool {
-        let status = ContainerStatus::only(pod);
+        let status = ContainerStatus::first_main(pod);
         if status.is_running() {
             return text(pod, "/status/podIP")
                 .parse()

@@ -5,14 +5,14 @@ use super::super::{
         super::runtime::Running,
         json::{number, strings},
     },
-    pod::Worker,
+    pod::PodWorker,
 };
 use crate::base::wait::pause;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
-impl Worker {
+impl PodWorker {
     /// Runs the `postStart` hook, if there is one. Returns the error message if the hook failed.
     pub(super) async fn post_start(&self, spec: &Value, running: &Running) -> Option<String> {
         let hook = spec.pointer("/lifecycle/postStart")?;
@@ -35,7 +35,7 @@ impl Worker {
         let Some(hook) = spec.pointer("/lifecycle/preStop") else { return };
         if let Err(error) = run_hook(hook, running, Some(remaining)).await {
             let message = format!("PreStopHook failed: {error}");
-            self.warn_of_container(spec, "FailedPreStopHook", &message);
+            self.record_container_warning(spec, "FailedPreStopHook", &message);
         }
     }
 }

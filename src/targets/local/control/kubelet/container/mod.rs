@@ -10,14 +10,14 @@ use super::{
     super::{
         super::runtime::{ContainerSpec, Exit, Running, Sandbox, StartError},
         clock,
-        events::Level,
+        events::EventType,
         json::{number, text},
         random,
     },
     backoff::Backoff,
-    pod::{Role, Stop, Worker},
+    pod::{PodWorker, RoleInPod, StopReceiver},
     start,
-    status::{Container, Ended, State},
+    status::{ReportedContainer, ReportedState, ReportedTermination},
     watching::FailedProbe,
 };
 use crate::{
@@ -52,10 +52,15 @@ const FAST_POLLING_PERIOD: Duration = Duration::from_millis(500);
 /// because a fork can distort a reading.
 const POLLS_ABOVE_LIMIT: u32 = 2;
 
-impl Worker {
+impl PodWorker {
     /// Runs a container, and restarts it according to the restart policy, until it is finished or
     /// its pod is stopped.
-    pub(super) async fn container(&self, spec: &Value, role: Role, mut stop: Stop) {
+    pub(super) async fn run_container(
+        &self,
+        spec: &Value,
+        role: RoleInPod,
+        mut stop: StopReceiver,
+    ) {
         let name = text(spec, "/name");
         if let Some(Err(unsupported)) = self.images.get(name) {
             self.report_pull_error(spec, unsupported);
@@ -64,13 +69,13 @@ impl Worker {
             return;
         }
 
-        let mut restarts = self.status_of(name, |status| status.restarts).unwrap_or(0);
+        let mut restarts = self.read_status(name, |status| status.restarts).unwrap_or(0);
         let ran_before_power_loss =
-            self.status_of(name, |status| status.last.is_some()).unwrap_or(false);
+            self.read_status(name, |status| status.last.is_some()).unwrap_or(false);
         if ran_before_power_loss {
             restarts += 1;
         }
-        if role == Role::Main && !self.await_first_start(name, &mut stop).await {
+        if role == RoleInPod::Main && !self.await_first_start(name, &mut stop).await {
             return;
         }
 
@@ -105,19 +110,27 @@ impl Worker {
     fn report_pull_error(&self, spec: &Value, unsupported: &Unsupported) {
         let image = text(spec, "/image");
         let message = format!("Failed to pull image {image:?}: no program stands for it here");
-        self.record_event_once(Level::Warning, "Failed", &message);
+        self.record_event_once(EventType::Warning, "Failed", &message);
 
-        let state =
-            State::Waiting { reason: "ErrImagePull".into(), message: unsupported.to_string() };
-        self.change(text(spec, "/name"), |status| status.state = state);
+        let state = ReportedState::Waiting {
+            reason: "ErrImagePull".into(),
+            message: unsupported.to_string(),
+        };
+        self.update_status(text(spec, "/name"), |status| status.state = state);
     }
 
     /// Reports the container as terminated. Returns whether its Compose restart policy leaves it
     /// stopped.
-    fn report_exit(&self, name: &str, role: Role, mut termination: Ended, stop: &Stop) -> bool {
+    fn report_exit(
+        &self,
+        name: &str,
+        role: RoleInPod,
+        mut termination: ReportedTermination,
+        stop: &StopReceiver,
+    ) -> bool {
         let exit_code = termination.code;
         let exited_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
-        let policy_applies = role == Role::Main && exited_by_itself;
+        let policy_applies = role == RoleInPod::Main && exited_by_itself;
         let is_left_stopped = policy_applies && self.policy_leaves_stopped(exit_code);
 
         if is_left_stopped {
@@ -129,28 +142,28 @@ impl Worker {
             termination.message = RETRIED.to_owned();
         }
 
-        self.change(name, |status| {
-            status.state = State::Terminated(termination);
-            status.ready = role == Role::Init && exit_code == 0;
+        self.update_status(name, |status| {
+            status.state = ReportedState::Terminated(termination);
+            status.ready = role == RoleInPod::Init && exit_code == 0;
             status.started = false;
         });
         is_left_stopped
     }
 
     /// Whether the pod's `restartPolicy` restarts a container after this exit.
-    fn should_restart(&self, role: Role, exit_code: i32) -> bool {
+    fn should_restart(&self, role: RoleInPod, exit_code: i32) -> bool {
         match (role, text(&self.pod, "/spec/restartPolicy")) {
-            (Role::Sidecar, _) => true,
-            (Role::Init | Role::Main, "Never") => false,
-            (Role::Init, _) | (Role::Main, "OnFailure") => exit_code != 0,
-            (Role::Main, _) => true,
+            (RoleInPod::Sidecar, _) => true,
+            (RoleInPod::Init | RoleInPod::Main, "Never") => false,
+            (RoleInPod::Init, _) | (RoleInPod::Main, "OnFailure") => exit_code != 0,
+            (RoleInPod::Main, _) => true,
         }
     }
 
     /// Waits for the services that the container depends on. If the container was ordered to stop,
     /// also waits for the order to start, because a stop outlasts a reboot. Returns `false` if the
     /// pod is stopped meanwhile.
-    async fn await_first_start(&self, name: &str, stop: &mut Stop) -> bool {
+    async fn await_first_start(&self, name: &str, stop: &mut StopReceiver) -> bool {
         tokio::select! {
             biased;
             () = self.await_dependencies() => {}
@@ -170,7 +183,7 @@ impl Worker {
         name: &str,
         backoff: &mut Backoff,
         exited_at: Instant,
-        stop: &mut Stop,
+        stop: &mut StopReceiver,
     ) -> bool {
         let container = self.container_ref(name);
         let mut orders = self.cluster.orders.subscribe();
@@ -178,7 +191,7 @@ impl Worker {
             biased;
             _ = orders.wait_for(|orders| orders.contains_key(&container)) => {}
             may_restart = self.back_off(name, backoff, exited_at, stop) => {
-                backoff.restarted(exited_at);
+                backoff.record_restart(exited_at);
                 return may_restart;
             }
         }
@@ -187,7 +200,7 @@ impl Worker {
 
     /// Keeps the container stopped and off the network until it is ordered to start. Returns
     /// `false` if the pod is stopped meanwhile.
-    async fn await_order_to_start(&self, name: &str, stop: &mut Stop) -> bool {
+    async fn await_order_to_start(&self, name: &str, stop: &mut StopReceiver) -> bool {
         let container = self.container_ref(name);
         let is_start = |order: &Order| *order != Order::Stop;
         if !self.order_for(name).as_ref().is_some_and(is_start) {
@@ -238,19 +251,19 @@ impl Worker {
         name: &str,
         backoff: &Backoff,
         exited_at: Instant,
-        stop: &mut Stop,
+        stop: &mut StopReceiver,
     ) -> bool {
         let restart_at = backoff.ready_at(exited_at);
         let now = Instant::now();
         if restart_at <= now {
             return true;
         }
-        self.report_crash_loop(name, backoff.wait());
+        self.report_crash_loop(name, backoff.current_wait());
 
         let wait = async {
             // A quarter is never skipped, because the container may be waiting for another pod.
             pause((restart_at - now) / 4).await;
-            if !self.cluster.skips_waits().back_offs {
+            if !self.cluster.waits_to_skip().back_offs {
                 pause(restart_at.saturating_duration_since(Instant::now())).await;
             }
         };
@@ -270,11 +283,11 @@ impl Worker {
         };
 
         let message = format!("back-off {wait} restarting failed container={name} pod={pod}");
-        let state = State::Waiting { reason: "CrashLoopBackOff".into(), message };
-        self.change(name, |status| status.enter(state));
+        let state = ReportedState::Waiting { reason: "CrashLoopBackOff".into(), message };
+        self.update_status(name, |status| status.enter(state));
 
         let event = format!("Back-off restarting failed container {name} in pod {pod}");
-        self.record_event(Level::Warning, "BackOff", &event);
+        self.record_event(EventType::Warning, "BackOff", &event);
     }
 
     /// Starts the container once and waits for its exit. Returns `None` if the pod was stopped
@@ -282,10 +295,10 @@ impl Worker {
     async fn run_once(
         &self,
         spec: &Value,
-        role: Role,
+        role: RoleInPod,
         restarts: u32,
-        stop: &mut Stop,
-    ) -> Option<Ended> {
+        stop: &mut StopReceiver,
+    ) -> Option<ReportedTermination> {
         let name = text(spec, "/name");
         let id = format!("local://{}", random::uid().replace('-', ""));
         let running = match self.start(spec, role, restarts, stop).await? {
@@ -294,8 +307,8 @@ impl Worker {
         };
 
         let started_at = clock::at(running.started());
-        let mark_running = |status: &mut Container| {
-            status.enter(State::Running { started_at: started_at.clone() });
+        let mark_running = |status: &mut ReportedContainer| {
+            status.enter(ReportedState::Running { started_at: started_at.clone() });
             status.restarts = restarts;
             status.id = id.clone();
             status.ready = false;
@@ -309,7 +322,7 @@ impl Worker {
             }
         };
 
-        self.runtime.ended(name);
+        self.runtime.forget_process(name);
         if let Err(error) = running.remove().await {
             tracing::warn!(%error, container = name, "a container was not removed");
         }
@@ -319,7 +332,7 @@ impl Worker {
             Exit { code: 0, .. } => "Completed",
             _ => "Error",
         };
-        Some(Ended {
+        Some(ReportedTermination {
             code: exit.code,
             reason: reason.into(),
             started_at,
@@ -337,18 +350,18 @@ impl Worker {
         restarts: u32,
         id: String,
         error: &StartError,
-    ) -> Ended {
+    ) -> ReportedTermination {
         let message = format!(
             "failed to create containerd task: failed to create shim task: OCI runtime create \
              failed: runc create failed: unable to start container process: {error}: unknown"
         );
-        self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
-        self.change(name, |status| {
+        self.record_event(EventType::Warning, "Failed", &format!("Error: {message}"));
+        self.update_status(name, |status| {
             status.restarts = restarts;
             status.id = id.clone();
         });
 
-        Ended {
+        ReportedTermination {
             code: START_ERROR_EXIT_CODE,
             reason: "StartError".into(),
             started_at: clock::at(SystemTime::UNIX_EPOCH),
@@ -371,7 +384,7 @@ impl Worker {
             pause(if is_urgent { MEMORY_POLL_INTERVAL / 10 } else { MEMORY_POLL_INTERVAL }).await;
 
             let running = running.clone();
-            let exceeds = tokio::task::spawn_blocking(move || running.exceeds(limit)).await;
+            let exceeds = tokio::task::spawn_blocking(move || running.exceeds_memory(limit)).await;
             polls_above = if matches!(exceeds, Ok(true)) { polls_above + 1 } else { 0 };
         }
     }
@@ -381,9 +394,9 @@ impl Worker {
     async fn start(
         &self,
         spec: &Value,
-        role: Role,
+        role: RoleInPod,
         restarts: u32,
-        stop: &mut Stop,
+        stop: &mut StopReceiver,
     ) -> Option<Result<Running, StartError>> {
         let name = text(spec, "/name");
         let store = &self.cluster.store;
@@ -392,7 +405,7 @@ impl Worker {
         let image = self.images.get(name)?.as_ref().ok()?;
         let sandbox = self.sandbox.get()?;
         let volumes = self.volumes.get()?;
-        let log = super::logs(cluster_name)
+        let log = super::log_directory(cluster_name)
             .join(self.uid.as_str().unwrap_or_default())
             .join(format!("{name}.{restarts}.log"));
 
@@ -425,13 +438,13 @@ impl Worker {
         process: &mut ContainerSpec,
         pod: &Value,
         spec: &Value,
-        role: Role,
+        role: RoleInPod,
         restarts: u32,
     ) -> io::Result<()> {
         super::alpine::adapt(process, &self.cluster.store, pod, spec)
             .map_err(|error| io::Error::other(format!("copying BusyBox: {error}")))?;
 
-        if role == Role::Main
+        if role == RoleInPod::Main
             && let Err(error) = self.keep_files(process, restarts)
         {
             return Err(io::Error::other(format!("keeping the container's files: {error}")));
@@ -454,18 +467,18 @@ impl Worker {
         let name = text(spec, "/name");
         let image = text(spec, "/image");
         let pulled = format!("Container image {image:?} already present on machine");
-        self.record_event(Level::Normal, "Pulled", &pulled);
+        self.record_event(EventType::Normal, "Pulled", &pulled);
 
         let running = self.runtime.start(sandbox, name, restarts, process).await?;
-        self.record_event(Level::Normal, "Created", &format!("Created container: {name}"));
-        self.record_event(Level::Normal, "Started", &format!("Started container {name}"));
+        self.record_event(EventType::Normal, "Created", &format!("Created container: {name}"));
+        self.record_event(EventType::Normal, "Started", &format!("Started container {name}"));
         Ok(running)
     }
 
     fn report_config_error(&self, name: &str, message: String) {
-        self.record_event_once(Level::Warning, "Failed", &format!("Error: {message}"));
-        let state = State::Waiting { reason: "CreateContainerConfigError".into(), message };
-        self.change(name, |status| status.enter(state));
+        self.record_event_once(EventType::Warning, "Failed", &format!("Error: {message}"));
+        let state = ReportedState::Waiting { reason: "CreateContainerConfigError".into(), message };
+        self.update_status(name, |status| status.enter(state));
     }
 
     /// Runs the `postStart` hook and the probes of a started container, until it exits.
@@ -473,24 +486,24 @@ impl Worker {
     async fn supervise(
         &self,
         spec: &Value,
-        role: Role,
+        role: RoleInPod,
         running: &Running,
-        stop: &mut Stop,
-        mark_running: impl FnOnce(&mut Container),
+        stop: &mut StopReceiver,
+        mark_running: impl FnOnce(&mut ReportedContainer),
     ) -> Exit {
         let name = text(spec, "/name");
         let started = Instant::now();
         if let Some(error) = self.post_start(spec, running).await {
-            self.warn_of_container(spec, "FailedPostStartHook", &error);
-            self.change(name, mark_running);
-            self.record_event(Level::Normal, "Killing", "FailedPostStartHook");
-            let deadline = Instant::now() + self.grace().max(MIN_GRACE_PERIOD);
+            self.record_container_warning(spec, "FailedPostStartHook", &error);
+            self.update_status(name, mark_running);
+            self.record_event(EventType::Normal, "Killing", "FailedPostStartHook");
+            let deadline = Instant::now() + self.grace_period().max(MIN_GRACE_PERIOD);
             return self.terminate(spec, running, deadline, None).await;
         }
-        self.change(name, mark_running);
+        self.update_status(name, mark_running);
 
         // Init containers have no probes.
-        if role == Role::Init {
+        if role == RoleInPod::Init {
             return tokio::select! {
                 exit = running.wait() => exit,
                 deadline = until_stopped(stop) => {
@@ -510,7 +523,7 @@ impl Worker {
         tokio::select! {
             exit = self.await_exit(spec, running, started, &ready_early, stop) => exit,
             exit = skip_probe_delays => exit,
-            exit = self.keep_readiness(spec, running, started, &ready_early) => exit,
+            exit = self.track_readiness(spec, running, started, &ready_early) => exit,
         }
     }
 
@@ -522,7 +535,7 @@ impl Worker {
         running: &Running,
         started: Instant,
         ready_early: &CancellationToken,
-        stop: &mut Stop,
+        stop: &mut StopReceiver,
     ) -> Exit {
         let name = text(spec, "/name");
         let deadline = tokio::select! {
@@ -530,11 +543,11 @@ impl Worker {
             probe = self.until_unhealthy(spec, running, started, ready_early) => {
                 let kind = probe.kind;
                 let message = format!("Container {name} failed {kind} probe, will be restarted");
-                self.record_event(Level::Normal, "Killing", &message);
+                self.record_event(EventType::Normal, "Killing", &message);
                 Instant::now() + self.grace_period_after(&probe)
             }
             deadline = until_stopped(stop) => {
-                self.record_event(Level::Normal, "Killing", &format!("Stopping container {name}"));
+                self.record_event(EventType::Normal, "Killing", &format!("Stopping container {name}"));
                 deadline
             }
         };
@@ -546,7 +559,7 @@ impl Worker {
         let probe_grace = number(probe.spec, "/terminationGracePeriodSeconds")
             .and_then(|seconds| u64::try_from(seconds).ok())
             .map(Duration::from_secs);
-        probe_grace.unwrap_or_else(|| self.grace()).max(MIN_GRACE_PERIOD)
+        probe_grace.unwrap_or_else(|| self.grace_period()).max(MIN_GRACE_PERIOD)
     }
 
     /// Stops a container: runs its `preStop` hook, sends the stop signal, and sends SIGKILL at the
@@ -556,7 +569,7 @@ impl Worker {
         spec: &Value,
         running: &Running,
         deadline: Instant,
-        mut stop: Option<&mut Stop>,
+        mut stop: Option<&mut StopReceiver>,
     ) -> Exit {
         // Force-deleting a frozen pod is how a crash is simulated; see `Target::delete`.
         if self.live_pod().is_none() && running.frozen() {
@@ -617,7 +630,7 @@ fn parse_signal(text: &str) -> Option<Signal> {
 }
 
 /// Waits until the pod is stopped, and returns the deadline for its containers.
-async fn until_stopped(stop: &mut Stop) -> Instant {
+async fn until_stopped(stop: &mut StopReceiver) -> Instant {
     match stop.wait_for(Option::is_some).await {
         Ok(deadline) => deadline.unwrap_or_else(Instant::now),
         Err(_) => Instant::now(),
@@ -625,7 +638,7 @@ async fn until_stopped(stop: &mut Stop) -> Instant {
 }
 
 /// Waits until the pod's deadline changes, and returns the new one. Never resolves without `stop`.
-async fn next_deadline(stop: &mut Option<&mut Stop>, current: Instant) -> Instant {
+async fn next_deadline(stop: &mut Option<&mut StopReceiver>, current: Instant) -> Instant {
     let Some(stop) = stop else { return pending().await };
     if stop.changed().await.is_err() {
         return pending().await;

@@ -1,6 +1,6 @@
 //! One pod on its node: volumes, sandbox, init containers, containers, and its end.
 //!
-//! Each pod has a [`Worker`], which takes it through these stages and reports its status. The
+//! Each pod has a [`PodWorker`], which takes it through these stages and reports its status. The
 //! sandbox holds the namespaces that the pod's containers share.
 
 mod runtime;
@@ -9,23 +9,23 @@ mod upkeep;
 use super::{
     super::{
         super::runtime::{Sandbox, storage},
-        cluster::Cluster,
+        cluster::LocalCluster,
         events,
-        events::Level,
+        events::EventType,
         json,
         json::{list, number, text},
         life, pods, tuning,
     },
     security, status,
-    status::{PodFailure, Report},
+    status::{PodFailure, PodStatusReport},
     volumes,
-    volumes::Volume,
+    volumes::PreparedVolume,
 };
 use crate::{
     base::wait::pause,
     manifest::{
         ObjectKey,
-        compose::{self, Life},
+        compose::{self, ContainerLifecycle},
     },
     targets::{TargetError, Unsupported, image::Image},
 };
@@ -34,7 +34,7 @@ use futures::{
     future::{BoxFuture, join_all, pending},
     stream::FuturesUnordered,
 };
-pub(in super::super) use runtime::{Instance, PodRuntime};
+pub(in super::super) use runtime::{ContainerInstance, PodRuntime};
 use serde_json::Value;
 use std::{
     collections::BTreeMap,
@@ -54,7 +54,7 @@ const SANDBOX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum RoleInPod {
     /// Runs to completion before the main containers start.
     Init,
     /// Starts before the main containers and stops after them.
@@ -65,7 +65,7 @@ pub(super) enum Role {
 
 /// Receives the deadline by which the pod's containers must have exited. The value is `None` until
 /// the pod is stopped.
-pub(super) type Stop = watch::Receiver<Option<Instant>>;
+pub(super) type StopReceiver = watch::Receiver<Option<Instant>>;
 
 /// Stops the pod by setting the deadline of its containers.
 type StopSender = watch::Sender<Option<Instant>>;
@@ -77,49 +77,49 @@ enum WorkerEnd {
 }
 
 /// Runs a pod until it is gone from its node.
-pub(super) async fn run(cluster: Arc<Cluster>, pod: Arc<Value>, runtime: Arc<PodRuntime>) {
+pub(super) async fn run(cluster: Arc<LocalCluster>, pod: Arc<Value>, runtime: Arc<PodRuntime>) {
     cluster.fetch_images(&pod["spec"]).await;
-    let worker = Worker::new(cluster, &pod, runtime.clone());
+    let worker = PodWorker::new(cluster, &pod, runtime.clone());
     let end = tokio::select! {
         biased;
-        () = runtime.powerless() => WorkerEnd::PowerLost,
+        () = runtime.until_power_loss() => WorkerEnd::PowerLost,
         () = worker.run_pod() => WorkerEnd::PodEnded,
     };
 
-    runtime.end_all().await;
+    runtime.remove_all().await;
     match end {
         WorkerEnd::PodEnded => worker.clean_up_when_deleted().await,
         WorkerEnd::PowerLost => worker.remove_memory_volumes().await,
     }
-    runtime.gone();
+    runtime.mark_gone();
 }
 
 /// Runs one pod and reports its status.
-pub(super) struct Worker {
-    pub(super) cluster: Arc<Cluster>,
+pub(super) struct PodWorker {
+    pub(super) cluster: Arc<LocalCluster>,
     pub(super) key: ObjectKey,
     pub(super) uid: Value,
     pub(super) runtime: Arc<PodRuntime>,
     /// The pod as it was when it was bound to its node, for names and events.
     pub(super) pod: Value,
     /// The lifecycle settings of a Compose service. `None` for an ordinary pod.
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<ContainerLifecycle>,
     /// The image of each container, or the reason why it cannot run here, by container name.
     pub(super) images: BTreeMap<String, Result<Image, Unsupported>>,
-    report: Mutex<Report>,
+    report: Mutex<PodStatusReport>,
     pub(super) sandbox: OnceLock<Arc<Sandbox>>,
-    pub(super) volumes: OnceLock<BTreeMap<String, Volume>>,
+    pub(super) volumes: OnceLock<BTreeMap<String, PreparedVolume>>,
 }
 
-impl Worker {
-    fn new(cluster: Arc<Cluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
+impl PodWorker {
+    fn new(cluster: Arc<LocalCluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
         let images: BTreeMap<_, _> = all_containers(pod)
             .map(|spec| (text(spec, "/name").to_owned(), resolve_image(&cluster, pod, spec)))
             .collect();
-        let report = Report {
+        let report = PodStatusReport {
             containers: initial_statuses(pod),
             left_out: left_out_containers(pod, &images),
-            ..Report::default()
+            ..PodStatusReport::default()
         };
 
         Self {
@@ -127,7 +127,7 @@ impl Worker {
             uid: pod["metadata"]["uid"].clone(),
             report: Mutex::new(report),
             pod: pod.clone(),
-            life: life::of(pod),
+            life: life::read_from_pod(pod),
             sandbox: OnceLock::new(),
             volumes: OnceLock::new(),
             cluster,
@@ -142,7 +142,7 @@ impl Worker {
         tokio::select! {
             () = self.watch_for_deletion(&stop_sender) => {}
             () = self.watch_for_deadline(&stop_sender) => {}
-            () = self.keep_volumes(&stop_sender) => {}
+            () = self.maintain_volumes(&stop_sender) => {}
             () = self.run_stages(stop) => {}
         }
     }
@@ -184,7 +184,7 @@ impl Worker {
         if let Some(active_deadline) = duration_at(&self.pod, "/spec/activeDeadlineSeconds") {
             pause(active_deadline).await;
             let message = "Pod was active on the node longer than the specified deadline";
-            self.fail(stop, "DeadlineExceeded", message.to_owned(), self.grace());
+            self.fail(stop, "DeadlineExceeded", message.to_owned(), self.grace_period());
         }
         pending::<()>().await;
     }
@@ -198,7 +198,7 @@ impl Worker {
     }
 
     /// Prepares the pod, runs its init and main containers, and then stops its sidecars.
-    async fn run_stages(&self, mut stop: Stop) {
+    async fn run_stages(&self, mut stop: StopReceiver) {
         self.publish();
         self.let_predecessor_save().await;
         if !self.mount_volumes(&mut stop).await || !self.make_sandbox(&mut stop).await {
@@ -214,11 +214,11 @@ impl Worker {
             self.report().initialized = true;
             let main_containers = list(&self.pod, "/spec/containers")
                 .iter()
-                .map(|spec| self.container(spec, Role::Main, stop.clone()));
+                .map(|spec| self.run_container(spec, RoleInPod::Main, stop.clone()));
             alongside_sidecars(&mut sidecars, join_all(main_containers)).await;
         }
 
-        let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace());
+        let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace_period());
         sidecar_stop_sender.send_replace(Some(deadline));
         while sidecars.next().await.is_some() {}
         self.publish();
@@ -229,19 +229,30 @@ impl Worker {
     async fn run_init_containers<'a>(
         &'a self,
         sidecars: &mut FuturesUnordered<BoxFuture<'a, ()>>,
-        sidecar_stop: &Stop,
-        stop: &mut Stop,
+        sidecar_stop: &StopReceiver,
+        stop: &mut StopReceiver,
     ) -> bool {
         for spec in list(&self.pod, "/spec/initContainers") {
             let name = text(spec, "/name");
             if tuning::is_left_out(&self.pod["spec"], spec) {
-                self.report().containers.insert(name.to_owned(), status::Container::completed());
+                self.report()
+                    .containers
+                    .insert(name.to_owned(), status::ReportedContainer::completed());
             } else if status::is_sidecar(spec) {
-                sidecars.push(self.container(spec, Role::Sidecar, sidecar_stop.clone()).boxed());
+                sidecars.push(
+                    self.run_container(spec, RoleInPod::Sidecar, sidecar_stop.clone()).boxed(),
+                );
                 alongside_sidecars(sidecars, self.await_started(name, stop)).await;
             } else {
-                alongside_sidecars(sidecars, self.container(spec, Role::Init, stop.clone())).await;
-                if !self.status_of(name, status::Container::has_succeeded).unwrap_or(false) {
+                alongside_sidecars(
+                    sidecars,
+                    self.run_container(spec, RoleInPod::Init, stop.clone()),
+                )
+                .await;
+                if !self
+                    .read_status(name, status::ReportedContainer::has_succeeded)
+                    .unwrap_or(false)
+                {
                     return false;
                 }
             }
@@ -275,13 +286,13 @@ impl Worker {
 
     /// Prepares the pod's volumes. After a failure, tries again whenever the store changes. Returns
     /// `false` if the pod is stopped first.
-    async fn mount_volumes(&self, stop: &mut Stop) -> bool {
+    async fn mount_volumes(&self, stop: &mut StopReceiver) -> bool {
         let mut changes = self.cluster.store.state_changes();
         loop {
             changes.mark_unchanged();
             match self.prepare_volumes().await {
                 Ok(volumes) => return self.volumes.set(volumes).is_ok(),
-                Err(message) => self.record_event_once(Level::Warning, "FailedMount", &message),
+                Err(message) => self.record_event_once(EventType::Warning, "FailedMount", &message),
             }
 
             tokio::select! {
@@ -292,20 +303,23 @@ impl Worker {
     }
 
     /// Creates the directories of the pod's volumes. The error is the message of a `FailedMount`.
-    async fn prepare_volumes(&self) -> Result<BTreeMap<String, Volume>, String> {
+    async fn prepare_volumes(&self) -> Result<BTreeMap<String, PreparedVolume>, String> {
         let pod = self.live_pod().unwrap_or_else(|| Arc::new(self.pod.clone()));
-        let plans = match volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod) {
-            Ok(plans) => plans,
-            Err((volume, reason)) => {
-                return Err(format!("MountVolume.SetUp failed for volume {volume:?} : {reason}"));
-            }
-        };
+        let plans =
+            match volumes::plan_volumes(&self.cluster.store, &self.cluster.options.name, &pod) {
+                Ok(plans) => plans,
+                Err((volume, reason)) => {
+                    return Err(format!(
+                        "MountVolume.SetUp failed for volume {volume:?} : {reason}"
+                    ));
+                }
+            };
 
         let directory = self.directory();
         let group = self.volume_group();
         let resizable = self.cluster.resizable_volumes.load(Ordering::Relaxed);
         self.runtime
-            .on_disk(move || volumes::make(&plans, &directory, group, resizable))
+            .run_blocking(move || volumes::make(&plans, &directory, group, resizable))
             .await
             .map_err(|error| format!("MountVolume.SetUp failed: {error}"))
     }
@@ -313,12 +327,12 @@ impl Worker {
     /// Returns the pod's `fsGroup`, or `None` if it has none or this machine cannot apply it.
     fn volume_group(&self) -> Option<u32> {
         let group = security::fs_group(&self.pod)?;
-        super::has_users().then_some(group)
+        super::can_switch_users().then_some(group)
     }
 
     /// Creates the pod's sandbox, and retries until that succeeds. Returns `false` if the pod is
     /// stopped first.
-    async fn make_sandbox(&self, stop: &mut Stop) -> bool {
+    async fn make_sandbox(&self, stop: &mut StopReceiver) -> bool {
         loop {
             match self.join_network().await {
                 Ok(()) => return true,
@@ -326,7 +340,7 @@ impl Worker {
                     let error = anyhow::Error::from(error);
                     tracing::warn!(pod = %self.key, "{error:#}");
                     let message = format!("Failed to create pod sandbox: {error:#}");
-                    self.record_event(Level::Warning, "FailedCreatePodSandBox", &message);
+                    self.record_event(EventType::Warning, "FailedCreatePodSandBox", &message);
                 }
             }
 
@@ -387,7 +401,7 @@ impl Worker {
             }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { break },
-                () = self.runtime.powerless() => return,
+                () = self.runtime.until_power_loss() => return,
             }
         }
 
@@ -405,13 +419,17 @@ impl Worker {
     }
 
     /// Returns the pod's `terminationGracePeriodSeconds`.
-    pub(super) fn grace(&self) -> Duration {
+    pub(super) fn grace_period(&self) -> Duration {
         let grace = duration_at(&self.pod, "/spec/terminationGracePeriodSeconds");
         grace.unwrap_or(DEFAULT_GRACE_PERIOD)
     }
 
     /// Changes a container's status and publishes the pod's status.
-    pub(super) fn change(&self, name: &str, update: impl FnOnce(&mut status::Container)) {
+    pub(super) fn update_status(
+        &self,
+        name: &str,
+        update: impl FnOnce(&mut status::ReportedContainer),
+    ) {
         if let Some(status) = self.report().containers.get_mut(name) {
             update(status);
         }
@@ -419,32 +437,32 @@ impl Worker {
     }
 
     /// Reads from a container's status. Returns `None` if the pod has no such container.
-    pub(super) fn status_of<T>(
+    pub(super) fn read_status<T>(
         &self,
         name: &str,
-        read: impl FnOnce(&status::Container) -> T,
+        read: impl FnOnce(&status::ReportedContainer) -> T,
     ) -> Option<T> {
         self.report().containers.get(name).map(read)
     }
 
-    fn report(&self) -> MutexGuard<'_, Report> {
+    fn report(&self) -> MutexGuard<'_, PodStatusReport> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the pod's status to the store, unless the node has stopped reporting.
     fn publish(&self) {
         let report = self.report().clone();
-        if self.cluster.nodes.silent_for(self.runtime.node()).is_none() {
+        if self.cluster.nodes.powered_off_for(self.runtime.node()).is_none() {
             self.cluster.store.update_uid(&self.key, &self.uid, |pod| report.write(pod));
         }
     }
 
     /// Waits until a container is reported as started, or the pod is stopped.
-    async fn await_started(&self, name: &str, stop: &mut Stop) {
+    async fn await_started(&self, name: &str, stop: &mut StopReceiver) {
         let mut changes = self.cluster.store.state_changes();
         loop {
             changes.mark_unchanged();
-            if self.status_of(name, |status| status.started).unwrap_or(false) {
+            if self.read_status(name, |status| status.started).unwrap_or(false) {
                 return;
             }
             tokio::select! {
@@ -460,26 +478,26 @@ impl Worker {
         format!("{}_{}({uid})", self.key.name, self.key.namespace)
     }
 
-    pub(super) fn record_event(&self, level: Level, reason: &str, message: &str) {
+    pub(super) fn record_event(&self, level: EventType, reason: &str, message: &str) {
         events::record_event(&self.cluster.store, &self.pod, level, reason, message, "kubelet");
     }
 
     /// Records a warning with the container's field path, for messages that do not name their
     /// container.
-    pub(super) fn warn_of_container(&self, spec: &Value, reason: &str, message: &str) {
+    pub(super) fn record_container_warning(&self, spec: &Value, reason: &str, message: &str) {
         let section = if status::is_sidecar(spec) { "initContainers" } else { "containers" };
         let field_path = format!("spec.{section}{{{}}}", text(spec, "/name"));
         events::record_event_at(
             &self.cluster.store,
             (&self.pod, Some(&field_path)),
-            Level::Warning,
+            EventType::Warning,
             reason,
             message,
             "kubelet",
         );
     }
 
-    pub(super) fn record_event_once(&self, level: Level, reason: &str, message: &str) {
+    pub(super) fn record_event_once(&self, level: EventType, reason: &str, message: &str) {
         let store = &self.cluster.store;
         events::record_event_once(store, &self.pod, level, reason, message, "kubelet");
     }
@@ -490,7 +508,11 @@ fn all_containers(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the image that a container runs on this machine.
-fn resolve_image(cluster: &Cluster, pod: &Value, container: &Value) -> Result<Image, Unsupported> {
+fn resolve_image(
+    cluster: &LocalCluster,
+    pod: &Value,
+    container: &Value,
+) -> Result<Image, Unsupported> {
     let image = cluster.programs().image(text(container, "/image"))?;
     if !compose::prepares_volume(pod, container) {
         return Ok(image);
@@ -499,14 +521,14 @@ fn resolve_image(cluster: &Cluster, pod: &Value, container: &Value) -> Result<Im
 }
 
 /// Returns the status of each container before the worker starts it, by name.
-fn initial_statuses(pod: &Value) -> BTreeMap<String, status::Container> {
+fn initial_statuses(pod: &Value) -> BTreeMap<String, status::ReportedContainer> {
     let has_init_containers = !list(pod, "/spec/initContainers").is_empty();
     let reason = if has_init_containers { "PodInitializing" } else { "ContainerCreating" };
 
     let mut statuses = BTreeMap::new();
     for spec in all_containers(pod) {
         let name = text(spec, "/name");
-        let mut status = status::Container::waiting(reason);
+        let mut status = status::ReportedContainer::waiting(reason);
         status.restore(pod, name);
         statuses.insert(name.to_owned(), status);
     }

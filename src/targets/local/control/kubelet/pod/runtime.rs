@@ -19,7 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// The current or most recent run of a container.
 #[derive(Clone, Debug, Default)]
-pub(in crate::targets::local::control) struct Instance {
+pub(in crate::targets::local::control) struct ContainerInstance {
     /// The main process. `None` once it has exited, or if it failed to start.
     pub(in crate::targets::local::control) running: Option<Running>,
     /// `restartCount`.
@@ -46,7 +46,7 @@ pub(in crate::targets::local::control) struct PodRuntime {
 #[derive(Debug, Default)]
 struct PodParts {
     sandbox: Option<Arc<Sandbox>>,
-    containers: BTreeMap<String, Instance>,
+    containers: BTreeMap<String, ContainerInstance>,
 }
 
 /// The parts of a pod that the cleanup has to remove.
@@ -80,7 +80,10 @@ impl PodRuntime {
     }
 
     /// Returns the latest run of a container, or `None` if it was never started.
-    pub(in crate::targets::local::control) fn container(&self, name: &str) -> Option<Instance> {
+    pub(in crate::targets::local::control) fn container(
+        &self,
+        name: &str,
+    ) -> Option<ContainerInstance> {
         self.parts().containers.get(name).cloned()
     }
 
@@ -122,7 +125,7 @@ impl PodRuntime {
             tracing::warn!(%error, container = name, "not killed");
         }
 
-        parts.containers.insert(name, Instance { running, restarts, log, previous });
+        parts.containers.insert(name, ContainerInstance { running, restarts, log, previous });
     }
 
     /// Creates the pod's sandbox. The sandbox is tracked even if the caller is cancelled.
@@ -143,7 +146,7 @@ impl PodRuntime {
     }
 
     /// Runs blocking disk work. The cleanup waits for it even if the caller is cancelled.
-    pub(super) async fn on_disk<T: Send + 'static>(
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
@@ -151,14 +154,14 @@ impl PodRuntime {
     }
 
     /// Forgets the process of a container that has exited.
-    pub(in super::super) fn ended(&self, name: &str) {
+    pub(in super::super) fn forget_process(&self, name: &str) {
         if let Some(instance) = self.parts().containers.get_mut(name) {
             instance.running = None;
         }
     }
 
     /// Resolves when the node loses power.
-    pub(super) async fn powerless(&self) {
+    pub(super) async fn until_power_loss(&self) {
         self.power.cancelled().await;
     }
 
@@ -196,12 +199,12 @@ impl PodRuntime {
     }
 
     /// Announces that nothing of the pod runs any more.
-    pub(super) fn gone(&self) {
+    pub(super) fn mark_gone(&self) {
         self.finished.cancel();
     }
 
     /// Stops and removes all containers and the sandbox. The logs stay.
-    pub(super) async fn end_all(&self) {
+    pub(super) async fn remove_all(&self) {
         self.tasks.close();
         self.tasks.wait().await;
 

@@ -1,7 +1,7 @@
 //! Maintains the volumes of a running pod periodically, as a kubelet does: refreshes the files of
 //! ConfigMaps and Secrets, and evicts the pod if an emptyDir exceeds its size limit.
 
-use super::{super::volumes::Wanted, Level, StopSender, Worker, list, text, volumes};
+use super::{super::volumes::VolumePlan, EventType, PodWorker, StopSender, list, text, volumes};
 use crate::{base::wait::pause, manifest::Quantity};
 use serde_json::Value;
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
@@ -21,9 +21,9 @@ struct EmptyDirLimit<'a> {
     bytes: u64,
 }
 
-impl Worker {
+impl PodWorker {
     /// Maintains the volumes for as long as the pod runs.
-    pub(super) async fn keep_volumes(&self, stop: &StopSender) {
+    pub(super) async fn maintain_volumes(&self, stop: &StopSender) {
         let limits: Vec<EmptyDirLimit<'_>> =
             list(&self.pod, "/spec/volumes").iter().filter_map(size_limit).collect();
 
@@ -34,7 +34,7 @@ impl Worker {
             for limit in &limits {
                 let Some(volume) = prepared.get(limit.volume_name) else { continue };
                 let path = volume.path.clone();
-                let used = self.runtime.on_disk(move || disk_usage(&path)).await.unwrap_or(0);
+                let used = self.runtime.run_blocking(move || disk_usage(&path)).await.unwrap_or(0);
                 if used > limit.bytes {
                     self.evict(stop, limit);
                     return pending().await;
@@ -52,7 +52,7 @@ impl Worker {
             "Usage of EmptyDir volume {:?} exceeds the limit {:?}. ",
             limit.volume_name, limit.as_written
         );
-        self.record_event(Level::Warning, "Evicted", &message);
+        self.record_event(EventType::Warning, "Evicted", &message);
         self.fail(stop, "Evicted", message, EVICTION_GRACE_PERIOD);
     }
 
@@ -61,21 +61,23 @@ impl Worker {
     async fn refresh_files(&self) {
         let Some(pod) = self.live_pod() else { return };
         let Some(prepared) = self.volumes.get() else { return };
-        let Ok(plans) = volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod)
+        let Ok(plans) =
+            volumes::plan_volumes(&self.cluster.store, &self.cluster.options.name, &pod)
         else {
             return;
         };
 
         let group = self.volume_group();
         for (name, plan) in plans {
-            let Wanted::Files { files } = plan else { continue };
+            let VolumePlan::Files { files } = plan else { continue };
             let Some(volume) = prepared.get(&name) else { continue };
 
             let path = volume.path.clone();
-            let written = self.runtime.on_disk(move || volumes::renew(&path, &files, group)).await;
+            let written =
+                self.runtime.run_blocking(move || volumes::renew(&path, &files, group)).await;
             if let Err(error) = written {
                 let message = format!("MountVolume.SetUp failed for volume {name:?} : {error}");
-                self.record_event_once(Level::Warning, "FailedMount", &message);
+                self.record_event_once(EventType::Warning, "FailedMount", &message);
             }
         }
     }
@@ -87,7 +89,7 @@ fn size_limit(volume: &Value) -> Option<EmptyDirLimit<'_>> {
     Some(EmptyDirLimit {
         volume_name: text(volume, "/name"),
         as_written: limit.as_str().unwrap_or_default(),
-        bytes: Quantity::of_limit(limit)?.units(),
+        bytes: Quantity::parse_limit(limit)?.units(),
     })
 }
 

@@ -6,7 +6,7 @@
 use super::super::super::{
     super::runtime::{Mount, storage},
     json::{key_of, list, text},
-    store::Store,
+    store::ClusterStore,
 };
 use crate::manifest::compose::BOUND_PATH;
 use serde_json::{Map, Value};
@@ -25,7 +25,7 @@ static FILLING: Mutex<()> = Mutex::new(());
 /// Redirects the bind mounts of a main container from their ConfigMaps to the copies. `owner` is
 /// the UID and GID of the container's process.
 pub(in super::super) fn mount_copies(
-    store: &Store,
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
     container: &Value,
@@ -47,7 +47,7 @@ pub(in super::super) fn mount_copies(
 
 /// Points `mount` at the copy if `volume_mount` stands for a bind mount. Otherwise does nothing.
 fn redirect_to_copy(
-    store: &Store,
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
     volume_mount: &Value,

@@ -4,7 +4,7 @@
 use super::super::{
     super::{
         json::{has, key_of, list, number, text},
-        store::Store,
+        store::ClusterStore,
     },
     fields,
 };
@@ -29,7 +29,7 @@ const DATA_LINK: &str = "..data";
 
 /// One file of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in super::super) struct Content {
+pub(in super::super) struct VolumeFile {
     /// The path relative to the volume.
     pub(super) path: String,
     pub(super) bytes: Vec<u8>,
@@ -37,14 +37,18 @@ pub(in super::super) struct Content {
 }
 
 /// Returns the files of a volume. The error is the kubelet's message.
-pub(super) fn of(store: &Store, pod: &Value, volume: &Value) -> Result<Vec<Content>, String> {
+pub(super) fn volume_files(
+    store: &ClusterStore,
+    pod: &Value,
+    volume: &Value,
+) -> Result<Vec<VolumeFile>, String> {
     let projected = &volume["projected"];
     // Any other volume is treated as a projection with a single source.
     let projections =
         if projected.is_null() { slice::from_ref(volume) } else { list(projected, "/sources") };
     let volume_mode = mode_or(projected, "/defaultMode", DEFAULT_FILE_MODE);
 
-    let mut files: Vec<Content> = Vec::new();
+    let mut files: Vec<VolumeFile> = Vec::new();
     for projection in projections {
         for kind in ["configMap", "secret", "downwardAPI"] {
             if !has(projection, &format!("/{kind}")) {
@@ -74,16 +78,16 @@ fn mode_or(object: &Value, pointer: &str, default: u32) -> u32 {
 }
 
 /// Returns the file that an entry of `items` describes.
-fn item_file(item: &Value, bytes: Vec<u8>, default_mode: u32) -> Content {
+fn item_file(item: &Value, bytes: Vec<u8>, default_mode: u32) -> VolumeFile {
     let path = text(item, "/path").to_owned();
-    Content { path, bytes, mode: mode_or(item, "/mode", default_mode) }
+    VolumeFile { path, bytes, mode: mode_or(item, "/mode", default_mode) }
 }
 
 fn downward_api_files(
     pod: &Value,
     source: &Value,
     default_mode: u32,
-) -> Result<Vec<Content>, String> {
+) -> Result<Vec<VolumeFile>, String> {
     let mut files = Vec::new();
     for item in list(source, "/items") {
         let value = if has(item, "/fieldRef") {
@@ -98,12 +102,12 @@ fn downward_api_files(
 
 /// Returns the files of a source whose `kind` is `configMap` or `secret`.
 fn object_files(
-    store: &Store,
+    store: &ClusterStore,
     pod: &Value,
     kind: &str,
     source: &Value,
     default_mode: u32,
-) -> Result<Vec<Content>, String> {
+) -> Result<Vec<VolumeFile>, String> {
     let is_secret = kind == "secret";
     let is_optional = source["optional"] == true;
     let object_kind = if is_secret { "Secret" } else { "ConfigMap" };
@@ -142,13 +146,13 @@ fn secret_name(source: &Value) -> &str {
     name.and_then(Value::as_str).unwrap_or_default()
 }
 
-fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<Content> {
+fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<VolumeFile> {
     let mut files = Vec::new();
     for field in ["data", "binaryData"] {
         let Some(entries) = object[field].as_object() else { continue };
         for key in entries.keys() {
             if let Some(bytes) = read_key(object, is_secret, key) {
-                files.push(Content { path: key.clone(), bytes, mode });
+                files.push(VolumeFile { path: key.clone(), bytes, mode });
             }
         }
     }
@@ -171,7 +175,7 @@ fn read_key(object: &Value, is_secret: bool, key: &str) -> Option<Vec<u8>> {
 /// Each top-level name in the volume is a symlink into `..data`. `group` is the pod's `fsGroup`.
 pub(in super::super) fn write(
     volume: &Path,
-    files: &[Content],
+    files: &[VolumeFile],
     group: Option<u32>,
 ) -> io::Result<()> {
     let data_link = volume.join(DATA_LINK);
@@ -208,7 +212,7 @@ pub(in super::super) fn write(
 }
 
 /// Whether the directory holds exactly these files, with the same content.
-fn is_up_to_date(directory: &Path, files: &[Content]) -> io::Result<bool> {
+fn is_up_to_date(directory: &Path, files: &[VolumeFile]) -> io::Result<bool> {
     for file in files {
         let is_equal = fs::read(directory.join(&file.path)).is_ok_and(|bytes| bytes == file.bytes);
         if !is_equal {
@@ -224,7 +228,7 @@ fn parse_generation(name: &Path) -> Option<u32> {
 }
 
 /// Writes one file below `directory`, and creates its parent directories.
-fn write_file(directory: &Path, file: &Content, group: Option<u32>) -> io::Result<()> {
+fn write_file(directory: &Path, file: &VolumeFile, group: Option<u32>) -> io::Result<()> {
     let relative = Path::new(&file.path);
     if !relative.components().all(|component| matches!(component, Component::Normal(_))) {
         let message = format!("{:?} is no path of a volume's file", file.path);
@@ -296,8 +300,8 @@ mod tests {
     use rstest::rstest;
     use serde_json::json;
 
-    fn store() -> Store {
-        let store = Store::new();
+    fn store() -> ClusterStore {
+        let store = ClusterStore::new();
         store.create(json!({ "kind": "ConfigMap", "metadata": { "namespace": "n", "name": "config" }, "data": { "redis.conf": "port 1", "b": "2" } })).expect("new");
         store
             .create(json!({ "kind": "Secret", "metadata": { "namespace": "n", "name": "secret" }, "data": { "password": "cHc=" } }))
@@ -313,7 +317,7 @@ mod tests {
     #[case(json!({ "projected": { "sources": [{ "secret": { "name": "secret" } }, { "downwardAPI": { "items": [{ "path": "name", "fieldRef": { "fieldPath": "metadata.name" } }] } }] } }), &[("password", "pw", 0o644), ("name", "p", 0o644)])]
     fn files_come_from_the_api(#[case] volume: Value, #[case] expected: &[(&str, &str, u32)]) {
         let pod = json!({ "metadata": { "namespace": "n", "name": "p" } });
-        let files = of(&store(), &pod, &volume).expect("complete");
+        let files = volume_files(&store(), &pod, &volume).expect("complete");
         let files: Vec<_> = files
             .iter()
             .map(|file| {
@@ -328,13 +332,13 @@ mod tests {
     #[case(json!({ "secret": { "secretName": "secret", "items": [{ "key": "k", "path": "p" }] } }), "references non-existent secret key: k")]
     fn what_is_missing_is_reported(#[case] volume: Value, #[case] words: &str) {
         let pod = json!({ "metadata": { "namespace": "n", "name": "p" } });
-        assert_eq!(of(&store(), &pod, &volume), Err(words.to_owned()));
+        assert_eq!(volume_files(&store(), &pod, &volume), Err(words.to_owned()));
     }
 
     #[test]
     fn files_are_reached_through_the_data_link_with_their_modes() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let files = [Content { path: "a/b".into(), bytes: b"x".to_vec(), mode: 0o400 }];
+        let files = [VolumeFile { path: "a/b".into(), bytes: b"x".to_vec(), mode: 0o400 }];
         write(directory.path(), &files, None)?;
         write(directory.path(), &files, None)?;
         assert_eq!(fs::read(directory.path().join("a/b"))?, b"x");
@@ -349,7 +353,7 @@ mod tests {
     #[test]
     fn renewed_files_take_the_place_of_the_old_ones() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let file = |path: &str, bytes: &str| Content {
+        let file = |path: &str, bytes: &str| VolumeFile {
             path: path.into(),
             bytes: bytes.into(),
             mode: 0o644,

@@ -1,7 +1,7 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security
 //! context asks.
 //!
-//! [`wanted`] plans the volumes from the objects in the store, [`make`] creates them on disk, and
+//! [`plan_volumes`] plans the volumes from the objects in the store, [`make`] creates them on disk, and
 //! [`mounts`] maps them into a container.
 
 pub(super) mod bound;
@@ -13,10 +13,10 @@ use super::super::{
     json::{has, key_of, list, text},
     options::DISK,
     pods,
-    store::Store,
+    store::ClusterStore,
 };
-use crate::manifest::{expand_within, guard::Guard};
-use content::Content;
+use crate::manifest::{expand_within_budget, guard::Guard};
+use content::VolumeFile;
 pub(super) use content::write as renew;
 use serde_json::Value;
 use std::{
@@ -35,7 +35,7 @@ const WORLD_WRITABLE: u32 = 0o777;
 
 /// A volume that has been created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Volume {
+pub(super) struct PreparedVolume {
     /// The volume's directory on this machine.
     pub(super) path: PathBuf,
     /// Whether every mount of the volume is read-only.
@@ -45,13 +45,13 @@ pub(super) struct Volume {
 /// The kind of directory that a volume needs. It is derived from the store alone, and [`make`]
 /// creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum VolumePlan {
     /// Read-only files from the API, which are replaced as a whole.
-    Files { files: Vec<Content> },
+    Files { files: Vec<VolumeFile> },
     /// An emptyDir. `memory` is set for `medium: Memory`.
     Empty { memory: bool },
     /// A directory of a node or a disk, which outlives the pod.
-    Kept {
+    Persistent {
         /// The directory's name for the `storage` module.
         name: String,
         /// The mode that the directory gets if it has to be created.
@@ -66,11 +66,11 @@ pub(super) enum Wanted {
 
 /// Plans the pod's volumes, by name. The error holds the name of a volume and the kubelet's reason
 /// to wait for it.
-pub(super) fn wanted(
-    store: &Store,
+pub(super) fn plan_volumes(
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
-) -> Result<BTreeMap<String, Wanted>, (String, String)> {
+) -> Result<BTreeMap<String, VolumePlan>, (String, String)> {
     let mut plans = BTreeMap::new();
     for volume in list(pod, "/spec/volumes") {
         let name = text(volume, "/name").to_owned();
@@ -82,14 +82,14 @@ pub(super) fn wanted(
 }
 
 fn plan_volume(
-    store: &Store,
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
     volume: &Value,
-) -> Result<Wanted, String> {
+) -> Result<VolumePlan, String> {
     let api_sources = ["/configMap", "/secret", "/downwardAPI", "/projected"];
     if api_sources.into_iter().any(|pointer| has(volume, pointer)) {
-        return Ok(Wanted::Files { files: content::of(store, pod, volume)? });
+        return Ok(VolumePlan::Files { files: content::volume_files(store, pod, volume)? });
     }
 
     if has(volume, "/hostPath") {
@@ -98,11 +98,11 @@ fn plan_volume(
 
     match pods::claim_name(pod, volume) {
         Some(claim_name) => plan_claim(store, cluster, pod, volume, &claim_name),
-        None => Ok(Wanted::Empty { memory: volume["emptyDir"]["medium"] == "Memory" }),
+        None => Ok(VolumePlan::Empty { memory: volume["emptyDir"]["medium"] == "Memory" }),
     }
 }
 
-fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<Wanted, String> {
+fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<VolumePlan, String> {
     let path = text(volume, "/hostPath/path");
     let path_type = text(volume, "/hostPath/type");
     if !matches!(path_type, "" | "Directory" | "DirectoryOrCreate") {
@@ -110,7 +110,7 @@ fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<Wanted, S
         return Err(format!("hostPath type check failed: {path} is not a {expected}"));
     }
 
-    Ok(Wanted::Kept {
+    Ok(VolumePlan::Persistent {
         name: node_directory(cluster, node, path),
         mode: OWNER_WRITABLE,
         takes_fs_group: false,
@@ -121,12 +121,12 @@ fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<Wanted, S
 
 /// Plans a volume that is backed by a PersistentVolumeClaim.
 fn plan_claim(
-    store: &Store,
+    store: &ClusterStore,
     cluster: &str,
     pod: &Value,
     volume: &Value,
     claim_name: &str,
-) -> Result<Wanted, String> {
+) -> Result<VolumePlan, String> {
     let key = key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), claim_name);
     let Some(claim) = store.get(&key) else {
         return Err(format!("persistentvolumeclaim {claim_name:?} not found"));
@@ -152,7 +152,7 @@ fn plan_claim(
 
 /// Returns the name of a pod on another node that holds the PersistentVolume, if the volume is a
 /// disk that serves one node at a time.
-fn attached_elsewhere(store: &Store, pod: &Value, volume: &Value) -> Option<String> {
+fn attached_elsewhere(store: &ClusterStore, pod: &Value, volume: &Value) -> Option<String> {
     let serves_many_nodes = list(volume, "/spec/accessModes")
         .iter()
         .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
@@ -189,7 +189,7 @@ fn claim_names(pod: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Whether a terminating pod on the same node still uses one of this pod's claims.
-pub(super) fn is_shared_with_an_ending_pod(store: &Store, pod: &Value) -> bool {
+pub(super) fn is_shared_with_an_ending_pod(store: &ClusterStore, pod: &Value) -> bool {
     let claims: Vec<&str> = claim_names(pod).filter(|name| !name.is_empty()).collect();
     if claims.is_empty() {
         return false;
@@ -212,12 +212,12 @@ fn plan_persistent_volume(
     node: &str,
     volume: &Value,
     read_only: bool,
-) -> Result<Wanted, String> {
+) -> Result<VolumePlan, String> {
     let spec = &volume["spec"];
     if text(spec, "/csi/driver") == DISK {
         let octal_mode = text(spec, "/csi/volumeAttributes/mode");
         let mode = u32::from_str_radix(octal_mode, 8).unwrap_or(OWNER_WRITABLE);
-        return Ok(Wanted::Kept {
+        return Ok(VolumePlan::Persistent {
             name: format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle")),
             mode,
             takes_fs_group: true,
@@ -236,7 +236,7 @@ fn plan_persistent_volume(
 
     // A provisioner creates the directory along with the volume, writable by every user.
     let is_provisioned = has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
-    Ok(Wanted::Kept {
+    Ok(VolumePlan::Persistent {
         name: node_directory(cluster, node, text(source, "/path")),
         mode: if is_provisioned { WORLD_WRITABLE } else { OWNER_WRITABLE },
         takes_fs_group: !is_host_path,
@@ -259,27 +259,33 @@ fn node_directory(cluster: &str, node: &str, path: &str) -> String {
 ///
 /// If `resizable` is set, writable volumes are created in memory, where they can be resized.
 pub(super) fn make(
-    plans: &BTreeMap<String, Wanted>,
+    plans: &BTreeMap<String, VolumePlan>,
     pod_directory: &str,
     fs_group: Option<u32>,
     resizable: bool,
-) -> io::Result<BTreeMap<String, Volume>> {
+) -> io::Result<BTreeMap<String, PreparedVolume>> {
     let mut volumes = BTreeMap::new();
     for (name, plan) in plans {
         let volume = match plan {
-            Wanted::Files { files } => {
+            VolumePlan::Files { files } => {
                 let path = storage::directory(&format!("{pod_directory}/{name}"), OWNER_WRITABLE)?;
                 content::write(&path, files, fs_group)?;
-                Volume { path, read_only: true }
+                PreparedVolume { path, read_only: true }
             }
-            Wanted::Empty { memory } => {
+            VolumePlan::Empty { memory } => {
                 let medium = if *memory { "memory" } else { "disk" };
                 let directory = format!("{pod_directory}/{medium}/{name}");
                 let path = writable_directory(&directory, WORLD_WRITABLE, resizable)?;
                 apply_fs_group(&path, fs_group)?;
-                Volume { path, read_only: false }
+                PreparedVolume { path, read_only: false }
             }
-            Wanted::Kept { name: directory, mode, takes_fs_group, read_only, is_ext4 } => {
+            VolumePlan::Persistent {
+                name: directory,
+                mode,
+                takes_fs_group,
+                read_only,
+                is_ext4,
+            } => {
                 let path = writable_directory(directory, *mode, resizable)?;
                 if *is_ext4 {
                     storage::directory(&format!("{directory}/lost+found"), 0o700)?;
@@ -287,7 +293,7 @@ pub(super) fn make(
                 if *takes_fs_group {
                     apply_fs_group(&path, fs_group)?;
                 }
-                Volume { path, read_only: *read_only }
+                PreparedVolume { path, read_only: *read_only }
             }
         };
         volumes.insert(name.clone(), volume);
@@ -310,7 +316,7 @@ fn apply_fs_group(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
 /// `subPathExpr`. Blocks on the disk if a `subPath` has to be created.
 pub(super) fn mounts(
     container: &Value,
-    volumes: &BTreeMap<String, Volume>,
+    volumes: &BTreeMap<String, PreparedVolume>,
     variable: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Vec<Mount>, String> {
     let mut mounts = Vec::new();
@@ -352,7 +358,7 @@ fn expand_sub_path(
         }
         value
     };
-    let sub_path = expand_within(&Guard::default(), expression, &lookup)
+    let sub_path = expand_within_budget(&Guard::default(), expression, &lookup)
         .map_err(|refused| format!("`subPathExpr` {refused}"))?;
 
     let missing_names: Vec<String> = missing.into_inner().into_iter().collect();
@@ -364,7 +370,7 @@ fn expand_sub_path(
 
 /// Resolves a `subPath`, which must stay inside the volume. A missing one is created as a
 /// directory.
-fn prepare_sub_path(volume: &Volume, sub_path: &str) -> Result<PathBuf, String> {
+fn prepare_sub_path(volume: &PreparedVolume, sub_path: &str) -> Result<PathBuf, String> {
     let relative = Path::new(sub_path);
     let only_descends = relative
         .components()
@@ -419,12 +425,15 @@ mod tests {
 
     #[test]
     fn a_claim_that_is_not_bound_holds_the_pod_up() {
-        let store = Store::new();
+        let store = ClusterStore::new();
         store
             .create(json!({ "kind": "PersistentVolumeClaim", "metadata": { "namespace": "n", "name": "data" }, "status": { "phase": "Pending" } }))
             .expect("new");
         let pod = json!({ "metadata": { "namespace": "n", "name": "p" }, "spec": { "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "data" } }] } });
-        assert_eq!(wanted(&store, "c", &pod), Err(("v".into(), "PVC n/data is not bound".into())));
+        assert_eq!(
+            plan_volumes(&store, "c", &pod),
+            Err(("v".into(), "PVC n/data is not bound".into()))
+        );
     }
 
     #[rstest]
@@ -436,7 +445,7 @@ mod tests {
         #[case] node: &str,
         #[case] holder: Option<&str>,
     ) {
-        let store = Store::new();
+        let store = ClusterStore::new();
         let pod = |name: &str, node: &str| {
             json!({ "kind": "Pod", "metadata": { "namespace": "n", "name": name }, "status": { "phase": "Running" },
                 "spec": { "nodeName": node, "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "data" } }] } })
@@ -458,7 +467,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a folder");
         let volumes = BTreeMap::from([(
             "v".to_owned(),
-            Volume { path: directory.path().to_owned(), read_only: false },
+            PreparedVolume { path: directory.path().to_owned(), read_only: false },
         )]);
         let container = json!({ "volumeMounts": [{ "name": "v", "mountPath": "/data", "subPathExpr": expression }] });
         let known = |name: &str| match name {
@@ -475,7 +484,7 @@ mod tests {
     #[test]
     fn a_sub_path_is_made_and_stays_in_its_volume() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let volume = Volume { path: directory.path().to_owned(), read_only: false };
+        let volume = PreparedVolume { path: directory.path().to_owned(), read_only: false };
         let made = prepare_sub_path(&volume, "a/b").expect("made");
         assert!(made.is_dir());
         assert!(prepare_sub_path(&volume, "../x").is_err());
