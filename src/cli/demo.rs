@@ -4,8 +4,8 @@ use super::{
     CliArguments, CommandError,
     progress::on_thread,
     report_file::{ReportFile, report_parser},
+    selection_args::SelectionArgs,
     session::RunSession,
-    what::SelectionArgs,
 };
 use crate::{
     base::wait::{at_most, pause},

@@ -4,7 +4,7 @@ use super::{
     CliArguments, CommandError, events, headings,
     output::{print, print_error},
     progress::cancelled_by_signals,
-    what::SelectionArgs,
+    selection_args::SelectionArgs,
     whole_report,
 };
 use crate::{

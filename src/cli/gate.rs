@@ -7,7 +7,7 @@ use super::{
     output::{print, print_error},
     progress::cancelled_by_signals,
     report_file::{ReportFile, report_parser},
-    what::SelectionArgs,
+    selection_args::SelectionArgs,
     whole_report,
 };
 use crate::{

@@ -5,8 +5,8 @@ use super::{
     CliArguments, CliCommand, CommandError,
     own_code::forward,
     progress::{send, show_progress},
+    selection_args::{EVIDENCE, SelectionArgs},
     target::{check_docker_host, supplier},
-    what::{EVIDENCE, SelectionArgs},
 };
 use crate::{
     base::root::BaseFolder,

@@ -35,12 +35,12 @@ mod progress;
 mod released_flags;
 mod report_file;
 mod schema;
+mod selection_args;
 mod session;
 mod shard;
 mod steps;
 mod target;
 mod verify;
-mod what;
 mod whole_report;
 mod without_pods;
 
@@ -58,6 +58,7 @@ use crate::{
 };
 use clap::{Parser, Subcommand, error::ErrorKind};
 use output::print_error;
+use selection_args::SelectionArgs;
 use std::{env, ffi::OsString, io, iter, path::PathBuf, process::ExitCode};
 use tracing::Level;
 use tracing_subscriber::{
@@ -66,7 +67,6 @@ use tracing_subscriber::{
     layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
-use what::SelectionArgs;
 
 /// Run Kubernetes manifests with real Redis, break things on purpose and report what survives.
 #[derive(Debug, Parser)]

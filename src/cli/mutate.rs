@@ -9,8 +9,8 @@ use super::{
     output::{print, print_error},
     panics,
     progress::show_progress,
+    selection_args::SelectionArgs,
     session::RunSession,
-    what::SelectionArgs,
 };
 use crate::{
     config_file::Config,

@@ -7,8 +7,8 @@
 use super::{
     CommandError, panics,
     progress::{cancelled_by_signals, send},
+    selection_args::SelectionArgs,
     target,
-    what::SelectionArgs,
 };
 use crate::{
     base::{host::pods::POLLED_LIMITS, root::BaseFolder, time::rfc3339},

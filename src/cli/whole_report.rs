@@ -1,7 +1,7 @@
 //! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by
 //! then, so a failure is only a warning.
 
-use super::{output::print_error, what::SelectionArgs};
+use super::{output::print_error, selection_args::SelectionArgs};
 use crate::report::{
     WholeReport,
     evidence::{Clock, EvidenceContents},

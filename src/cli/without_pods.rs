@@ -3,7 +3,7 @@
 
 use super::{
     CliArguments, CliCommand, CommandError, check::predict, list::runtime, output::print_error,
-    target, what::SelectionArgs,
+    selection_args::SelectionArgs, target,
 };
 use crate::{
     config_file::Config,

@@ -30,13 +30,13 @@ pub(crate) use object::{
     yaml::only_document,
 };
 pub(crate) use redis::{
-    concern::{RedisContent, has_redis_below},
-    ends::{LooseEnd, LooseEndFinder},
+    loose_ends::{LooseEnd, LooseEndFinder},
     operator,
+    redis_content::{RedisContent, has_redis_below},
     relevant::left_alone,
     stand_in::{
-        certificates::TlsFile, configuration::take_known_values, makers::SecretGenerator,
-        provisioners::gives_disks, references::WorkloadReference, values::words,
+        certificates::TlsFile, configuration::take_known_values, provisioners::gives_disks,
+        references::WorkloadReference, secret_generators::SecretGenerator, values::words,
     },
     tags::FileCompatibility,
     untested::{Untested, describe_partly_unknown, unanalyzable_servers},

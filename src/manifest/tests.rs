@@ -3,7 +3,7 @@
 use super::{
     ManifestSet, Roles,
     applications::ApplicationAnalysis,
-    redis::{concern::is_about_redis, untested::is_operator_resource},
+    redis::{redis_content::is_about_redis, untested::is_operator_resource},
     render::plan::hints_at_redis,
 };
 use rstest::rstest;

@@ -227,7 +227,11 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
 fn default_jobs(flags: &Flags, place: &target::TargetArgs) -> Option<usize> {
-    let usual = if place.is_local() { local_jobs() } else { usize::from(super::what::jobs(place)) };
+    let usual = if place.is_local() {
+        local_jobs()
+    } else {
+        usize::from(super::selection_args::jobs(place))
+    };
     if let Some(most) = flags.most_threads
         && most < usual
         && !flags.common.list

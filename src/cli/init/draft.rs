@@ -1,8 +1,8 @@
 //! Makes the Rules of a first feature from the sections of a document.
 
 use super::{
+    recognize::{ExampleTopology, RecognizedRule, RedisClaim},
     statements::{DocumentStatement, statements},
-    usual::{ExampleTopology, RecognizedRule, RedisClaim},
     words::{NEGATIONS, Words},
 };
 use crate::{base::products::mentions_redis, plan::spec::Markdown};

@@ -2,7 +2,7 @@
 
 use super::{
     draft::{DraftedRule, RuleBody, rules},
-    usual::{ExampleTopology, RecognizedRule},
+    recognize::{ExampleTopology, RecognizedRule},
 };
 use crate::{
     base::redact::Redactor, config_file::Use, manifest::applications::RedisUsage,

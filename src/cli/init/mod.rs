@@ -9,9 +9,9 @@ mod links;
 mod manifests;
 #[cfg(test)]
 mod origin;
+mod recognize;
 mod start;
 mod statements;
-mod usual;
 mod words;
 
 use super::{
@@ -43,6 +43,7 @@ use built_in::{DocumentedSystem, SystemSearch};
 use clap::Args;
 use links::ManifestLinks;
 use manifests::Manifests;
+use recognize::ExampleTopology;
 use serde_json::Value;
 use std::{
     cmp::Reverse,
@@ -52,7 +53,6 @@ use std::{
     io::Write as _,
     path::{Path, PathBuf},
 };
-use usual::ExampleTopology;
 
 const SECRET_OMITTED: &str =
     "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";

@@ -9,8 +9,8 @@ use crate::{
     cli::{
         CommandError,
         progress::{interrupt, on_thread},
+        selection_args::{EVIDENCE, SelectionArgs},
         session::RunSession,
-        what::{EVIDENCE, SelectionArgs},
     },
     config_file::Config,
     manifest::{Place, inventory::OnBuildError},

@@ -16,8 +16,8 @@ use super::{
     own_code::serve,
     released_flags::ReleasedFlags,
     report_file::{ReportFile, report_parser},
+    selection_args::SelectionArgs,
     shard::{ShardNumber, ShardSplit},
-    what::SelectionArgs,
 };
 use crate::{
     base::root::BaseFolder,

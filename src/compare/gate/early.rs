@@ -3,7 +3,7 @@
 //! The runs of both versions send each result as soon as they have it. A scenario can be judged
 //! when all its results have arrived from both.
 
-use super::{rules::is_result_of, set::ComparedSet, state::DeploymentState, tried::SetResults};
+use super::{rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState};
 use crate::{
     scenario::case::Case,
     verdicts::{Outcome, ScenarioResult},

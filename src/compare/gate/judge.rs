@@ -7,9 +7,9 @@ use super::{
     loss::PredictedLoss,
     request::GateRequest,
     rules::{RuleVersions, is_result_of},
+    runs::SetResults,
     set::ComparedSet,
     state::DeploymentState,
-    tried::SetResults,
     unguarded,
     uses::JudgedUses,
 };

@@ -5,8 +5,8 @@
 //! renders the deployments that the change may touch, and runs `verify` on those that differ.
 
 mod applications;
+mod applied_objects;
 mod budget;
-mod called;
 mod charts;
 mod configs;
 mod diff;
@@ -17,10 +17,9 @@ mod gaps;
 mod inputs;
 mod jobs;
 mod judge;
-mod limits;
 mod loss;
 mod moved;
-mod past;
+mod optional_events;
 mod provides;
 mod races;
 mod recipes;
@@ -29,6 +28,7 @@ mod repaired;
 mod request;
 mod rules;
 mod runbook;
+mod runs;
 mod schedule;
 mod set;
 mod sets;
@@ -36,15 +36,15 @@ mod sharing;
 mod shell_words;
 mod side;
 mod state;
-mod stock;
 mod summary;
 mod systems;
-mod tried;
 mod unguarded;
 mod unread;
 mod untrusted;
+mod used_files;
 mod uses;
 mod values;
+mod verdict_cache;
 mod version;
 
 use crate::{
@@ -241,7 +241,7 @@ fn test_versions(
     sets.retain(ComparedSet::differs);
     unused.report(&versions, changed, &sets, changes);
 
-    let runs = tried::GateRuns::new(&versions, &configs, request);
+    let runs = runs::GateRuns::new(&versions, &configs, request);
     let outcome = runtime.block_on(Box::pin(schedule::run_sets(&runs, &sets, cancel, changes)));
     runs.cache.save();
 

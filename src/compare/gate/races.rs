@@ -6,9 +6,9 @@ use super::{
     jobs::{GateJob, JobKind},
     judge::ChangeJudge,
     rules::{RuleVersions, is_result_of},
+    runs::{GateRuns, JobRun, SetResults},
     set::ComparedSet,
     state::DeploymentState,
-    tried::{GateRuns, JobRun, SetResults},
     version::{BASE, CHANGE},
 };
 use crate::{

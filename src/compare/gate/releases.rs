@@ -5,10 +5,10 @@
 //! it.
 
 use super::{
+    applied_objects::AppliedObjects,
     diff::{Diff, differing},
     moved::first_overlays,
     side::ComparedSide,
-    stock::AppliedObjects,
     version::BASE,
 };
 use crate::{

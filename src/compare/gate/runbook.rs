@@ -4,8 +4,8 @@
 //! in a `README.md` near the manifests.
 
 use super::{
-    called::{UsedFiles, used_by},
     recipes::has_recipes,
+    used_files::{UsedFiles, used_by},
     version::VersionCheckout,
 };
 use crate::{

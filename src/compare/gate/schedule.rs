@@ -10,9 +10,9 @@ use super::{
     judge::ChangeJudge,
     races,
     rules::is_result_of,
+    runs::{GateRuns, JobRun, SetResults},
     set::ComparedSet,
     sharing,
-    tried::{GateRuns, JobRun, SetResults},
 };
 use crate::{
     scenario::{problem::CommandError, selection::EventChoice},

@@ -6,9 +6,9 @@
 
 use super::{
     digest::digest,
+    runs::SetResults,
     set::ComparedSet,
     state::{DeploymentState, strip_image_tags},
-    tried::SetResults,
     uses::JudgedUses,
     version::{BASE, CHANGE},
 };

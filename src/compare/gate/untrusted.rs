@@ -4,11 +4,11 @@
 //! setting of the config file that reaches this machine. The report lists what was held back.
 
 use super::{
-    called::has_shebang,
     configs::keys_in,
     recipes::has_recipes,
     request::GateRequest,
     set::ComparedSet,
+    used_files::has_shebang,
     version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{

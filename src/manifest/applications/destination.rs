@@ -11,7 +11,7 @@ use crate::{
         object::{index::service_selects, json},
         redis::{
             roles::{Proxy, Redis, Server, clients::settings::is_placeholder},
-            stand_in::nearly::is_typo_of,
+            stand_in::typos::is_typo_of,
         },
         render::compose::{Dns, DnsAnswer, is_loopback},
     },

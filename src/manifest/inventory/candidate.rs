@@ -8,7 +8,7 @@ use crate::{
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Releases, Roles,
         object::files,
-        redis::{concern::has_redis_below, untested::unknown_servers},
+        redis::{redis_content::has_redis_below, untested::unknown_servers},
         render::{
             compose,
             kustomization::Kustomization,

@@ -5,6 +5,7 @@
 //! and those without a Redis, or with the same Redis as another, are set aside.
 
 mod candidate;
+mod duplicates;
 mod fingerprint;
 pub(crate) mod installers;
 mod named;
@@ -13,7 +14,6 @@ mod plain;
 mod projects;
 mod rendered;
 mod repaired;
-mod same;
 mod scan;
 mod survey;
 mod unused_values;
@@ -139,7 +139,7 @@ impl Inventory {
         if !scan.is_named {
             mark_failures_untested(&mut deployments);
         }
-        let mut deployments = same::merge_duplicates(deployments);
+        let mut deployments = duplicates::merge_duplicates(deployments);
 
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
         match deployments.as_mut_slice() {

@@ -10,7 +10,7 @@ use crate::{
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, Workload,
         object::files,
-        redis::{concern::is_about_redis, untested},
+        redis::{redis_content::is_about_redis, untested},
         render::{
             plan::{RenderPlan, hints_at_redis},
             sources::find_releases,

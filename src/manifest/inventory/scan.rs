@@ -18,7 +18,7 @@ use crate::{
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object,
         object::{files, files::FolderListing, yaml},
-        redis::concern::is_compose,
+        redis::redis_content::is_compose,
         render::{
             compose,
             plan::{RenderPlan, plan_for_chart},

@@ -8,7 +8,7 @@ use crate::{
     manifest::{
         ManifestError,
         object::{files, files::FolderListing, git},
-        redis::concern::is_tool_file,
+        redis::redis_content::is_tool_file,
     },
 };
 use std::{

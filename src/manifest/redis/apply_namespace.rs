@@ -6,7 +6,9 @@
 
 use super::{
     roles::{HostCall, ScriptCommand, Server},
-    stand_in::{makers::SecretGenerator, nearly::is_typo_of, references::WorkloadReference},
+    stand_in::{
+        references::WorkloadReference, secret_generators::SecretGenerator, typos::is_typo_of,
+    },
 };
 use crate::manifest::{
     ManifestSet, Object, ObjectIndex, ObjectKey, Place, Roles, Workload, kinds, pointer,

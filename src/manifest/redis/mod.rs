@@ -2,13 +2,13 @@
 //! and stand-ins for the objects that the files lack.
 
 mod apply_namespace;
-mod beside;
-pub(super) mod concern;
 mod deletion;
 pub(super) mod difference;
-pub(super) mod ends;
 pub(super) mod job_libraries;
+pub(super) mod loose_ends;
 pub(crate) mod operator;
+mod other_workloads;
+pub(super) mod redis_content;
 pub(super) mod relevant;
 pub mod roles;
 mod sets;

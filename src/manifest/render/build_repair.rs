@@ -4,7 +4,7 @@
 //! name, and a YAML line that is indented by a tab.
 
 use super::{
-    duplicate_secret::has_all_values, kustomization::Kustomization, quoted::without_remedy,
+    duplicate_secret::has_all_values, error_redactor::without_remedy, kustomization::Kustomization,
 };
 use crate::{
     base::root::BaseFolder,

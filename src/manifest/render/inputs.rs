@@ -18,7 +18,7 @@ use crate::{
     manifest::{
         LoadOptions, Object,
         object::{files, json, yaml},
-        redis::concern::is_tool_file,
+        redis::redis_content::is_tool_file,
     },
 };
 use serde_json::Value;

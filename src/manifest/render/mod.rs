@@ -3,6 +3,7 @@
 pub(super) mod build_repair;
 pub(crate) mod compose;
 mod duplicate_secret;
+pub(super) mod error_redactor;
 pub(super) mod helm;
 pub(super) mod hosts;
 mod ignore;
@@ -18,7 +19,6 @@ pub(super) mod overlay;
 pub(super) mod plan;
 pub(super) mod prerendered;
 pub(super) mod program;
-pub(super) mod quoted;
 pub(super) mod release;
 pub(super) mod secrets;
 pub(super) mod set;

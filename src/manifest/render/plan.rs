@@ -10,7 +10,7 @@ use crate::{
     manifest::{
         ManifestError, ManifestSet, STANDARD_INPUT,
         object::{files, files::FolderListing},
-        redis::concern::{is_compose, may_declare_release},
+        redis::redis_content::{is_compose, may_declare_release},
     },
 };
 use std::{

@@ -15,7 +15,7 @@ use crate::{
     manifest::{
         LoadOptions, Object,
         object::{files, yaml},
-        redis::concern::has_redis_below,
+        redis::redis_content::has_redis_below,
     },
 };
 use std::{

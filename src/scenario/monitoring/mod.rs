@@ -1,19 +1,20 @@
 //! Parses alert rules, dashboards and exporter metrics, and tests the rules with promtool; it
 //! needs no cluster.
 
-mod course;
 mod dashboard;
+mod diagnosis;
 mod monitor;
 mod promql;
 mod promtool;
 mod query;
 mod rules;
-mod silence;
+mod simulation;
 mod stated;
 
-pub(crate) use course::SeriesValue;
-pub use course::{AlertSimulation, Course, Measure, SimulatedFailure, Trouble};
 pub use dashboard::{Dashboard, Panel};
+pub(crate) use diagnosis::{
+    AlertMistake, why_early, why_silent, with_worst_case_delays, wrong_labels,
+};
 pub(crate) use monitor::{has_monitor_without_exporter, monitors_other_targets};
 pub use monitor::{monitored, target};
 pub use promql::Selector;
@@ -21,7 +22,6 @@ pub use promtool::{AlertExpectation, AlertMismatch, Expected, Otherwise, Promtoo
 pub use query::{Labels, Sample};
 pub use rules::Rule;
 pub(crate) use rules::has_rules;
-pub(crate) use silence::{
-    AlertMistake, why_early, why_silent, with_worst_case_delays, wrong_labels,
-};
+pub(crate) use simulation::SeriesValue;
+pub use simulation::{AlertSimulation, Course, Measure, SimulatedFailure, Trouble};
 pub(crate) use stated::AlertInputs;

@@ -2,7 +2,7 @@
 //!
 //! This shows which of the stated series an alert reads, and which other series it needs.
 
-use super::{AlertSimulation, Rule, Sample, Selector, silence::with_recordings};
+use super::{AlertSimulation, Rule, Sample, Selector, diagnosis::with_recordings};
 
 /// The selectors of an alert, including those of the recording rules that it uses.
 #[derive(Debug)]

@@ -7,9 +7,9 @@
 
 mod child;
 mod conversation;
+mod fixture_server;
 mod reply;
 mod request;
-mod served;
 
 use crate::base::build::VERSION;
 pub(crate) use child::{PROGRAM, VerifyCommand, VerifyOutput};
@@ -17,11 +17,11 @@ pub(crate) use conversation::{
     Hidden, ParsedStep, PendingRequest, RecordedAnswer, ReplyResult, ScenarioReply,
     ScenarioRequest, ScenarioRequestError, send_scenario_reply,
 };
+pub(crate) use fixture_server::{EXAMPLE, FixtureServer};
 pub(crate) use reply::{Remark, RemarkKind, RunMessage, RunResults, TestOutcome};
 pub(crate) use request::{CompareOptions, RunRequest, TestFilter};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
-pub(crate) use served::{EXAMPLE, FixtureServer};
 
 /// Wraps each request and message with the version of the program that wrote it.
 ///

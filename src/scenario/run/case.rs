@@ -4,13 +4,13 @@
 //! deployment and write the result.
 
 use super::{
-    NOTHING_TO_CHANGE, Round, Runner, answer,
+    NOTHING_TO_CHANGE, Round, Runner,
     attempt::{CaseAttempt, Retry},
     blocking,
     end::ScenarioEnd,
-    files,
+    files, final_checks,
     load::LoadMeter,
-    release_unused_environment, tick,
+    release_unused_environment, violations,
 };
 use crate::{
     base::{
@@ -123,7 +123,7 @@ impl Runner {
 
         let earned = tokio::select! {
             biased;
-            earned = watched(self.wait_reporter(index), tick::check_whole_run(case, world)) => earned,
+            earned = watched(self.wait_reporter(index), final_checks::check_whole_run(case, world)) => earned,
             () = self.cancel.cancelled() => {
                 Err(Failure::skipped("interrupted after the last step"))
             }
@@ -332,7 +332,7 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     }
 
     result.assumed = collect_assumptions(world, result);
-    answer::complete(case, result, advice);
+    violations::complete(case, result, advice);
 }
 
 /// Returns a note for each point in which the case's guarantee departs from its document.

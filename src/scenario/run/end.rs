@@ -3,7 +3,7 @@
 //! Running the steps creates the record, and each later stage may change it. At the end it is
 //! copied into the scenario's result.
 
-use super::tick::QualifiedPass;
+use super::final_checks::QualifiedPass;
 use crate::{
     plan::spec::{Scenario, StepLine},
     scenario::steps::{Circumstance, Failure},

@@ -8,7 +8,6 @@
 //! Cucumber matches the steps to their functions. The loop that runs them is our own, because a
 //! case is more than a scenario (`docs/decisions/0003-own-executor.md`).
 
-mod answer;
 mod attempt;
 mod binding;
 mod blocking;
@@ -17,6 +16,7 @@ mod dry_run;
 mod end;
 mod experiment;
 mod files;
+mod final_checks;
 pub(crate) mod forecast;
 mod keeping;
 mod load;
@@ -26,8 +26,8 @@ mod refusals;
 mod side_checks;
 mod steps;
 mod targeted;
-mod tick;
 mod trial;
+mod violations;
 
 pub use crate::scenario::case::{
     Case, DISRUPTIVE, Environments, Places, Provider, Rendered, SHARED, Subject, Variant,
@@ -138,7 +138,7 @@ impl Runner {
 
         blocking::mark(cases, &mut results);
         for (case, result) in cases.iter().zip(&mut results) {
-            answer::withdraw_if_blocked(case, result);
+            violations::withdraw_if_blocked(case, result);
         }
         results
     }

@@ -10,8 +10,8 @@ use crate::{
     scenario::{
         case::Case,
         steps::{
-            BoundStep, Circumstance, Failure, StepResult, World, recommendations, requests::saw,
-            with_fix,
+            BoundStep, Circumstance, Failure, StepResult, World, recommendations,
+            requests::check_summary, with_fix,
         },
     },
     verdicts::{Cause, Outcome},
@@ -52,7 +52,7 @@ impl Runner {
                 break;
             };
             end.record_step(scenario, step_index, began.elapsed());
-            end.record_checks(saw::take_summaries(world));
+            end.record_checks(check_summary::take_summaries(world));
 
             if let Err(failure) = result {
                 let failure = explain(world, step, failure).await;

@@ -8,7 +8,7 @@ use crate::{
     plan::spec::Property,
     scenario::steps::{
         StepResult, World,
-        faults::{milder, save_snapshot},
+        faults::{fault_caveats, save_snapshot},
     },
     survival::traffic::{Answer, Endpoint, Limits},
     targets::ContainerRef,
@@ -88,7 +88,7 @@ impl SlowSnapshots {
                 world.stage.note("snapshots were slowed down to one second, as with more data");
                 slowed.push(endpoint);
             } else if has_bgsave {
-                milder::add_caveat(
+                fault_caveats::add_caveat(
                     world,
                     "with an instant snapshot",
                     "CONFIG is refused, so BGSAVE could not be slowed down as by more data",
@@ -160,7 +160,7 @@ pub(super) fn qualify_restore(world: &mut World) {
     if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(0) {
         let remedy =
             "between the steps of backup and restore, add: When everything is deleted by FLUSHALL";
-        milder::add_caveat(
+        fault_caveats::add_caveat(
             world,
             "perhaps from the old snapshot",
             format!("Redis may have loaded its own snapshot and not the backup; {remedy}"),

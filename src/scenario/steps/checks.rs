@@ -6,7 +6,7 @@ use crate::{
     rules,
     scenario::steps::{
         Failure, StepResult, World,
-        requests::{ask_master, saw},
+        requests::{ask_master, check_summary},
         survival::judge,
         words::unescaped,
     },
@@ -69,8 +69,8 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
     Failure::all(failures)?;
 
     let texts: Vec<String> = answers.iter().map(|answer| format!("\"{}\"", answer.text)).collect();
-    let summary = saw::to_short_line(&texts.join("; "), world.evidence().redactor());
-    saw::store_summary(world, summary);
+    let summary = check_summary::to_short_line(&texts.join("; "), world.evidence().redactor());
+    check_summary::store_summary(world, summary);
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use crate::{
         client_pods::client_or_new,
         faults::{
             CLIENT_RECONNECT_TIMEOUT, MAX_REAL_TIME_BOUND, PersistenceInBound,
-            await_delayed_refusal, milder, watch::updated_run,
+            await_delayed_refusal, fault_caveats, watch::updated_run,
         },
         later_loss,
         manifests::claims::ClaimResize,
@@ -234,7 +234,7 @@ impl World {
     /// Waits for recovery, as far as lasting faults allow, and compares the writes with the data of
     /// the masters.
     pub(super) async fn comparison(&mut self) -> StepResult<(Ledger, Comparison)> {
-        milder::require_finished_rollout(self).await?;
+        fault_caveats::require_finished_rollout(self).await?;
         updated_run(self).await?;
 
         let run = recovered_run(self).await?;
@@ -585,7 +585,7 @@ async fn qualify_kept_writes(world: &mut World) -> StepResult {
     }
 
     let first_writing_step = world.data.writing_steps.first().map_or(0, |step| step.index);
-    milder::qualify_unless_redis_was_hit(world, first_writing_step);
+    fault_caveats::qualify_unless_redis_was_hit(world, first_writing_step);
     Box::pin(later_loss::qualify_kept_writes(world)).await
 }
 
@@ -615,7 +615,7 @@ pub(super) fn all_are_lost(
         return Err(failure.pointing_to(world.stage.place_of_data()));
     }
 
-    milder::qualify_total_loss(world);
+    fault_caveats::qualify_total_loss(world);
     world.grounds.allows_loss = true;
     world.stage.note(comparison.to_string());
     Ok(())

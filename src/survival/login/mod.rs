@@ -8,8 +8,8 @@
 mod container;
 mod credentials;
 mod material;
+pub(crate) mod passwordless;
 mod probe;
-pub(crate) mod stranger;
 
 use crate::{
     base::redact::Redactor,

@@ -3,7 +3,7 @@
 use super::SurvivalRun;
 use crate::survival::{
     Result,
-    login::stranger::{AclUsers, UnauthenticatedAccess},
+    login::passwordless::{AclUsers, UnauthenticatedAccess},
     observation::OpenLogin,
     view::{HealthView, Member},
 };

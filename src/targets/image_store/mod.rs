@@ -6,6 +6,7 @@
 
 mod account;
 mod blobs;
+mod cleanup;
 mod compression;
 mod config;
 mod connection;
@@ -21,7 +22,6 @@ mod layer;
 mod lock;
 mod login;
 mod manifest;
-mod near;
 mod proxy;
 mod pull;
 #[cfg(test)]
@@ -33,12 +33,13 @@ mod registries;
 mod registry;
 mod saved;
 mod store;
-mod survey;
+mod suggestions;
 mod tree;
+mod tree_walk;
 mod unpacked;
-mod upkeep;
 
 pub use account::{Account, AccountError, account};
+pub use cleanup::{Cached, Removal};
 pub use config::Config;
 pub(crate) use connection::machine_certificates;
 pub(crate) use docker::DockerLookup;
@@ -49,4 +50,3 @@ pub(crate) use export::DownloadedImage;
 pub use pull::{Progress, Stage};
 pub use registries::Registries;
 pub use store::{Image, Pull, Store};
-pub use upkeep::{Cached, Removal};

@@ -7,10 +7,10 @@ use super::{
     digest::Digest,
     login::{AuthChallenge, RegistryLogin},
     manifest::ACCEPTED_MEDIA_TYPES,
-    near::similar_tags,
     redirects::{FinalResponse, follow_redirects},
     reference::{CheckedImageRef, is_tag},
     registries::{Registries, RepositoryEndpoint},
+    suggestions::similar_tags,
 };
 use crate::base::wait;
 use serde::Deserialize;

@@ -18,8 +18,8 @@ use super::{
     pull::{Progress, PulledDigests, Stage, pull},
     reference::CheckedImageRef,
     registries::Registries,
-    survey::Directories,
     tree::{open_beneath, remove_all},
+    tree_walk::Directories,
     unpacked::{UnpackError, UnpackedImage},
 };
 use nix::fcntl::OFlag;

@@ -8,8 +8,8 @@ use super::{
     layer::{UnpackLimits, unpack},
     lock,
     manifest::Manifest,
-    survey::{Directories, fingerprint, make_removable},
     tree::{TreeWriter, remove_all},
+    tree_walk::{Directories, fingerprint, make_removable},
 };
 use nix::unistd::geteuid;
 use serde::{Deserialize, Serialize};

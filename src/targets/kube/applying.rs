@@ -7,10 +7,10 @@
 use super::{
     cluster::DELETION_TIMEOUT,
     error::{broken, classify_request_error},
+    helper_pod::wait_for_namespace_setup,
     images::{ImageAvailability, built_image},
     kinds::ServedKind,
     names::RUN_LABEL,
-    our_pod::wait_for_namespace_setup,
     probe::enforcement_remark,
     scenario::ClusterScenario,
 };

@@ -5,7 +5,7 @@
 
 use super::{
     error::broken,
-    our_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
+    helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
     scenario::ClusterScenario,
     workers::{OBSERVER, tolerations},
 };

@@ -6,10 +6,10 @@
 use super::{
     access::Access,
     error::{broken, ignore_if_gone, rules_out_our_objects},
+    existing_namespace::ExistingNamespace,
     images::ImageAvailability,
     journal::{Debt, Journal, RepairAction},
     kinds::{ServedKind, ServedKinds},
-    lent::ExistingNamespace,
     names::RUN_LABEL,
     nodes::Nodes,
     watches::Watches,

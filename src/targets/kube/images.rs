@@ -7,7 +7,7 @@
 use super::{
     cluster::Cluster,
     error::broken,
-    our_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
+    helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
 use crate::{
     base::wait::Look,

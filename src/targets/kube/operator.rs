@@ -3,8 +3,8 @@
 use super::{
     cluster::Cluster,
     error::broken,
+    helper_pod::{scheduler_message, wait_for_namespace_setup},
     names::RUN_LABEL,
-    our_pod::{scheduler_message, wait_for_namespace_setup},
     workers::{OBSERVER, tolerations},
 };
 use crate::{

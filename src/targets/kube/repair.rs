@@ -6,9 +6,9 @@
 
 use super::{
     cluster::delete_run_objects,
+    existing_namespace::ExistingNamespace,
     journal::{self, RepairAction},
     kinds::ServedKinds,
-    lent::ExistingNamespace,
     nodes::Nodes,
     program::{HostProgram, TIMEOUT},
     source,

@@ -2,7 +2,7 @@
 
 use super::{
     Change, Changes, Found, Turn,
-    seen::{ComparedEvent, EventKey, event_results},
+    event_result::{ComparedEvent, EventKey, event_results},
 };
 use crate::{
     survival::{Fate, OLD_DO_NOT_RUN},

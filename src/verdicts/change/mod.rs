@@ -6,13 +6,13 @@
 mod accept;
 mod coverage;
 mod edits;
+mod event_result;
 mod events;
 mod exit;
 mod guarantees;
 mod losses;
 mod old;
 mod races;
-mod seen;
 
 use super::{Ending, Reported, Standing, Verdict, finding::GuaranteeGap, survival};
 use crate::manifest::{Place, compose::in_compose_words};

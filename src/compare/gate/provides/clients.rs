@@ -2,8 +2,8 @@
 //! change.
 
 use super::{
+    routes::{ComparedRedis, routes_to},
     view::{DeploymentPair, DeploymentView},
-    ways::{ComparedRedis, routes_to},
 };
 use crate::{
     compare::gate::loss::PredictedLoss,

@@ -4,7 +4,8 @@
 use super::view::DeploymentPair;
 use crate::{
     compare::gate::{
-        loss::PredictedLoss, set::ComparedSet, state::claims, stock::AppliedObjects, version::BASE,
+        applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
+        version::BASE,
     },
     manifest::{ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},

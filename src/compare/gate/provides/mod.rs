@@ -10,8 +10,8 @@ mod effect;
 mod peers;
 mod policies;
 mod references;
+mod routes;
 mod view;
-mod ways;
 
 use super::{
     diff::{Diff, objects_in},
@@ -59,7 +59,7 @@ fn added_objects([base, change]: &[ComparedSide<'_>; 2], diff: &Diff) -> Manifes
 fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = data::losses(pair);
     losses.extend(references::losses(pair));
-    losses.extend(ways::losses(pair));
+    losses.extend(routes::losses(pair));
     losses.extend(effect::losses(pair));
 
     let mut seen_texts = BTreeSet::new();

@@ -3,7 +3,7 @@
 //! A plugin policy is a custom resource of a network plugin. No run enforces those, so a change
 //! that depends on one stays untested.
 
-use super::{peers::AdmittedSources, view::DeploymentView, ways::ComparedRedis};
+use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
 use crate::{
     compare::gate::loss::PredictedLoss,
     manifest::{

@@ -2,7 +2,7 @@
 //! the one that it becomes.
 
 use crate::{
-    compare::gate::{side::ComparedSide, state::DeploymentState, stock::AppliedObjects},
+    compare::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState},
     config_file::Config,
     manifest::{
         Container, ManifestSet, Object, ObjectIndex, ObjectKey, Roles, SecretGenerator, Workload,

@@ -6,7 +6,7 @@
 mod namespace;
 mod system;
 
-use super::{roles::ScriptCommand, stand_in::nearly::is_typo_of};
+use super::{roles::ScriptCommand, stand_in::typos::is_typo_of};
 use crate::{
     base::products,
     manifest::{

@@ -3,7 +3,6 @@
 //! A role is derived from the content of an object, never from the object's name. [`Roles::of`] is
 //! the entry point.
 
-mod around;
 mod capacity;
 pub(in crate::manifest) mod clients;
 mod commands;
@@ -20,6 +19,7 @@ mod program;
 mod proxy;
 mod redis;
 mod script;
+mod selectors;
 mod service_links;
 mod tls;
 mod unresolved;
@@ -31,7 +31,6 @@ use crate::{
         object::guard::Guard, parallel_map,
     },
 };
-pub use around::ServicePort;
 pub use clients::Address;
 pub(crate) use clients::calls::HostCall;
 pub(crate) use commands::Script;
@@ -46,6 +45,7 @@ pub(crate) use script::{
     ParentProcess, ScriptCommand, StartedProgram, commands_of, has_words, server_commands,
     with_arguments,
 };
+pub use selectors::ServicePort;
 use service_links::ServiceLinks;
 pub use tls::Tls;
 
@@ -371,7 +371,7 @@ fn as_exporter(set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Expor
         return None;
     };
 
-    let services = around::services(set, &container.workload, port, false);
+    let services = selectors::services(set, &container.workload, port, false);
     Some(Exporter { id: ContainerId::from_container(container), port, services })
 }
 

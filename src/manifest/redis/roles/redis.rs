@@ -3,12 +3,13 @@
 
 use super::{
     Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,
-    Sentinel, Server, Setting, Tls, Unknown, Variable, around, conf, data,
+    Sentinel, Server, Setting, Tls, Unknown, Variable, conf, data,
     disk::ContainerDisk,
     entrypoint, environment,
     mounted::{self, MountedFile},
     outside,
     script::ServerLaunch,
+    selectors,
     unresolved::{has_unresolved_part, mark_unresolved, without_marks},
 };
 use crate::{
@@ -58,8 +59,13 @@ pub(super) fn describe_redis(
         data: data::find_storage(set, container, data_directory),
         unknown_dir,
         replicates,
-        budgets: around::objects_selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
-        policies: around::objects_selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
+        budgets: selectors::objects_selecting(
+            set,
+            workload,
+            "PodDisruptionBudget",
+            "/spec/selector",
+        ),
+        policies: selectors::objects_selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
         server: Server::from_container(set, inspected, port, config),
     }
 }
@@ -341,7 +347,8 @@ impl Server {
     ) -> Self {
         let container = &inspected.container;
         let tls = Tls::from_config(container, &config);
-        let services = around::plain_and_tls_services(set, &container.workload, port, tls.as_ref());
+        let services =
+            selectors::plain_and_tls_services(set, &container.workload, port, tls.as_ref());
         let wiring = container.workload.object.compose_lifecycle().unwrap_or_default().wiring;
 
         Self {
@@ -362,7 +369,7 @@ impl Server {
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
         self.port = port;
-        self.services = around::plain_and_tls_services(
+        self.services = selectors::plain_and_tls_services(
             &ObjectIndex::new(set),
             &workload,
             port,

@@ -2,10 +2,10 @@
 
 use super::{
     StandInDraft, certificates, format_places,
-    makers::SecretGenerator,
-    nearly::is_typo_of,
     references::WorkloadReference,
+    secret_generators::SecretGenerator,
     typing_error_remark,
+    typos::is_typo_of,
     values::{EntryMeaning, StandInAddress, guess_meaning, random_word},
     x509,
 };

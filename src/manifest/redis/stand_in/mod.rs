@@ -8,14 +8,14 @@
 pub(in crate::manifest) mod certificates;
 pub(in crate::manifest) mod configuration;
 mod exported;
-mod group;
-pub(in crate::manifest) mod makers;
+mod fs_group;
 mod named;
-pub(in crate::manifest) mod nearly;
 mod nodes;
 pub(in crate::manifest) mod provisioners;
 pub(in crate::manifest) mod references;
+pub(in crate::manifest) mod secret_generators;
 mod storage;
+pub(in crate::manifest) mod typos;
 pub(in crate::manifest) mod values;
 mod volumes;
 mod words;
@@ -70,7 +70,7 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
     nodes::complete(&mut draft);
     configuration::complete(&mut draft);
     named::complete(&mut draft);
-    group::check(&mut draft);
+    fs_group::check(&mut draft);
 
     // A custom resource is kept only if its operator runs. The others were needed only to know
     // what their operators would create.
@@ -141,7 +141,7 @@ impl<'a> StandInDraft<'a> {
         name: &str,
         place: &Place,
     ) -> bool {
-        let similar = self.names(kind, namespace).find(|other| nearly::is_typo_of(name, other));
+        let similar = self.names(kind, namespace).find(|other| typos::is_typo_of(name, other));
         let Some(meant) = similar.map(ToOwned::to_owned) else { return false };
 
         self.remark(typing_error_remark(kind, name, &meant, place));

@@ -1,7 +1,7 @@
 //! Finds the references from a workload to Secrets, ConfigMaps and claims, and checks whether the
 //! manifests satisfy them.
 
-use super::{key, makers::SecretGenerator, words};
+use super::{key, secret_generators::SecretGenerator, words};
 use crate::{
     base::redact::names::{ANY, mentions},
     manifest::{

@@ -18,7 +18,7 @@ use crate::{
             guard::Guard,
             json::{list, map, text, texts},
         },
-        redis::concern::is_password,
+        redis::redis_content::is_password,
     },
 };
 use serde_json::{Map, Value};

@@ -2,7 +2,9 @@
 //!
 //! The volume gets a special name in the pod, so that reports and fixes can refer to it.
 
-use super::{Project, service::POD, storage::MOUNTS, unset::VariableUsage, written::ComposeFile};
+use super::{
+    Project, service::POD, source_map::ComposeFile, storage::MOUNTS, unset::VariableUsage,
+};
 use crate::{
     base::{products, root::BaseFolder},
     manifest::{

@@ -31,6 +31,7 @@ mod resolve;
 mod security;
 mod sentinels;
 mod service;
+mod source_map;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -39,16 +40,15 @@ mod unset;
 mod variables;
 mod volume_names;
 mod words;
-mod written;
 
 use self::{
     addresses::ProjectWiring,
     port::{ComposePort, port_entries},
     resolve::{Resolved, resolve},
     service::ServiceConverter,
+    source_map::{ComposeFile, ComposeSourceMap},
     unread::UnreadService,
     unset::VariableUsage,
-    written::{ComposeFile, ComposeSourceMap},
 };
 pub(crate) use super::secrets::STAND_IN_PASSWORD;
 use crate::{
@@ -66,7 +66,7 @@ use crate::{
             pointer,
         },
         redis::{
-            concern::{is_password, is_redis_service},
+            redis_content::{is_password, is_redis_service},
             roles::Server,
         },
         roles::RedisListener,

@@ -4,8 +4,8 @@ use super::{
     Project,
     environment::EnvLoader,
     resolve::{Resolved, resolve},
+    source_map::ComposeFile,
     variables::ComposeVariables,
-    written::ComposeFile,
 };
 use crate::{
     base::{
@@ -19,7 +19,7 @@ use crate::{
             guard::Guard,
             json::{list, map, text},
         },
-        redis::concern::{is_compose, is_redis_service},
+        redis::redis_content::{is_compose, is_redis_service},
         render::release::is_values_file,
     },
 };

@@ -9,11 +9,11 @@ use super::{
     canonical::{entries_mut, is_remote, scalar, visit},
     environment::{EnvLoader, PROJECT_NAME, check_path_is_allowed},
     merge::{merge, reset, take_tags},
+    source_map::ComposeFile,
     unread::UnreadService,
     unset,
     unset::VariableFiller,
     variables::{ComposeVariables, lookup},
-    written::ComposeFile,
 };
 use crate::{
     base::{

@@ -16,7 +16,7 @@ use crate::{
             json::{list, map, text},
             pointer,
         },
-        redis::concern::{is_password, is_redis_service},
+        redis::redis_content::{is_password, is_redis_service},
         render::secrets::STAND_IN_PASSWORD,
     },
 };

@@ -7,6 +7,7 @@ mod copy;
 pub(super) mod secrets;
 
 use super::{
+    error_redactor::ErrorRedactor,
     hosts,
     hosts::RequestFailure,
     ignore::is_left_out,
@@ -14,7 +15,6 @@ use super::{
     origin::{FileNamer, Origins},
     program,
     program::RendererOutput,
-    quoted::ErrorRedactor,
 };
 use crate::{
     base::{

@@ -30,7 +30,7 @@ use crate::{
         LoadOptions, ManifestError, ManifestSet, Object, ObjectIndex, Place, Releases, Roles,
         Untested,
         object::{files, guard::Guard},
-        redis::{concern::has_redis_below, untested},
+        redis::{redis_content::has_redis_below, untested},
     },
 };
 use std::{

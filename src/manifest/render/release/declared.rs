@@ -17,7 +17,7 @@ use crate::{
     manifest::{
         LoadOptions, Object, Place,
         object::{files, json, meaning::significant_content},
-        redis::concern::nested_redis_values,
+        redis::redis_content::nested_redis_values,
         render::helm,
     },
 };

@@ -16,7 +16,7 @@ use crate::{
             json::{list, text},
             pointer,
         },
-        redis::concern::is_tool_file,
+        redis::redis_content::is_tool_file,
         render::{
             kustomization::Kustomization,
             overlay::KustomizeOverlay,

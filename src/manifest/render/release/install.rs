@@ -12,7 +12,7 @@ use crate::{
     base::{redact::Redactor, root::Under as _},
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place, Roles, Untested,
-        redis::concern::has_redis_below, render::ignore,
+        redis::redis_content::has_redis_below, render::ignore,
     },
 };
 use futures::{StreamExt as _, stream};

@@ -10,29 +10,29 @@ mod budget;
 mod calls;
 mod chart;
 mod declared;
+mod effective_values;
 mod fetch;
 mod flux;
 mod folder;
-mod given;
+mod given_secrets;
 mod helmfile;
-mod in_force;
 mod install;
 mod kustomize;
 mod ownership;
 mod post_render;
-mod probe;
 mod random;
 mod render;
 mod repository;
 mod revision;
 mod source_ignore;
 mod stand_ins;
+mod trial;
 mod upgrade;
 mod values;
 mod variables;
 
 use super::overlay::KustomizeOverlay;
-pub(in crate::manifest) use crate::manifest::redis::concern::may_declare_release;
+pub(in crate::manifest) use crate::manifest::redis::redis_content::may_declare_release;
 use crate::{
     base::{
         products::{is_redis, mentions_redis},
@@ -42,15 +42,15 @@ use crate::{
     manifest::{
         Place,
         object::{files, yaml},
-        redis::concern::nested_redis_values,
+        redis::redis_content::nested_redis_values,
     },
 };
 pub(in crate::manifest) use declared::{Installs, LeadsToRedis, ReleaseDeclaration, declarations};
 pub(crate) use declared::{ReleaseSummary, is_policy};
+pub(crate) use effective_values::EffectiveValues;
 pub(in crate::manifest) use folder::{AppliedFolder, GitOpsTool};
-pub(crate) use given::GivenSecrets;
+pub(crate) use given_secrets::GivenSecrets;
 pub(in crate::manifest) use helmfile::{files_in as helmfiles_in, is_helmfile};
-pub(crate) use in_force::EffectiveValues;
 pub(crate) use install::Releases;
 pub(in crate::manifest) use kustomize::read as of_kustomization;
 pub(crate) use ownership::{ObjectRemoval, OwnedObjects, OwningRelease};

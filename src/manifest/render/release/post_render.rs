@@ -8,8 +8,8 @@ use crate::{
         ManifestError, ManifestSet, Object,
         object::pointer,
         render::{
-            kustomization::Kustomization, kustomize, kustomize::KustomizeBuild,
-            overlay::KustomizeOverlay, quoted::ErrorRedactor,
+            error_redactor::ErrorRedactor, kustomization::Kustomization, kustomize,
+            kustomize::KustomizeBuild, overlay::KustomizeOverlay,
         },
     },
 };

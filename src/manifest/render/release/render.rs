@@ -17,7 +17,9 @@ use crate::{
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place,
         object::{files, json::text, kinds, pointer},
-        render::{helm::TemplateSources, ignore, overlay::KustomizeOverlay, quoted::ErrorRedactor},
+        render::{
+            error_redactor::ErrorRedactor, helm::TemplateSources, ignore, overlay::KustomizeOverlay,
+        },
     },
 };
 use serde_json::{Value, json};

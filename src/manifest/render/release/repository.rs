@@ -15,7 +15,7 @@ use crate::{
             json::{list, text},
             pointer, yaml,
         },
-        redis::concern::is_tool_file,
+        redis::redis_content::is_tool_file,
     },
 };
 use serde_json::json;

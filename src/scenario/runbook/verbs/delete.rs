@@ -1,10 +1,9 @@
 //! `kubectl delete`: deletes objects by name, selector or file, and waits until they are gone.
 
 use super::{
-    CallError, ToolCall,
-    access::{name, text},
-    apply,
+    CallError, ToolCall, apply,
     duration::A_WEEK,
+    fields::{name, text},
     flags::Args,
     select::{self, SelectedObject},
     wait::{WaitCondition, wait_for_object},

@@ -2,9 +2,8 @@
 //! object gets a dump of its fields. The object's events follow.
 
 use super::{
-    CallError, ToolCall,
-    access::{format_pairs, list, name, namespace, number, or_none, text, texts},
-    age,
+    CallError, ToolCall, age,
+    fields::{format_pairs, list, name, namespace, number, or_none, text, texts},
     flags::Args,
     pods, select,
     select::SelectedObject,

@@ -2,7 +2,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::text,
+    fields::text,
     flags::Args,
     jsonpath::JsonPathTemplate,
     print::OutputFormat,

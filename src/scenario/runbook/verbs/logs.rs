@@ -2,7 +2,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::{list, name, namespace, text},
+    fields::{list, name, namespace, text},
     flags::Args,
     pods, select,
 };

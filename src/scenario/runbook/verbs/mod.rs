@@ -3,7 +3,6 @@
 //! Each verb prints what the real tool would print. A verb uses only the `Target` trait, so it
 //! behaves the same on every target.
 
-mod access;
 mod age;
 mod apply;
 mod cp;
@@ -12,10 +11,11 @@ mod delete;
 mod describe;
 mod docker;
 mod duration;
+mod error;
 mod exec;
+mod fields;
 mod flags;
 mod get;
-mod halt;
 mod helm;
 mod jsonpath;
 mod kinds;
@@ -41,8 +41,8 @@ use crate::{
     targets::{Applied, ContainerRef, Target},
 };
 pub(super) use docker::refusal as refusal_by_docker;
+pub(super) use error::CallError;
 use flags::Args;
-pub(super) use halt::CallError;
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::sync::mpsc;
 

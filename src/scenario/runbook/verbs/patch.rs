@@ -1,6 +1,6 @@
 //! `kubectl patch`, `label` and `annotate`: all three are merge patches.
 
-use super::{CallError, ToolCall, access::texts, flags::Args, select};
+use super::{CallError, ToolCall, fields::texts, flags::Args, select};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 

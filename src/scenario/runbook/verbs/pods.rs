@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::{holds, list, name, number, text},
+    fields::{holds, list, name, number, text},
     kinds,
     select::get_live_object,
 };

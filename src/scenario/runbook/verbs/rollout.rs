@@ -2,8 +2,8 @@
 
 use super::{
     CallError, ToolCall,
-    access::{list, name, number, text},
     duration::A_WEEK,
+    fields::{list, name, number, text},
     flags::Args,
     select::{self, SelectedObject},
 };

@@ -2,12 +2,11 @@
 //! `--rm` it deletes the pod afterwards.
 
 use super::{
-    CallError, ToolCall,
-    access::{list, number, text},
-    apply,
+    CallError, ToolCall, apply,
     delete::wait_until_deleted,
     duration::A_WEEK,
     exec::exit_code_to_result,
+    fields::{list, number, text},
     flags::Args,
     kinds,
     pods::display_status,

@@ -2,7 +2,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::number,
+    fields::number,
     flags::Args,
     select::{self, SelectedObject},
 };

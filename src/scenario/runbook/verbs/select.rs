@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::{name, namespace},
+    fields::{name, namespace},
     flags::Args,
     kinds::{self, Resource},
     selector::ObjectSelector,

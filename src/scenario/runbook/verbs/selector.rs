@@ -3,7 +3,7 @@
 
 use super::{
     CallError,
-    access::{text, texts},
+    fields::{text, texts},
 };
 use serde_json::Value;
 

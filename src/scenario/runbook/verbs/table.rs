@@ -1,8 +1,8 @@
 //! Renders the tables of `kubectl get`, with the columns that `kubectl` shows for each kind.
 
 use super::{
-    access::{format_pairs, holds, list, name, namespace, number, or_none, text, texts},
     age,
+    fields::{format_pairs, holds, list, name, namespace, number, or_none, text, texts},
     jsonpath::format_json_value,
     pods::display_status,
     select::SelectedObject,

@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall,
-    access::{list, text},
+    fields::{list, text},
     flags::Args,
     jsonpath::{JsonPathTemplate, format_json_value},
     kinds::Resource,

@@ -1,8 +1,8 @@
 //! Steps about who gets in: passwords, certificates, network policies.
 
 mod ingress;
-mod others;
 pub(super) mod passwords;
 mod peers;
 pub(super) mod tls;
 pub(super) mod visitors;
+mod workload_relations;

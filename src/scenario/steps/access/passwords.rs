@@ -18,7 +18,7 @@ use crate::{
         Failure, Premise, StepResult, World, caveat, stage::ScenarioStage,
         world::runtime::ServerInstance,
     },
-    survival::login::stranger::{
+    survival::login::passwordless::{
         AclUsers, PasswordlessUser, UnauthenticatedAccess, WRONG_PASSWORD,
     },
 };

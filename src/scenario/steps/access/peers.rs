@@ -4,8 +4,8 @@
 //! requirements document gives it. It never takes them from a NetworkPolicy.
 
 use super::{
-    others::{RedisIngress, Relation, relations},
     visitors::{ExpectedConnection, PolicyPeer},
+    workload_relations::{RedisIngress, Relation, relations},
 };
 use crate::{
     manifest::{

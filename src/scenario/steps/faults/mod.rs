@@ -4,11 +4,10 @@
 //! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the faults
 //! that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals it.
 
-mod apart;
+mod early_snapshot;
 mod eviction;
 mod failover;
-mod long_bound;
-pub(crate) mod milder;
+pub(crate) mod fault_caveats;
 mod node;
 mod partition;
 mod placement;
@@ -18,6 +17,7 @@ mod record;
 mod recovery;
 mod retried;
 mod rollout;
+mod separation;
 pub(super) mod watch;
 mod workload;
 
@@ -34,8 +34,8 @@ use crate::{
     verdicts::history::{Limit, Span},
 };
 use cucumber::{given, when};
+pub(super) use early_snapshot::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(super) use failover::CLIENT_RECONNECT_TIMEOUT;
-pub(super) use long_bound::{MAX_REAL_TIME_BOUND, PersistenceInBound, save_snapshot};
 pub(crate) use record::{
     FaultTimeline, record_fault_healing, record_fault_start, record_healing_of_redis, record_item,
 };

@@ -1,6 +1,6 @@
 //! Steps about which nodes the Redis pods run on, and which PersistentVolumeClaims hold their data.
 
-use super::apart::PodSeparation;
+use super::separation::PodSeparation;
 use crate::{
     base::{
         assumption::{Assumption, AssumptionKind, VerdictEffect},

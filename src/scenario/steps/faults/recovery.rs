@@ -6,7 +6,7 @@
 
 use super::{
     failover::max_unreplicated_time,
-    milder,
+    fault_caveats,
     record::{EarlierFault, FaultRecord, RedisImpact},
     watch::updated_run,
 };
@@ -97,7 +97,7 @@ fn time_earlier_faults(
         } else if last_fault > deadline {
             let reason =
                 "the step injected several faults, and did not wait for this recovery from each";
-            milder::add_caveat(world, "timing only the last fault", reason);
+            fault_caveats::add_caveat(world, "timing only the last fault", reason);
         }
     }
     Ok(())
@@ -114,7 +114,7 @@ fn qualify_unless_fault_is_evident(world: &mut World, run: &SurvivalRun) {
     let recovered = run.tracker.borrow().health.recovered;
     let Some(record) = world.fault.awaiting_recovery() else { return };
     if !is_evident(record.on_redis, recovered) {
-        milder::add_caveat(
+        fault_caveats::add_caveat(
             world,
             "nothing restarted",
             "Redis missed a single poll; no process ended, and no master changed",
@@ -143,7 +143,7 @@ pub(super) async fn check_ready_within_limit_from(
     let ready_so_far = updated_run(world).await?.tracker.borrow().health.ready;
     let Some(began) = start_clock(world) else {
         if world.fault.has_operation_before(world.step) {
-            milder::qualify_unless_redis_was_hit(world, 0);
+            fault_caveats::qualify_unless_redis_was_hit(world, 0);
         }
         return world.redis_becomes_ready(Some(limit)).await;
     };
@@ -160,7 +160,7 @@ pub(super) async fn check_ready_within_limit_from(
         .map_err(|late| unless_stalled(&run, late))?;
 
     qualify_unless_fault_is_evident(world, &run);
-    milder::qualify_restart_without_policy(world, &run)?;
+    fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
     world.stage.note(format!("ready and answering {:.1} s after the fault", took.as_secs_f64()));
     Ok(())
@@ -251,7 +251,7 @@ async fn redis_recovers(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     qualify_unless_fault_is_evident(world, &run);
-    milder::qualify_restart_without_policy(world, &run)?;
+    fault_caveats::qualify_restart_without_policy(world, &run)?;
     world.record_redis_recovery();
     world.stage.note(format!("recovered after {:.1} s", took.as_secs_f64()));
     Ok(())

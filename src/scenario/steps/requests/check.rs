@@ -6,11 +6,10 @@
 use super::{
     Exchange, Requests,
     answer::RequestAnswer,
-    cookies,
+    check_summary, cookies,
     disruption::count_downtime,
     form::{no_answer, require_order},
     judge::judge,
-    saw,
     send::{RequestAction, StepRequest},
     timeout_for_connection,
 };
@@ -78,7 +77,7 @@ async fn check(
     super::unused_status::record(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
 
-    saw::store_summary(world, summary);
+    check_summary::store_summary(world, summary);
     world.stage.assumed.extend(super::interpretation::assumptions(&check, &exchange.answers));
     if checks_answers {
         world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });

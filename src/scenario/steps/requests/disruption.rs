@@ -9,7 +9,7 @@ use super::{
 };
 use crate::scenario::steps::{
     Failure, StepResult, World,
-    faults::{Downtime, milder, watch},
+    faults::{Downtime, fault_caveats, watch},
     words::{Addressee, CheckComparison, StepCheck},
 };
 use cucumber::gherkin::StepType;
@@ -124,7 +124,7 @@ pub(super) fn count_downtime(
             "`within` counted from the request, and left out an outage of up to {:.1} s",
             longest_outage.as_secs_f64()
         );
-        milder::add_caveat(world, "not counting the restart", reason);
+        fault_caveats::add_caveat(world, "not counting the restart", reason);
     }
     Ok(())
 }

@@ -5,11 +5,12 @@
 
 use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
+    check_summary,
     compare::compare,
     interpretation::{assumed_unit, is_about_content},
     message::{describe_actual, describe_expected, unexpected_error, violation},
     part::{SelectedValue, select},
-    saw, title,
+    title,
     truth::Truth,
     typed::{Shape, TypedValue},
 };
@@ -70,7 +71,7 @@ pub(super) fn judge(
     }
 
     let values = judged.iter().map(|entry| (entry.answer, entry.seen.as_ref()));
-    Ok(saw::summary(check, values, redactor))
+    Ok(check_summary::summary(check, values, redactor))
 }
 
 /// Builds the answer that "the number of answers" compares.

@@ -10,7 +10,7 @@ mod policies;
 use super::{
     cluster::{Cluster, EnforcementCheck, ProbeResults},
     error::broken,
-    our_pod::{
+    helper_pod::{
         HelperPod, NOBODY_UID, POD_START_TIMEOUT, image_pull_error, restricted_pod,
         scheduler_message,
     },

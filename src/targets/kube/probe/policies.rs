@@ -13,7 +13,7 @@ use crate::{
         kube::{
             cluster::{Cluster, EnforcementCheck},
             error::broken,
-            our_pod::{HelperPod, POD_START_TIMEOUT},
+            helper_pod::{HelperPod, POD_START_TIMEOUT},
         },
     },
 };

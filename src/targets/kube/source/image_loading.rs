@@ -4,7 +4,7 @@
 //! programs on this machine. Both are written to an archive, which each node's containerd imports.
 
 use super::{
-    made::ManagedCluster,
+    managed::ManagedCluster,
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
 use crate::{

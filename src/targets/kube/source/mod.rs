@@ -2,11 +2,11 @@
 
 mod existing;
 mod image_loading;
-mod made;
+mod managed;
 mod rights;
 mod tools;
 
 pub use super::cluster::{Source, reach};
 pub use existing::Existing;
-pub(super) use made::delete;
-pub use made::{ClusterTool, Made, Maker, ManagedCluster};
+pub(super) use managed::delete;
+pub use managed::{ClusterTool, Made, Maker, ManagedCluster};

@@ -7,12 +7,12 @@
 use super::{
     api, autoscaler,
     cluster::LocalCluster,
-    fields,
+    compose_lifecycle, fields,
     json::{self, list, text},
+    kernel_tuning,
     kinds::{self, Handling},
-    life,
     store::ApiRefusal,
-    tuning, users,
+    users,
 };
 use crate::{
     base::{
@@ -52,9 +52,9 @@ pub(super) fn apply(cluster: &LocalCluster, objects: &[Object]) -> Result<Applie
             .map_err(|refusal| refusal_error(object, &refusal))?;
     }
 
-    applied.assumed.extend(objects.iter().find_map(life::assumed_host));
+    applied.assumed.extend(objects.iter().find_map(compose_lifecycle::assumed_host));
     for object in objects {
-        applied.assumed.extend(life::assumed_owner(&cluster.store, object));
+        applied.assumed.extend(compose_lifecycle::assumed_owner(&cluster.store, object));
     }
 
     applied.without_program.sort();
@@ -105,7 +105,7 @@ fn adapt_to_this_machine(
 
     autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
     applied.remove_missing_exporters(object, &mut outgoing);
-    applied.assumed.extend(life::write_to_template(object, &mut outgoing));
+    applied.assumed.extend(compose_lifecycle::write_to_template(object, &mut outgoing));
     outgoing
 }
 
@@ -176,11 +176,12 @@ fn check_workload(
     let Some(spec) = object.json.pointer(pointer) else { return Ok(()) };
     let programs = cluster.programs().clone();
     let will_run = |container: &Value| {
-        !tuning::is_left_out(spec, container) && programs.image(text(container, "/image")).is_ok()
+        !kernel_tuning::is_left_out(spec, container)
+            && programs.image(text(container, "/image")).is_ok()
     };
 
     let mut assumptions = fields::classify(object, &will_run)?;
-    assumptions.extend(tuning::assumptions_for_skipped(object, pointer));
+    assumptions.extend(kernel_tuning::assumptions_for_skipped(object, pointer));
     if list(spec, "/containers").iter().any(has_redis_image) {
         applied.assumed.extend(assumptions);
     } else {
@@ -189,7 +190,7 @@ fn check_workload(
 
     check_replica_count(object)?;
     for container in list(spec, "/containers").iter().chain(list(spec, "/initContainers")) {
-        if !tuning::is_left_out(spec, container) {
+        if !kernel_tuning::is_left_out(spec, container) {
             resolve_image(&programs, object, container, applied)?;
         }
     }

@@ -2,9 +2,10 @@
 //! the network and the nodes.
 
 use super::{
-    addresses, api, json,
+    addresses, api,
+    compose_lifecycle::RemovedPods,
+    json,
     json::text,
-    life::RemovedPods,
     machine,
     node::{NodePower, OBSERVER},
     options::LocalOptions,

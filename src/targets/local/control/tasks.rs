@@ -1,7 +1,9 @@
 //! The background tasks that keep a cluster in step with its objects: one for the controllers, one
 //! for the network and disks, and one for the kubelets.
 
-use super::{cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, plane};
+use super::{
+    cluster::LocalCluster, controllers, json, json::text, kubelet::Kubelets, service_network,
+};
 use crate::{
     base::wait::pause,
     targets::local::runtime::{Names, ServiceRule, storage},
@@ -89,9 +91,9 @@ struct ServiceNetworkConfig {
 }
 
 async fn update_network(cluster: &LocalCluster, last_sent: &mut ServiceNetworkConfig) {
-    let (rules, names) = plane::desired(&cluster.store);
+    let (rules, names) = service_network::desired(&cluster.store);
 
-    for address in plane::host_addresses(&cluster.store) {
+    for address in service_network::host_addresses(&cluster.store) {
         if let Err(error) = cluster.network.add_host_address(address).await {
             tracing::error!("{:#}", anyhow::Error::from(error));
         }

@@ -5,9 +5,9 @@
 
 pub(super) mod cgroup;
 pub(super) mod container;
+mod exec;
 pub(super) mod facts;
-mod join;
-mod kept;
+mod kept_root;
 mod link;
 mod log;
 mod memory;
@@ -28,8 +28,8 @@ pub mod storage;
 pub(super) mod syncs;
 mod virtual_env;
 
+pub use exec::ExecError;
 pub use facts::{CgroupVersion, Facts, facts};
-pub use join::ExecError;
 pub use network::Network;
 pub use policies::{Allowed, Block, Direction, Isolation, Peers, Ports};
 pub use processes::{FreezeError, ProcessInfo};

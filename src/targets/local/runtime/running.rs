@@ -7,7 +7,7 @@ use super::{
     super::{run_directory::remove_cgroup, this_node},
     ContainerSpec, Exit, Mount,
     cgroup::Cgroup,
-    container, kept, log,
+    container, kept_root, log,
     namespace::Namespaces,
     processes,
     processes::{FreezeError, ProcessInfo},
@@ -126,7 +126,7 @@ fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option
     let cgroup_path = cgroup.as_ref().map(Cgroup::path);
     let mut plan = root::build(spec, directory, has_many_users, cgroup_path)?;
     if let Some(folder) = plan.spec.root.kept.clone() {
-        kept::use_kept_root(&mut plan, directory, &folder)?;
+        kept_root::use_kept_root(&mut plan, directory, &folder)?;
     }
 
     fs::write(directory.join("plan.json"), serde_json::to_vec(&plan)?)?;

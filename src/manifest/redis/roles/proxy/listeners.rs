@@ -7,7 +7,7 @@ use super::{
 };
 use crate::manifest::{
     Container, ObjectIndex, Workload, mentions_redis,
-    roles::{ContainerId, Server, around},
+    roles::{ContainerId, Server, selectors},
 };
 
 /// Programs that forward plain TCP, with the keywords of the lines that hold their addresses.
@@ -124,7 +124,7 @@ impl<'s> ForwardingRule<'s> {
             return false;
         };
         let services =
-            backend.ports.iter().flat_map(|port| around::services(set, &workload, *port, false));
+            backend.ports.iter().flat_map(|port| selectors::services(set, &workload, *port, false));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
         let is_backend_port = |port: u16| backend.may_have(port) || service_ports.contains(&port);
 

@@ -6,7 +6,7 @@ mod listeners;
 #[cfg(test)]
 mod tests;
 
-use super::{ContainerId, Roles, Server, ServicePort, around, clients, environment, mounted};
+use super::{ContainerId, Roles, Server, ServicePort, clients, environment, mounted, selectors};
 use crate::manifest::{
     Container, ObjectIndex, ObjectKey, Workload,
     object::{index, json},
@@ -65,7 +65,7 @@ impl Roles {
             let Some(tls_passthrough) = tls_passthrough else { continue };
             for port in &route.ports {
                 let tls = port.terminates_tls || tls_passthrough;
-                for service in around::services(set, workload, port.number, tls) {
+                for service in selectors::services(set, workload, port.number, tls) {
                     services.push((route.purpose, service));
                 }
             }

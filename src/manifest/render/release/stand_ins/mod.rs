@@ -15,7 +15,7 @@ use super::{
 use crate::manifest::{
     ManifestSet, Object, Roles,
     object::{json, pointer},
-    redis::concern::is_password,
+    redis::redis_content::is_password,
     render::secrets::STAND_IN_PASSWORD,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};

@@ -17,7 +17,7 @@ use crate::{
             json::{map, text},
             pointer, yaml,
         },
-        redis::concern::is_password,
+        redis::redis_content::is_password,
     },
 };
 use serde_json::{Map, Value};

@@ -1,6 +1,6 @@
 //! Resolves the service and container names in a Docker command to the pods that stand for them.
 
-use super::super::{CallError, ToolCall, access, flags::Args};
+use super::super::{CallError, ToolCall, fields, flags::Args};
 use crate::{
     manifest::Object,
     survival::fault::key_of,
@@ -43,7 +43,7 @@ impl ComposeContainer {
 
     /// Returns the `user` of the service, or 0 if it has none.
     pub(super) fn user(&self) -> i64 {
-        access::number(&self.pod, "/spec/securityContext/runAsUser")
+        fields::number(&self.pod, "/spec/securityContext/runAsUser")
     }
 
     fn name_in_command(&self, naming: DockerNameKind) -> &str {
@@ -201,7 +201,7 @@ pub(super) async fn for_services(
         for (pod, number) in pods.into_iter().zip(1..) {
             let reference = ContainerRef {
                 namespace: service.namespace().into(),
-                pod: access::name(&pod).into(),
+                pod: fields::name(&pod).into(),
                 container: service.name().into(),
             };
             containers.push(ComposeContainer {
@@ -224,6 +224,6 @@ pub(super) async fn pods_of(call: &ToolCall, service: &Object) -> Result<Vec<Val
     pods.retain(|pod| {
         pod["metadata"]["deletionTimestamp"].is_null() && pod_belongs_to(pod, &service.key())
     });
-    pods.sort_by(|a, b| access::name(a).cmp(access::name(b)));
+    pods.sort_by(|a, b| fields::name(a).cmp(fields::name(b)));
     Ok(pods)
 }

@@ -4,9 +4,9 @@
 use super::{
     super::{
         CallError, ToolCall,
-        access::{list, text},
         cp::{copy_from_container, copy_to_container, exec_shell_script, name_at_destination},
         exec::exit_code_to_result,
+        fields::{list, text},
         flags::Args,
     },
     containers::{self, ComposeContainer, DockerNameKind},

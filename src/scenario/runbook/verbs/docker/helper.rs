@@ -2,7 +2,7 @@
 //! Compose project.
 
 use super::{
-    super::{CallError, ToolCall, access::text},
+    super::{CallError, ToolCall, fields::text},
     lifecycle::TIMEOUT,
 };
 use crate::{

@@ -1,7 +1,7 @@
 //! Implements `docker ps` and `docker compose ps`. The name of a container also serves as its id.
 
 use super::{
-    super::{CallError, ToolCall, access::text, flags::Args},
+    super::{CallError, ToolCall, fields::text, flags::Args},
     containers::{self, ComposeContainer, DockerNameKind},
 };
 use crate::{

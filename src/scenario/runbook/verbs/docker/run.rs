@@ -4,7 +4,7 @@
 use super::{
     super::{
         CallError, ToolCall,
-        access::{list, text},
+        fields::{list, text},
         flags::Args,
     },
     binds::BoundFolder,

@@ -5,7 +5,7 @@
 
 mod changes;
 mod hit_rate;
-mod kept;
+mod items;
 mod statistics;
 mod timeouts;
 
@@ -40,7 +40,7 @@ const API: ExampleApi = ExampleApi {
 #[derive(Debug, Default)]
 struct ClientActivity {
     /// The items that the clients were made to cache.
-    cached_items: Option<kept::CachedItems>,
+    cached_items: Option<items::CachedItems>,
     /// The result of the workload that measures the hit rate.
     hit_rate: Option<hit_rate::HitRateMeasurement>,
     /// The time from a fault until every client had a cache hit again.

@@ -6,16 +6,16 @@
 mod alpine;
 mod backoff;
 mod container;
-mod early;
+mod early_readiness;
 mod environment;
 mod fields;
 mod pod;
 mod probe;
+mod probe_loops;
 mod security;
 mod start;
 mod status;
 mod volumes;
-mod watching;
 
 use super::{
     super::{

@@ -16,9 +16,9 @@ use super::{
     },
     backoff::Backoff,
     pod::{PodWorker, RoleInPod, StopReceiver},
+    probe_loops::FailedProbe,
     start,
     status::{ReportedContainer, ReportedState, ReportedTermination},
-    watching::FailedProbe,
 };
 use crate::{
     base::wait::pause,

@@ -10,11 +10,11 @@ use super::{
     super::{
         super::runtime::{Sandbox, storage},
         cluster::LocalCluster,
-        events,
+        compose_lifecycle, events,
         events::EventType,
         json,
         json::{list, number, text},
-        life, pods, tuning,
+        kernel_tuning, pods,
     },
     security, status,
     status::{PodFailure, PodStatusReport},
@@ -127,7 +127,7 @@ impl PodWorker {
             uid: pod["metadata"]["uid"].clone(),
             report: Mutex::new(report),
             pod: pod.clone(),
-            life: life::read_from_pod(pod),
+            life: compose_lifecycle::read_from_pod(pod),
             sandbox: OnceLock::new(),
             volumes: OnceLock::new(),
             cluster,
@@ -234,7 +234,7 @@ impl PodWorker {
     ) -> bool {
         for spec in list(&self.pod, "/spec/initContainers") {
             let name = text(spec, "/name");
-            if tuning::is_left_out(&self.pod["spec"], spec) {
+            if kernel_tuning::is_left_out(&self.pod["spec"], spec) {
                 self.report()
                     .containers
                     .insert(name.to_owned(), status::ReportedContainer::completed());

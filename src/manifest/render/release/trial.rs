@@ -4,7 +4,7 @@
 //! chart generates at random are therefore reset to those of the installation.
 
 use super::{
-    in_force::EffectiveValues,
+    effective_values::EffectiveValues,
     values::{ValueChange, ValueSearches, overlay},
 };
 use crate::manifest::{Difference, ManifestSet};

@@ -3,8 +3,8 @@
 
 use super::{
     super::runtime::{Names, ServiceRule},
+    compose_lifecycle,
     json::{list, number, text},
-    life,
     store::ClusterStore,
 };
 use crate::{manifest::compose::HOST_GATEWAY, targets::status::ContainerStatus};
@@ -65,7 +65,7 @@ pub(super) fn desired(store: &ClusterStore) -> (Vec<ServiceRule>, Names) {
 pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
-        if let Some(life) = life::read_from_pod(&pod)
+        if let Some(life) = compose_lifecycle::read_from_pod(&pod)
             && let Some(host) = life.wiring.assumed_host
         {
             addresses.insert(host.address);
@@ -77,7 +77,7 @@ pub(super) fn host_addresses(store: &ClusterStore) -> BTreeSet<Ipv4Addr> {
 /// Adds the names by which a Compose container reaches the Docker host. While the container runs,
 /// also forwards its published ports from the host to it.
 fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
-    let Some(life) = life::read_from_pod(pod) else { return };
+    let Some(life) = compose_lifecycle::read_from_pod(pod) else { return };
     for name in life.wiring.host_names {
         names.addresses.insert(name, vec![HOST_GATEWAY]);
     }

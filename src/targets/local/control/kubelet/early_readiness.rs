@@ -7,7 +7,7 @@ use super::{
     super::{super::runtime::Running, json::text},
     pod::PodWorker,
     probe::{ProbeOutcome, ProbeTiming},
-    watching::{FIRST_REPORT, configured_probe, first_tick},
+    probe_loops::{FIRST_REPORT, configured_probe, first_tick},
 };
 use crate::base::wait::pause;
 use serde_json::Value;

@@ -7,11 +7,11 @@ use super::{
     budget::PodBudget,
     digest::digest,
     jobs::GateJob,
-    past::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
     request::GateRequest,
     set::ComparedSet,
     state::DeploymentState,
     uses::JudgedUses,
+    verdict_cache::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
     version::{BASE, CHANGE, VersionCheckout},
 };
 use crate::{

@@ -5,7 +5,9 @@
 
 use super::{
     roles::{Monitor, Redis, Roles, Sentinel, Server},
-    stand_in::{makers::SecretGenerator, nearly::is_typo_of, references::WorkloadReference},
+    stand_in::{
+        references::WorkloadReference, secret_generators::SecretGenerator, typos::is_typo_of,
+    },
 };
 use crate::{
     base::products::mentions_redis,

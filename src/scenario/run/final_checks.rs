@@ -8,7 +8,7 @@ use crate::{
     scenario::{
         case::{Case, DEPLOYS, ExporterCrash},
         steps::{
-            Failure, StepResult, World, faults::milder, recommendations, stage::assumed,
+            Failure, StepResult, World, faults::fault_caveats, recommendations, stage::assumed,
             survival::whole_run,
         },
     },
@@ -54,7 +54,7 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
     }
 
     // Qualify the pass if a member was not asked, or if the run relied on other assumptions.
-    Box::pin(milder::qualify_pass(world)).await?;
+    Box::pin(fault_caveats::qualify_pass(world)).await?;
     let qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
     Ok(QualifiedPass { qualifiers, crash })
 }
