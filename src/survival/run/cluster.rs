@@ -90,16 +90,22 @@ impl SurvivalRun {
         // The latest view decides which workloads belong to this cluster.
         self.poll().await?;
 
+        self.record_origin(forming);
+        Ok(true)
+    }
+
+    fn record_origin(&self, origin: ClusterOrigin) {
         let mut observation = self.observation.borrow_mut();
-        match forming {
-            ClusterOrigin::ByManifests(early_starts) => observation.early_starts = early_starts,
+        match origin {
+            ClusterOrigin::ByManifests(early_starts) => {
+                observation.early_starts.extend(early_starts);
+            }
             ClusterOrigin::ByRun(failed) => {
                 observation.formed_cluster = true;
                 observation.failed_job_exit = failed.as_ref().and_then(|setup| setup.exit_code);
                 observation.failed_job = failed.map(|setup| (setup.name, setup.log));
             }
         }
-        Ok(true)
     }
 
     /// If `docker compose down` has removed the data of a cluster's nodes, runs the set-up again,
@@ -122,7 +128,8 @@ impl SurvivalRun {
         for setup in setups.into_iter().filter(|setup| self.plan.can_run(setup)) {
             self.run_again(setup).await?;
         }
-        self.await_or_form().await?;
+        let origin = self.await_or_form().await?;
+        self.record_origin(origin);
         Ok(())
     }
 

@@ -259,18 +259,20 @@ fn an_application_that_crashes_after_a_fault_needs_a_policy(
 }
 
 #[rstest]
-#[case::a_failure(3, "")]
-#[case::the_code_of_a_kill(137, "")]
-#[case::with_a_condition(3, "depends_on: {redis: {condition: service_healthy}}")]
+#[case::a_failure(3, "", "")]
+#[case::the_code_of_a_kill(137, "", "")]
+#[case::before_a_fault(137, "", "When Redis is killed\nThen Redis recovers within 30 seconds")]
+#[case::with_a_condition(3, "depends_on: {redis: {condition: service_healthy}}", "")]
 fn an_application_that_needs_a_second_start_earns_no_plain_tick(
     #[case] code: i32,
     #[case] more: &str,
+    #[case] later_steps: &str,
 ) {
     let script = format!("mkdir /tmp/a && exit {code}; echo up; exec sleep 600");
     let compose = with_application(&format!("entrypoint: [sh, -c, '{script}'], {more}"));
     let steps =
         "Given Redis runs\nThen the log of the workload \"app\" contains \"up\" within 60 seconds";
-    verify(&compose, steps).is(0, &["with app restarted by the test"]);
+    verify(&compose, &format!("{steps}\n{later_steps}")).is(0, &["with app restarted by the test"]);
 }
 
 #[rstest]

@@ -53,11 +53,12 @@ fn restart_caveat(world: &World, service: &Object, pod: &Value) -> Option<Assump
     let status = ContainerStatus::first_main(pod);
     let has_fault = world.fault.began().is_some();
     let exit = status.last_exit?;
-    if !status.is_running() || !is_crash(&exit, has_fault) {
+    let restarts_before = world.fault.restarts_before.get(text(pod, "/metadata/uid"));
+    let may_be_hit_by_fault = has_fault && restarts_before != Some(&status.restarts);
+    if !status.is_running() || !is_crash(&exit, may_be_hit_by_fault) {
         return None;
     }
 
-    let restarts_before = world.fault.restarts_before.get(text(pod, "/metadata/uid"));
     let is_after_fault =
         has_fault && restarts_before.is_some_and(|before| status.restarts > *before);
     let key = service.key();
@@ -89,9 +90,9 @@ fn restart_caveat(world: &World, service: &Object, pod: &Value) -> Option<Assump
 
 /// Whether the container ended by itself and was retried. A container that a fault killed is meant
 /// to start again.
-fn is_crash(exit: &ContainerExit<'_>, has_fault: bool) -> bool {
+fn is_crash(exit: &ContainerExit<'_>, may_be_hit_by_fault: bool) -> bool {
     let is_killed_by_fault =
-        has_fault && exit.code == SIGKILL_EXIT_CODE && exit.reason != "OOMKilled";
+        may_be_hit_by_fault && exit.code == SIGKILL_EXIT_CODE && exit.reason != "OOMKilled";
     exit.is_retried && !is_killed_by_fault
 }
 
