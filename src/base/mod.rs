@@ -1,5 +1,16 @@
 //! Utilities for every stage: waiting, time, secrets, trust, globs, product names and the checks of
 //! the host. It reads no manifest.
+//!
+//! Every other layer may use it, and it imports none. Its files are mostly independent, so start
+//! with the one for your topic.
+//!
+//! Several hold the only copy of a decision. Only `wait/` sleeps, and a timeout says what it saw
+//! last. Only `redact/names.rs` says which names hold a secret; a `Redactor` takes secrets out of
+//! text. Only `products.rs` lists what counts as Redis, and only `host/` what a machine must have.
+//!
+//! `Trust` limits what an untrusted change may use outside its repository. `BaseFolder` is where
+//! relative paths begin, because no command changes the current folder. An `Assumption` records how
+//! a run differs from production, and `check_against_assumptions` says what that does to a verdict.
 
 pub(crate) mod assumption;
 pub(crate) mod build;

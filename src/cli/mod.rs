@@ -1,5 +1,13 @@
 //! Parses the command line and chooses the exit code; it decides nothing about guarantees.
 //!
+//! To run the whole program as part of your own, return `cli::main()` from your `main`. Call it
+//! before any thread exists, because the program starts itself again for parts of its work.
+//!
+//! In the source, start at `main` and `CliArguments::dispatch`, then read `verify/run.rs`. Most
+//! commands have a file or folder of their name. Those that run scenarios share a `RunSession`. A
+//! `CommandError` carries its own exit code. `cargo_test/` and `own_code/` hold the library's test
+//! programs, steps and fixtures. This layer passes the built-in systems to the engine.
+//!
 //! On the local target, commands that start pods run twice. The first process checks the arguments,
 //! then starts the same command inside the node, the sandbox in which local pods run.
 

@@ -1,9 +1,15 @@
 //! Keeps the paths, types and methods of released versions of the library working. Only
 //! `src/lib.rs` imports it.
 //!
-//! Each module here has a released name. It offers the public items of the module that has moved,
-//! and those that have left it. Four types keep their released shape here, and are converted to the
-//! engine's: the config, a scenario's result, changes and events.
+//! Each public module here has a released name. It offers the public items of the module that has
+//! moved, and those that have left it. Start with the list in this file.
+//!
+//! `config.rs` and `verdict/` keep the released shapes of `Config`, `ScenarioResult`, `Changes` and
+//! `Event`, and of `Verdict` and `Guarantee`, which hold results. They are converted to and from
+//! the engine's types of the same names, so those may grow. The released shapes must not change.
+//!
+//! `conversions.rs` has the methods that take or return these shapes, and `methods.rs` those that
+//! the program no longer uses. `built_in.rs` passes the built-in systems for released functions.
 
 mod built_in;
 mod collection;

@@ -1,5 +1,16 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how
 //! registries are reached; unknown keys are errors.
+//!
+//! `Config` is the whole file. Start at `Config::find`, which reads the named file, or else the one
+//! in the current folder. Without either, the configuration is empty. Paths in the file are
+//! relative to it. A file that cannot be used gives a `ConfigError`.
+//!
+//! Larger sections have their own files, such as `systems.rs`, `login.rs` and `exemptions.rs`.
+//! `schema.rs` makes the JSON Schema from these types, so users read the doc comments of their
+//! fields.
+//!
+//! This layer knows no built-in system: the command line adds them with `Config::with_built_ins`. A
+//! new key belongs here, and not in the released `Config` of `compat`.
 
 mod exemptions;
 pub mod login;

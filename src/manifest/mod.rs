@@ -1,5 +1,17 @@
 //! Reads manifest sets: objects as `kubectl apply` would send them, each field with its file, line
 //! and column.
+//!
+//! Start with `ManifestSet::load`, which reads a file, a folder or a kustomization, or returns a
+//! `ManifestError`. It needs a Tokio runtime. Each `Object` of the set holds its JSON and has an
+//! `ObjectKey`. `Object::at` returns a field by its JSON pointer, and `Object::place_of` the
+//! `Place` where it is written.
+//!
+//! In the source, `render/` turns a path into objects, and `object/` reads and edits them without
+//! knowing Redis. `redis/` finds the role of each container, `applications/` how clients use each
+//! Redis, and `inventory/` the deployments below a path. Nothing here starts a pod.
+//!
+//! Inside the crate, pass chart options and trust as `LoadOptions`. A reader that follows a
+//! reference must ask `object/guard/`, which finds cycles and keeps the size budget.
 
 pub(crate) mod applications;
 pub(crate) mod inventory;

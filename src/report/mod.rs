@@ -1,4 +1,14 @@
 //! Shows the progress and the verdict of a run, in each format. It decides nothing.
+//!
+//! A `RunReport` is a finished run: its options, timing and `Verdict`. A `Format` renders it as a
+//! string, and `FORMATS` lists them all. Start there, then read `terminal.rs`, the report for
+//! people. All formats take the numbers of their problems from `problems.rs`.
+//!
+//! Other commands have their own renderers, such as `change/` for `gate`, `fixed.rs` for `fix` and
+//! `predicted.rs` for `check`. `Style` colours and wraps text for terminals.
+//!
+//! While a run goes on, `progress.rs` shows each `Event` from the runner, and `evidence/` stores
+//! the files of each scenario without their secrets. What passes or fails belongs in `verdicts`.
 
 mod applications;
 mod capacity;

@@ -1,9 +1,15 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
 //!
 //! An observation is the record of one run, and a symptom is something that went wrong in it, such
-//! as lost writes. A rule that applies returns an [`Explanation`]. That becomes a [`FindingDraft`], which
-//! is weighed by what the Redis is used for and then reported as a [`Finding`]. Many rules can also
-//! predict their cause from the manifests alone.
+//! as lost writes. A `CauseRule` that applies returns an `Explanation`. That becomes a
+//! `FindingDraft`, which is weighed by what the Redis is used for and then reported as a `Finding`.
+//!
+//! Many rules can also predict their cause from the manifests alone (`checks/`), and propose edits
+//! that remove it (`repairs/`). A rule reads only data: `ManifestFacts` and a `SymptomContext`. It
+//! never asks a target, and leaves the severity of its finding to `severity.rs`.
+//!
+//! Start at `diagnose` in this file, then read one rule, such as `causes/persistence_off.rs`. A new
+//! rule is a file in `causes/` and an entry in `causes/mod.rs`.
 
 mod category;
 mod causes;

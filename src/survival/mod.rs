@@ -1,8 +1,15 @@
 //! The survival engine: finds a deployment's topology, injects an event while clients write,
 //! records what happens, and checks the record.
 //!
-//! An event is a kind of failure, such as `pod-deleted` or `node-lost`. The module `run` injects it
-//! and records an observation. The module `check` judges that observation without a cluster.
+//! An `Event` is a kind of failure, such as `pod-deleted` or `node-lost`. `events/` describes each,
+//! and `injectors/` injects it. A fault must come with proof that it happened and that it healed.
+//!
+//! Start at `SurvivalRun` in `run/mod.rs`. It starts the deployment, writes through the clients of
+//! `traffic/`, injects the event, waits for recovery and reads back. It reaches pods only through
+//! the trait `Target`. It records an `EventObservation`, which is plain data.
+//!
+//! `check/` turns that observation into an `EventVerdict`: the symptoms, and the `Fate` of the
+//! data. It is a pure function and needs no cluster. Finding the causes is left to `rules`.
 
 pub(crate) mod capacity;
 pub(crate) mod check;

@@ -1,5 +1,15 @@
 //! The register of built-in systems. Each folder holds the steps, example servers and mutants of
 //! one; the engine imports none.
+//!
+//! A system is a `BuiltIn`, the constant `SYSTEM` in the `mod.rs` of its folder. Its guarantees are
+//! in `features/` and its manifests in `k8s/`, each in a folder of the same name. An example server
+//! is this program, started in the place of the system's application.
+//!
+//! The command line passes `BUILT_INS` to the engine, which asks only what `plan/built_in.rs`
+//! declares. Only `cli` and `compat` may import this layer, and no system may import another.
+//!
+//! Start with `agentsmith/mod.rs`, the smallest system. A new one needs its three folders and an
+//! entry in `BUILT_INS`.
 
 pub(crate) mod agentsmith;
 pub(crate) mod aikernel;

@@ -1,8 +1,16 @@
 //! The environments that manifests run in, behind the one trait `Target`.
 //!
-//! A target is either the built-in local cluster or a real Kubernetes cluster. The trait's
-//! operations are those of the specification, and code outside this module never asks which target
-//! it is using.
+//! Start at that trait in this file. Objects pass through it as the API server's JSON, so callers
+//! read the same fields on every target. Steps and the survival engine never ask which target they
+//! use. They ask for a `Capability`, which the target finds by trying; one that it lacks is a
+//! `TargetError::Unsupported`.
+//!
+//! `local/` makes this machine a cluster whose pods are processes in Linux namespaces. `kube/` uses
+//! a real Kubernetes cluster. `docker/` runs the same command again inside one Linux container, and
+//! `fake.rs` serves unit tests.
+//!
+//! `image/` decides whether the real image or a stand-in runs for a container, and `image_store/`
+//! pulls and unpacks images without a daemon.
 
 mod accepted;
 mod capability;

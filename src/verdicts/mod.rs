@@ -1,6 +1,15 @@
 //! The results of scenarios, guarantees and runs, and the exit code that follows from them.
 //!
-//! This module holds the data and the decisions. It does not render reports.
+//! This module holds the data and the decisions. It runs nothing and does not render reports.
+//!
+//! A `ScenarioResult` has an `Outcome`. A broken one means that the test could not tell, and never
+//! counts as passed. A `Guarantee` groups results, and the worst decides its status. A `Finding` is
+//! one cause with its evidence, the line to edit and the fix. A `Verdict` is the result of a run.
+//!
+//! Start with the types in this file, then read `exit.rs`, which gives an `Ending`: the `Exit` code
+//! and its reason. `limits.rs` holds outages and losses to the user's limits, and `change/`
+//! compares two verdicts for `gate`. `stored.rs` reads and writes results in the released JSON
+//! schema.
 
 mod answer;
 mod blocked;
