@@ -329,7 +329,7 @@ fn only_commands_and_released_functions_choose_their_own_trust() {
     const DEFAULTS: [(&str, &[&str]); 7] = [
         ("Trust::inherited(", &["src/cli", "src/manifest/render/options.rs"]),
         (
-            "LoadOptions::of_library(",
+            "LoadOptions::for_library(",
             &[
                 "src/manifest/render/load/mod.rs",
                 "src/manifest/inventory/mod.rs",
