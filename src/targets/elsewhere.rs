@@ -73,7 +73,7 @@ pub mod node {
     }
 
     /// Always returns `None`, because there are no pods to try out.
-    pub(crate) fn trial() -> Option<crate::base::host::pods::Trial> {
+    pub(crate) fn trial() -> Option<crate::base::host::pods::NamespaceTrial> {
         None
     }
 
