@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use std::collections::BTreeMap;
 
-// Each flag means the same as the matching field of a `Request`.
+// Each flag means the same as the matching field of a `RunRequest`.
 #[derive(Debug, Args)]
 pub(super) struct ReleasedFlags {
     #[arg(long, hide = true)]

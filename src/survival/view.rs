@@ -189,7 +189,7 @@ pub(crate) struct HealthProblem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ProblemKind {
-    /// A container crash-loops or cannot run. `Observation::crashes` has the details.
+    /// A container crash-loops or cannot run. `EventObservation::crashes` has the details.
     Crash,
     Protected,
     Unschedulable,
@@ -209,7 +209,7 @@ pub(crate) enum ProblemKind {
     /// A Sentinel does not reach all replicas or all other Sentinels.
     SentinelWithoutPeers,
     SentinelTilt,
-    /// Redis is healthy, but clients cannot write through `Observation::route`.
+    /// Redis is healthy, but clients cannot write through `EventObservation::route`.
     ClientsFail,
 }
 

@@ -21,7 +21,7 @@ pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 
 impl ManifestSet {
     /// Makes the passwords of the set known to a redactor. The passwords in `--values` files come
-    /// from `ChartOptions::teach_secrets`.
+    /// from `ChartOptions::register_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.teach_secrets_under(redactor, BaseFolder::CURRENT);
     }

@@ -31,7 +31,8 @@ pub(super) fn server_with_setting<'a>(facts: &ManifestFacts<'a>, name: &str) -> 
     }
 }
 
-/// Applies all corrections of the finding to a set from [`addressed`](crate::manifest::addressed).
+/// Applies all corrections of the finding to a set from
+/// [`with_field_addresses`](crate::manifest::with_field_addresses).
 ///
 /// Returns the edits of the settings, and the corrected set. `None` unless that set has each value.
 pub(super) fn apply(

@@ -135,7 +135,7 @@ pub(crate) struct SurvivalRun {
     /// The run that continues after an upgrade.
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
-    /// The time that `Deployment::now_ms` counts from.
+    /// The time that `LiveDeployment::now_ms` counts from.
     pub(crate) began: SystemTime,
     expected: HealthExpectations,
     shards: RefCell<Vec<LiveShard>>,

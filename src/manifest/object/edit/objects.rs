@@ -21,7 +21,8 @@ struct FieldAddress {
 }
 
 impl FieldAddress {
-    /// Decodes a place of an [`with_field_addresses`] set. Returns `None` if the place is no address.
+    /// Decodes a place of a set from [`with_field_addresses`]. Returns `None` if the place
+    /// is no address.
     fn from_place(place: &Place) -> Option<Self> {
         let path = place.file.to_str()?;
         let pointer_start = path.find('/').unwrap_or(path.len());
@@ -94,7 +95,8 @@ impl Object {
 }
 
 impl ManifestSet {
-    /// Returns the object and the line of text that a place of an [`with_field_addresses`] set refers to.
+    /// Returns the object and the line of text that a place of a set from [`with_field_addresses`]
+    /// refers to.
     pub(crate) fn object_and_line_at(&self, place: &Place) -> Option<(&Object, String)> {
         let address = FieldAddress::from_place(place)?;
         let object = self.objects.get(address.object_index)?;
@@ -103,7 +105,8 @@ impl ManifestSet {
         Some((object, line.trim().to_owned()))
     }
 
-    /// Returns a copy of an [`with_field_addresses`] set with the edits made, or `None` if one does not fit.
+    /// Returns a copy of a set from [`with_field_addresses`] with the edits made, or `None` if
+    /// one does not fit.
     pub(crate) fn edited(&self, edits: &[Edit]) -> Option<Self> {
         let mut editor = ObjectEditor { set: self.clone(), splices: BTreeMap::new() };
         for edit in edits {

@@ -1,7 +1,7 @@
 //! Reads Redis's configuration as Redis does: config files with their includes, then command-line
 //! arguments. A later line overrides an earlier one.
 //!
-//! The manifests do not always show the whole configuration. [`Config::mark_unresolved`] says which
+//! The manifests do not always show the whole configuration. [`Config::unknown`] says which
 //! settings only the running container knows.
 
 use super::{

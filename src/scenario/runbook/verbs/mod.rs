@@ -152,7 +152,7 @@ impl ToolCall {
 }
 
 /// Defines `VERBS` and `dispatch` from entries of the form `"verb" => function, "flags";`. The
-/// flags are written as in [`flags::EVERYWHERE`].
+/// flags are written as in [`flags::GLOBAL_FLAGS`].
 macro_rules! verbs {
     ($($name:literal => $run:path, $flags:literal;)+) => {
         /// Every verb with its flags.

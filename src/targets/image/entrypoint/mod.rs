@@ -142,8 +142,8 @@ pub(super) fn exec_server(name: &str, user_arguments: &[OsString]) -> ExitCode {
         arguments.extend(["--sentinel", "resolve-hostnames", "yes"].map(OsString::from));
     }
 
-    // This is the path that `REAL` and `REAL_SENTINEL` name, but without `..`, so that it reads
-    // well in the output of `ps`.
+    // This is the path that `REAL_SERVER` and `REAL_SENTINEL` name, but without `..`,
+    // so that it reads well in the output of `ps`.
     let program = Path::new("/usr/local/share").join(name);
     let error = Command::new(program).arg0(name).args(arguments).exec();
     report_exec_error(name.as_ref(), &error)

@@ -74,7 +74,7 @@ impl RedisServices {
         words(&text.to_ascii_lowercase()).any(|word| self.names.contains(word))
     }
 
-    /// Returns the first Service that a host [`service_selects`], for a client in `client_namespace`.
+    /// Returns the first Service that a host [`leads_to`], for a client in `client_namespace`.
     fn find(&self, host: &str, client_namespace: &str) -> Option<&ServicePort> {
         // A host is `[POD.]SERVICE[.NAMESPACE]`, so the Service is its first or second label, and
         // the namespace is its second or third.
