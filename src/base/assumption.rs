@@ -1,7 +1,8 @@
 //! Records how a run differs from production, and decides whether a verdict still counts.
 //!
-//! Each difference has a topic and an effect. [`check_against_assumptions`] checks a verdict against the differences on
-//! its topics: they may have to be named in the report, or turn the verdict into "not tested".
+//! Each difference has a topic and an effect. [`check_against_assumptions`] checks a verdict
+//! against the differences on its topics: they may have to be named in the report, or turn the
+//! verdict into "not tested".
 
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,8 @@
 //! The state of one run of `verify`, `mutate` or `demo`: its evidence folder, progress display,
 //! signal handling and target.
 //!
-//! A command opens a [`RunSession`], runs cases with it, calls `finish` to end the progress display,
-//! and calls `close` to clean up the target.
+//! A command opens a [`RunSession`], runs cases with it, calls `finish` to end the progress
+//! display, and calls `close` to clean up the target.
 
 use super::{
     CommandError, panics,

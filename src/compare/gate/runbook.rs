@@ -16,14 +16,13 @@ use crate::{
         inventory::DeploymentCandidate,
         normalize_path,
     },
-    plan::spec::{Property, System},
+    plan::spec::{GherkinStep, Property, System},
     scenario::{
         case::Subject,
         runbook::Document,
         steps::runbook::{CERTIFICATE_PROCEDURE, runbook_root},
     },
 };
-use cucumber::gherkin::Step;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -69,7 +68,7 @@ fn procedures_in_steps(system: &System, root: &BaseFolder) -> Vec<RunbookProcedu
 }
 
 /// Returns the steps of all scenarios of a system.
-pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &Step> {
+pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &GherkinStep> {
     system
         .documents
         .iter()

@@ -98,8 +98,8 @@ pub(crate) struct Dial {
     pub(crate) login: ClientLogin,
     /// Whether the client writes through this connection, because it has no other address for that.
     pub(crate) writes: bool,
-    /// The client's namespace and its [`policies::selector_matches`]. `None` unless NetworkPolicies decide
-    /// whether the connection works.
+    /// The client's namespace and its [`policies::selector_matches`]. `None` unless NetworkPolicies
+    /// decide whether the connection works.
     pub(crate) pod: Option<(String, Vec<bool>)>,
 }
 

@@ -11,8 +11,8 @@ pub(crate) struct ConnectionFault {
     /// The cause, without the client's name.
     pub(crate) why: String,
     pub(crate) place: Place,
-    /// How the facts about Redis or the network are known. [`FactSources`] says the same for the facts
-    /// about the client.
+    /// How the facts about Redis or the network are known. [`FactSources`] says the same for the
+    /// facts about the client.
     pub(crate) source: FactSource,
 }
 

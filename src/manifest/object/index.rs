@@ -169,7 +169,8 @@ impl<'s> ObjectIndex<'s> {
         self.workloads_by_label.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the objects of a kind that have the workload among their [`Self::selectable_workloads`].
+    /// Returns the objects of a kind that have the workload among their
+    /// [`Self::selectable_workloads`].
     pub(crate) fn selectors<'i>(
         &'i self,
         kind: &'i str,

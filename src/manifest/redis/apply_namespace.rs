@@ -69,8 +69,8 @@ impl Object {
 }
 
 impl ManifestSet {
-    /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no release.
-    /// `stated` is the namespace that the user has named.
+    /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no
+    /// release. `stated` is the namespace that the user has named.
     pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>, is_kustomized: bool) {
         let names_default = self.objects.iter().any(|object| object.namespace() == DEFAULT);
         if let Some(namespace) = stated {

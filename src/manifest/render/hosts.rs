@@ -70,8 +70,8 @@ fn outage_cell(scheme: &str, host: &str) -> Arc<OutageCell> {
     Arc::clone(outages.entry(format!("{scheme} {host}")).or_default())
 }
 
-/// Like [`request_if_reachable`], for a request that Helm makes. Without a name server or a proxy, Helm reaches only
-/// hosts that this machine can resolve, so it is not started for other hosts.
+/// Like [`request_if_reachable`], for a request that Helm makes. Without a name server or a proxy,
+/// Helm reaches only hosts that this machine can resolve, so it is not started for other hosts.
 pub(in crate::manifest) async fn helm_request_if_reachable<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,

@@ -127,8 +127,8 @@ pub(in crate::manifest) fn find_releases(
     find_releases_below(&[], objects, helmfiles, options)
 }
 
-/// Like [`find_releases`], for a set that is itself deployed by other sets. `parent_objects` has the
-/// ConfigMaps and Secrets of those sets.
+/// Like [`find_releases`], for a set that is itself deployed by other sets. `parent_objects` has
+/// the ConfigMaps and Secrets of those sets.
 pub(in crate::manifest) fn find_releases_below(
     parent_objects: &[Object],
     objects: &[Object],

@@ -21,6 +21,7 @@ use crate::{
 };
 pub(crate) use citation::Citation;
 pub(crate) use coverage::{CitationMismatch, Coverage};
+pub(crate) use cucumber::gherkin::Step as GherkinStep;
 use cucumber::{feature::Ext as _, gherkin};
 use definitions::{Definition, is_definition};
 pub use expansion::StepList;

@@ -1,8 +1,8 @@
 //! The registry of rules. Each has one file.
 //!
-//! Each file defines a [`CauseRule`] for one cause of failure, and names its functions after the fields
-//! that they fill. `check` and `predict` read only the manifests, `confirm` explains a symptom of a
-//! test run, and `repair` returns the edits that fix the cause.
+//! Each file defines a [`CauseRule`] for one cause of failure, and names its functions after the
+//! fields that they fill. `check` and `predict` read only the manifests, `confirm` explains a
+//! symptom of a test run, and `repair` returns the edits that fix the cause.
 
 mod acl_blocks_transaction_replay;
 mod append_only_file_ignored;

@@ -1,6 +1,7 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 //!
-//! The questions are methods of [`ManifestFacts`]. In their docs, "this Redis" is the Redis under test.
+//! The questions are methods of [`ManifestFacts`]. In their docs, "this Redis" is the Redis under
+//! test.
 
 mod cluster;
 mod group;

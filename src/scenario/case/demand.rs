@@ -1,7 +1,7 @@
 //! Decides from its steps and manifests whether a case needs a full-size cluster.
 //!
-//! A case is *small* if it fits on [`SMALL_CLUSTER_WORKERS`] nodes. Once only small cases are left, a run can
-//! do without the other nodes. In doubt, a case needs all nodes.
+//! A case is *small* if it fits on [`SMALL_CLUSTER_WORKERS`] nodes. Once only small cases are left,
+//! a run can do without the other nodes. In doubt, a case needs all nodes.
 
 use super::{Case, sharing::EVENT_PODS_PER_JOB};
 use crate::{

@@ -340,7 +340,8 @@ impl Case {
         self.events_in_steps(Property::InjectsEvent)
     }
 
-    /// Like [`Self::injected_events`], but includes events of which a step injects only the last fault.
+    /// Like [`Self::injected_events`], but includes events of which a step injects only the last
+    /// fault.
     fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
         self.injected_events().chain(self.events_in_steps(Property::InjectsEndOfEvent))
     }

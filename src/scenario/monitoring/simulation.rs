@@ -1,8 +1,8 @@
 //! Simulates the time series with which alert rules are tested.
 //!
-//! A [`AlertSimulation`] holds the series that Prometheus would scrape from a master, its replicas and the
-//! cache's client: ten minutes of one state, then an hour of another. Promtool evaluates the rules
-//! against these series.
+//! A [`AlertSimulation`] holds the series that Prometheus would scrape from a master, its replicas
+//! and the cache's client: ten minutes of one state, then an hour of another. Promtool evaluates
+//! the rules against these series.
 
 use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;

@@ -71,8 +71,9 @@ impl VerifyCommand<'_> {
         self.run_until(&CancellationToken::new(), on_result).await
     }
 
-    /// Runs the child, and calls `on_result` for each [`RunMessage::Test`] and [`RunMessage::Scenario`].
-    /// If `stop` is cancelled, the child is interrupted and cleans up before this returns.
+    /// Runs the child, and calls `on_result` for each [`RunMessage::Test`] and
+    /// [`RunMessage::Scenario`]. If `stop` is cancelled, the child is interrupted and cleans up
+    /// before this returns.
     pub(crate) async fn run_until(
         self,
         stop: &CancellationToken,

@@ -2,8 +2,9 @@
 //! `fix`, test programs and fixtures.
 //!
 //! The request is one argument, so it follows the command into the node and into a container. The
-//! reply is one line of JSON on standard output for each [`RunMessage`]. Both carry the version of the
-//! program that wrote them. A fixture then writes one line to standard input for each [`ScenarioRequest`].
+//! reply is one line of JSON on standard output for each [`RunMessage`]. Both carry the version of
+//! the program that wrote them. A fixture then writes one line to standard input for each
+//! [`ScenarioRequest`].
 
 mod child;
 mod conversation;

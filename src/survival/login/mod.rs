@@ -1,9 +1,9 @@
 //! Finds how a client logs in to a Redis or Sentinel: port, TLS, user, password and renamed
 //! commands.
 //!
-//! The manifests often do not state the login outright. So [`ServerAccess`] collects candidates from the
-//! config file, the manifests, the Secrets and the container, tries them against a running pod, and
-//! remembers the one that works.
+//! The manifests often do not state the login outright. So [`ServerAccess`] collects candidates
+//! from the config file, the manifests, the Secrets and the container, tries them against a running
+//! pod, and remembers the one that works.
 
 mod container;
 mod credentials;

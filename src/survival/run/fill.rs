@@ -1,8 +1,8 @@
 //! Fills the first master with data and makes it save. Nothing is added while Redis saves, so the
 //! result does not depend on the speed of this machine.
 //!
-//! Keys are written in numbered batches of [`KEYS_PER_BATCH`] keys. The run remembers only how many batches
-//! Redis holds.
+//! Keys are written in numbered batches of [`KEYS_PER_BATCH`] keys. The run remembers only how many
+//! batches Redis holds.
 
 use super::{SurvivalRun, info::InfoReply};
 use crate::survival::{

@@ -1,8 +1,8 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover,
 //! read back.
 //!
-//! This file defines [`SurvivalRun`], its stages, and the polling loop that every wait is built on. The
-//! child modules add the methods for each kind of fault and measurement.
+//! This file defines [`SurvivalRun`], its stages, and the polling loop that every wait is built on.
+//! The child modules add the methods for each kind of fault and measurement.
 
 mod apply;
 mod budget;

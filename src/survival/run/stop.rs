@@ -1,9 +1,9 @@
 //! Injects the fault `stopped`: a pod ends and stays away until the fault is healed. The event
 //! `failover` uses it too.
 //!
-//! Kubernetes would replace the pod at once, so the run first raises a [`RestartBarrier`] that prevents
-//! that. A Compose container is simply stopped. This file also reports where Docker may behave
-//! differently from the run once containers were stopped.
+//! Kubernetes would replace the pod at once, so the run first raises a [`RestartBarrier`] that
+//! prevents that. A Compose container is simply stopped. This file also reports where Docker may
+//! behave differently from the run once containers were stopped.
 
 use super::{
     SurvivalRun,

@@ -1,7 +1,7 @@
 //! Upgrades a running deployment to other manifests, and rolls it back.
 //!
-//! Each version of the manifests has a [`SurvivalRun`] of its own. The shards, with their data and their
-//! clients, pass from one run to the next.
+//! Each version of the manifests has a [`SurvivalRun`] of its own. The shards, with their data and
+//! their clients, pass from one run to the next.
 
 use super::{SurvivalPlan, SurvivalRun, apply::ManifestUpdate, group, open_logins};
 use crate::{

@@ -72,8 +72,8 @@ impl ClusterScenario {
     }
 }
 
-/// Returns the names of the idle workers that can be removed while [`SMALL_CLUSTER_WORKERS`] remain. Workers
-/// that are not ready come first.
+/// Returns the names of the idle workers that can be removed while [`SMALL_CLUSTER_WORKERS`]
+/// remain. Workers that are not ready come first.
 fn idle_workers(nodes: &[Value], pods: &[Value]) -> Vec<String> {
     let mut workers: Vec<&Value> =
         nodes.iter().rev().filter(|node| !is_reserved_node(node)).collect();

@@ -1,8 +1,8 @@
 //! Applies edits to objects instead of files, so that a repair can be checked before it is written.
 //!
 //! An edit names its target by a [`Place`], which normally is a file, a line and a column.
-//! [`with_field_addresses`] puts the object's index and the field's JSON pointer where the file name was. The
-//! edits that are then computed from that set lead back to fields.
+//! [`with_field_addresses`] puts the object's index and the field's JSON pointer where the file
+//! name was. The edits that are then computed from that set lead back to fields.
 
 use super::{Edit, Splice, append_lines, apply_splices, find_after, syntax::line_start};
 use crate::manifest::{

@@ -104,7 +104,8 @@ struct SharedReadBudget {
 }
 
 impl Guard {
-    /// Returns the guard for reading the target of a reference. A path must come from [`canonical_path`].
+    /// Returns the guard for reading the target of a reference. A path must come from
+    /// [`canonical_path`].
     pub(in crate::manifest) fn follow(&self, target: impl Hash) -> Result<Self, GuardError> {
         let target_hash = Some(self.budget.hasher.hash_one(&target));
         if self.chain.contains(&target_hash) {

@@ -142,7 +142,8 @@ fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<ParsedYa
     })
 }
 
-/// `blanked_values` has the quoted values that [`BlankedText`] took out of the text, by their offset.
+/// `blanked_values` has the quoted values that [`BlankedText`] took out of the text, by their
+/// offset.
 fn compose_documents(
     dialect: Dialect,
     text: &str,

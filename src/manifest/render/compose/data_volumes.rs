@@ -66,7 +66,8 @@ pub(crate) fn with_image_volumes(
     set
 }
 
-/// Renames the volume that [`mount_implicit_volume`] added, according to the paths that the image declares.
+/// Renames the volume that [`mount_implicit_volume`] added, according to the paths that the image
+/// declares.
 fn rename_implicit_volume(service: &mut Object, declared_paths: &[PathBuf]) {
     let Some(mount_at) = find_implicit_entry(service, MOUNTS) else { return };
     let Some(volume_at) = find_implicit_entry(service, &format!("{POD}/volumes")) else { return };

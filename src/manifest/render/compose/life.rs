@@ -23,11 +23,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The prefix of a key in `Object::places`, followed by the [`ContainerLifecycle`] as JSON. Objects that differ
-/// only in this key are still equal.
+/// The prefix of a key in `Object::places`, followed by the [`ContainerLifecycle`] as JSON. Objects
+/// that differ only in this key are still equal.
 const LIFECYCLE_PREFIX: &str = "/compose-life/";
-/// The annotation that holds the [`ContainerLifecycle`] as JSON where `Object::places` is lost: in a file, a hash
-/// or a pod.
+/// The annotation that holds the [`ContainerLifecycle`] as JSON where `Object::places` is lost: in
+/// a file, a hash or a pod.
 pub(crate) const LIFECYCLE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 
 /// How the container of a service starts, stops and is reached.

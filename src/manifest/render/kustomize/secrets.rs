@@ -26,7 +26,8 @@ pub(in crate::manifest) struct MissingSecretFile {
     generator: Option<String>,
 }
 
-/// An entry of a kustomization that may name a secret file. Its fields are those of [`MissingSecretFile`].
+/// An entry of a kustomization that may name a secret file. Its fields are those of
+/// [`MissingSecretFile`].
 struct SecretEntry<'k> {
     name: &'k str,
     at: String,

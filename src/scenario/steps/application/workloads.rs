@@ -156,8 +156,8 @@ pub(in crate::scenario::steps) async fn running_pods(
     if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
 }
 
-/// Like [`running_pods`], but also accepts the pods of a one-shot Compose service that has completed.
-/// Such a service is never ready, but it has a log.
+/// Like [`running_pods`], but also accepts the pods of a one-shot Compose service that has
+/// completed. Such a service is never ready, but it has a log.
 pub(in crate::scenario::steps) async fn running_or_completed_pods(
     world: &mut World,
     workload: &Workload<'_>,

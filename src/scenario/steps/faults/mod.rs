@@ -1,8 +1,9 @@
 //! Steps that inject and heal faults through the scenario's run, and the record of what each step
 //! did.
 //!
-//! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the faults
-//! that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals it.
+//! The "run" ([`SurvivalRun`]) polls Redis and its Sentinels throughout a scenario, and injects the
+//! faults that hit them. A "lasting" fault, such as a freeze, stays in effect until a step heals
+//! it.
 
 mod early_snapshot;
 mod eviction;

@@ -1,7 +1,7 @@
 //! Sends a request of any kind to its addressees, as often as its step says.
 //!
-//! A [`StepRequest`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent, and
-//! sent again until it gets a connection or the time is up.
+//! A [`StepRequest`] is first resolved into one [`Leg`] for each receiver. Each leg is then sent,
+//! and sent again until it gets a connection or the time is up.
 
 use super::{
     addressee::{Receivers, receivers},

@@ -1,8 +1,9 @@
 //! The stage of a scenario: its manifests, the target that runs them, and the result of applying
 //! them.
 //!
-//! Each scenario's `World` has one [`ScenarioStage`]. The first steps load a set of manifests and apply it,
-//! and later steps reach both through the stage. The child modules add methods for one topic each.
+//! Each scenario's `World` has one [`ScenarioStage`]. The first steps load a set of manifests and
+//! apply it, and later steps reach both through the stage. The child modules add methods for one
+//! topic each.
 
 pub(crate) mod admission;
 pub(crate) mod assumed;

@@ -1,8 +1,8 @@
 //! Completes the manifests of a system with stand-ins, and remembers what the files said.
 //!
 //! Manifests often rely on things outside their files, such as a Secret or a node label. The run
-//! creates the missing objects and changes others to fit the cluster. [`ScenarioStage::written`] undoes
-//! both, for checks of the user's own text.
+//! creates the missing objects and changes others to fit the cluster. [`ScenarioStage::written`]
+//! undoes both, for checks of the user's own text.
 
 use crate::{
     manifest::{

@@ -1,8 +1,8 @@
 //! The typed parameters of steps. They are plain data, and run nothing.
 //!
 //! Most types list their forms with the `forms!` macro: each line maps a Cucumber expression to the
-//! value that it stands for. [`StepCheck`] combines four of them into the general checking step, such
-//! as `the length of the answer is at least 3 within 5 seconds`.
+//! value that it stands for. [`StepCheck`] combines four of them into the general checking step,
+//! such as `the length of the answer is at least 3 within 5 seconds`.
 
 mod amount;
 mod command;

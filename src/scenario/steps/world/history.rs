@@ -2,8 +2,8 @@
 //! nothing.
 //!
 //! There are three time bases. Agents record Unix time in nanoseconds (`_unix_ns`). The engine's
-//! observation counts milliseconds from the start of its [`SurvivalRun`] (`_ms`). The history counts from
-//! the start of the whole test run, as a `Duration`.
+//! observation counts milliseconds from the start of its [`SurvivalRun`] (`_ms`). The history
+//! counts from the start of the whole test run, as a `Duration`.
 
 use crate::{
     report::evidence::Clock,

@@ -1,7 +1,7 @@
 //! Gives steps access to the running deployment.
 //!
-//! A scenario has one [`SurvivalRun`], which knows the deployment's servers, their login and their health.
-//! It is started when the first step needs it.
+//! A scenario has one [`SurvivalRun`], which knows the deployment's servers, their login and their
+//! health. It is started when the first step needs it.
 
 use crate::{
     base::wait::{Look, Until},

@@ -61,8 +61,8 @@ const RENAMED_KINDS: &[&str] = &[
 
 /// Translates the names of one scenario on a shared cluster.
 ///
-/// [`NameTranslator::incoming`] reverses [`NameTranslator::outgoing`], unless the original object already uses the
-/// scenario's cluster names or labels. An empty map of labels counts as no labels.
+/// [`NameTranslator::incoming`] reverses [`NameTranslator::outgoing`], unless the original object
+/// already uses the scenario's cluster names or labels. An empty map of labels counts as no labels.
 #[derive(Debug)]
 pub(super) struct NameTranslator {
     /// Makes this scenario's names unique, for example `121f-7`.

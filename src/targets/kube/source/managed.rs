@@ -164,7 +164,8 @@ impl ManagedCluster {
         Ok(spawn_blocking(move || host::require(&*host, checks)).await??)
     }
 
-    /// Runs one of the command lines of [`ClusterToolSpec`] for this cluster, and returns its stdout.
+    /// Runs one of the command lines of [`ClusterToolSpec`] for this cluster, and returns its
+    /// stdout.
     async fn run_tool(&self, template: &str, timeout: Duration) -> anyhow::Result<String> {
         self.program.run(&expand_arguments(template, &self.name, &[]), timeout).await
     }

@@ -35,8 +35,8 @@ kubectl -n kube-system rollout status --timeout=300s daemonset/kindnet"#;
 
 /// The command lines and settings of kind or k3d.
 ///
-/// Upper-case words in the command lines are placeholders, which [`expand_arguments`] fills in. `NAME` is the
-/// cluster's name.
+/// Upper-case words in the command lines are placeholders, which [`expand_arguments`] fills in.
+/// `NAME` is the cluster's name.
 pub(super) struct ClusterToolSpec {
     /// The name of the program, and also of the target.
     pub(super) name: &'static str,

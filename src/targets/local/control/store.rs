@@ -150,8 +150,8 @@ impl ClusterStore {
         Some(self.commit(&mut contents, key.clone(), object))
     }
 
-    /// Like [`ClusterStore::update`], but changes the object only if it has this UID. A newer object of
-    /// the same name is left alone.
+    /// Like [`ClusterStore::update`], but changes the object only if it has this UID. A newer
+    /// object of the same name is left alone.
     pub(super) fn update_uid(
         &self,
         key: &ObjectKey,

@@ -76,8 +76,8 @@ fn reports_refused_login(page: &[u8]) -> bool {
     text.contains("NOAUTH") || text.contains("Unable to AUTH")
 }
 
-/// Streams a log until the task of [`spawn_writer`] has ended. The stream survives the log's removal,
-/// because it holds the file open.
+/// Streams a log until the task of [`spawn_writer`] has ended. The stream survives the log's
+/// removal, because it holds the file open.
 pub(super) async fn follow(
     log: &Path,
     changes: watch::Receiver<()>,

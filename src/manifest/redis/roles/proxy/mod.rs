@@ -161,8 +161,8 @@ fn config_texts(set: &ObjectIndex<'_>, proxy: &Container<'_>) -> Vec<String> {
     texts_with_variables(set, proxy, |_| true)
 }
 
-/// Like [`config_texts`], but lists only the variables that `is_setting` selects: those that the program
-/// reads itself.
+/// Like [`config_texts`], but lists only the variables that `is_setting` selects: those that the
+/// program reads itself.
 fn texts_with_variables(
     set: &ObjectIndex<'_>,
     proxy: &Container<'_>,

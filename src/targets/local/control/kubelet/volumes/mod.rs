@@ -1,8 +1,8 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security
 //! context asks.
 //!
-//! [`plan_volumes`] plans the volumes from the objects in the store, [`make`] creates them on disk, and
-//! [`mounts`] maps them into a container.
+//! [`plan_volumes`] plans the volumes from the objects in the store, [`make`] creates them on disk,
+//! and [`mounts`] maps them into a container.
 
 pub(super) mod bound;
 mod content;
