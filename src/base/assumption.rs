@@ -178,7 +178,7 @@ pub(crate) fn check_against_assumptions<'r>(
                 return Err(record);
             }
             (ProposedVerdict::Pass, VerdictEffect::Helps | VerdictEffect::Narrows) => {
-                named.push(record)
+                named.push(record);
             }
             (_, VerdictEffect::None)
             | (ProposedVerdict::Pass, VerdictEffect::Hinders)

@@ -81,7 +81,7 @@ async fn inspection_commands(
             fronts.push(front);
         }
         Err(error) => {
-            ways.push(InspectionCommand { shows: "kubectl", command: Err(with_causes(error)) })
+            ways.push(InspectionCommand { shows: "kubectl", command: Err(with_causes(error)) });
         }
     }
 

@@ -123,7 +123,7 @@ pub(super) fn weigh(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     match &usage.purpose {
         Some(purpose) if matters_for(purpose.kind, draft) => explain_need(usage, purpose, draft),
         None if usage.hides_findings && draft.impact <= FindingImpact::Risk => {
-            ask_for_use(facts, draft)
+            ask_for_use(facts, draft);
         }
         _ => {}
     }

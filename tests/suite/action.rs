@@ -97,7 +97,7 @@ impl Job {
         let served = Arc::clone(&github);
         thread::spawn(move || {
             listener.incoming().for_each(|stream| {
-                served.lock().unwrap().serve(&mut stream.expect("a connection"))
+                served.lock().unwrap().serve(&mut stream.expect("a connection"));
             });
         });
         Self { folder, github, api }

@@ -229,7 +229,7 @@ pub(super) async fn set_of_guarantees(
                 return Err(side.version.reworded(problem));
             }
             Err(problem) => {
-                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, true))
+                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, true));
             }
         }
     }

@@ -113,7 +113,7 @@ async fn follow_new_runs(
                 }
                 Err(TargetError::Missing(_)) => continue,
                 Err(error) => {
-                    sender.send_modify(|log| log.truncation_reason = Some(error.to_string()))
+                    sender.send_modify(|log| log.truncation_reason = Some(error.to_string()));
                 }
             }
             lock(runs).followed.push(FollowedRun { pod: pod.clone(), run, log });

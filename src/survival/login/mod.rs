@@ -388,7 +388,7 @@ impl ServerAccess {
                 Ok(granted) => return Ok(granted),
                 // Redis closes the connection if a password is too long.
                 Err(LoginFailure::Rejected(why) | LoginFailure::Transport(why)) => {
-                    rejections.push(why)
+                    rejections.push(why);
                 }
                 Err(failure) => return Err(failure),
             }

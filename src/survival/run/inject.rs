@@ -469,7 +469,7 @@ impl SurvivalRun {
                 self.during(fault::reconnect(target, &links, loss, || self.ping(&witness))).await?;
             }
             LastingFault::Cut { links, witness: None, .. } => {
-                self.during(target.heal(&links)).await?
+                self.during(target.heal(&links)).await?;
             }
             LastingFault::Cordoned(node) => fault::uncordon_node(target, &node).await?,
             LastingFault::Stopped(node) => {

@@ -78,7 +78,7 @@ impl ComparisonBuilder {
         match stored {
             StoredValue::Nothing => {}
             StoredValue::String { content } if self.is_unreported_write(content) => {
-                self.record_unanswered(true)
+                self.record_unanswered(true);
             }
             StoredValue::String { content } => {
                 let detail = format!("{content} is there, and no write of ours was to this key");

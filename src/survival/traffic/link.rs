@@ -89,7 +89,7 @@ impl AgentLink {
 
         match greeting.next_within(AGENT_TIMEOUT).await? {
             RecordBody::Hello { protocol: PROTOCOL, wall_unix_ns } => {
-                link.zero_unix_ns = wall_unix_ns
+                link.zero_unix_ns = wall_unix_ns;
             }
             RecordBody::Hello { protocol, .. } => {
                 return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol });

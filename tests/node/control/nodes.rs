@@ -112,7 +112,7 @@ async fn pods_of_one_owner_spread_over_nodes() -> Result<()> {
 async fn quick() -> Result<Scene> {
     Scene::with(|options| {
         (options.monitor_grace, options.toleration) =
-            (Duration::from_secs(1), Duration::from_secs(1))
+            (Duration::from_secs(1), Duration::from_secs(1));
     })
     .await
 }

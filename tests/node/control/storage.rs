@@ -217,7 +217,7 @@ async fn a_disk_belongs_to_root_until_a_group_is_asked_for() -> Result<()> {
 
 async fn a_shared_disk_follows_its_pod() -> Result<()> {
     let scene = Scene::with(|options| {
-        options.classes.push(LocalOptions::class("shared", DISK, &json!({ "shared": "true" })))
+        options.classes.push(LocalOptions::class("shared", DISK, &json!({ "shared": "true" })));
     })
     .await?;
     scene.capability(Capability::SharedStorage).await?;

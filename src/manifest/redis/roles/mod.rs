@@ -283,10 +283,10 @@ impl Roles {
             };
             match inspected.start.runs {
                 StartedProgram::Redis => {
-                    roles.redis.push(redis::describe_redis(set, &inspected, &disk))
+                    roles.redis.push(redis::describe_redis(set, &inspected, &disk));
                 }
                 StartedProgram::Sentinel => {
-                    roles.sentinels.push(redis::describe_sentinel(set, &inspected, &disk))
+                    roles.sentinels.push(redis::describe_sentinel(set, &inspected, &disk));
                 }
                 StartedProgram::Other => match as_exporter(set, &inspected.container) {
                     Some(exporter) => roles.exporters.push(exporter),

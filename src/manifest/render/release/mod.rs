@@ -339,7 +339,7 @@ impl Release {
         for source in self.values.iter().cloned().chain(from_command_line) {
             match source {
                 ValuesSource::Inline(object) => {
-                    values::merge_documents(&mut user_values, [&object])
+                    values::merge_documents(&mut user_values, [&object]);
                 }
                 ValuesSource::File(file) => {
                     let text = files::read_text(&file, root).ok()?;

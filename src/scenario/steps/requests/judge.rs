@@ -65,7 +65,7 @@ pub(super) fn judge(
         selected.iter().map(|answer| JudgedAnswer::new(check, answer)).collect();
     match which {
         AnswerSelection::Count(least, most) => {
-            require_count(check, &judged, least, most, redactor)?
+            require_count(check, &judged, least, most, redactor)?;
         }
         _ => require_all(check, &judged, redactor)?,
     }

@@ -203,7 +203,7 @@ impl RedisRequest {
         match &self.login {
             LoginOverride::Usual => {}
             LoginOverride::Database(database) => {
-                endpoint.db = u32::try_from(*database).unwrap_or(u32::MAX)
+                endpoint.db = u32::try_from(*database).unwrap_or(u32::MAX);
             }
             LoginOverride::As { user, password } => {
                 if let Some(password) = password {

@@ -189,7 +189,7 @@ async fn run_request(
             }
         }
         Op::Pipeline(pipeline) => {
-            sink.send(RecordBody::Tally(pipeline::run(pipeline).await)).await?
+            sink.send(RecordBody::Tally(pipeline::run(pipeline).await)).await?;
         }
         Op::Fill(fill) => sink.send(RecordBody::Tally(fill::run(&fill).await)).await?,
         Op::Write(plan) => writer::run(plan, sink, state.clock, stopped).await?,

@@ -508,7 +508,7 @@ impl<'a> Translation<'a> {
                 }
             }
             NameField::Secret => {
-                rewrite(Some(value), |text| table.translate_hosts(direction, text))
+                rewrite(Some(value), |text| table.translate_hosts(direction, text));
             }
             NameField::Base64 => {
                 if let Some(bytes) = json::bytes(value)

@@ -61,7 +61,7 @@ fn apply_step<'v>(step: &JsonPathStep, values: &[&'v Value]) -> Result<Vec<&'v V
             JsonPathStep::Descend => collect_recursively(value, &mut results),
             JsonPathStep::Slice(bounds) => results.extend(slice(value, *bounds)?),
             JsonPathStep::Filter { left, right } => {
-                results.extend(filter(value, left, right.as_ref())?)
+                results.extend(filter(value, left, right.as_ref())?);
             }
             JsonPathStep::Union(_) => {}
         }
