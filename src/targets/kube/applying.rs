@@ -5,10 +5,10 @@
 //! users of the cluster are never overwritten.
 
 use super::{
-    cluster::DELETION_TIMEOUT,
+    cluster::{DELETION_TIMEOUT, ImageAvailability},
     error::{broken, classify_request_error},
     helper_pod::wait_for_namespace_setup,
-    images::{ImageAvailability, built_image},
+    images::built_image,
     kinds::ServedKind,
     names::RUN_LABEL,
     probe::enforcement_remark,

@@ -7,7 +7,6 @@ use super::{
     access::Access,
     error::{broken, ignore_if_gone, rules_out_our_objects},
     existing_namespace::ExistingNamespace,
-    images::ImageAvailability,
     journal::{Debt, Journal, RepairAction},
     kinds::{ServedKind, ServedKinds},
     names::RUN_LABEL,
@@ -50,6 +49,10 @@ type UserCount = Arc<tokio::sync::Mutex<usize>>;
 
 /// The cached availability of one image.
 type ImageCheck = Arc<OnceCell<ImageAvailability>>;
+
+/// Whether the cluster can run an image. `Ok` holds the name of our fixture if one runs in the
+/// image's place, and `Err` holds the reason why the image is unavailable.
+pub(super) type ImageAvailability = Result<Option<&'static str>, String>;
 
 /// The result of testing whether the cluster enforces something, such as network policies.
 ///

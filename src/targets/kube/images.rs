@@ -5,7 +5,7 @@
 //! image is tried once per run with a probe pod.
 
 use super::{
-    cluster::Cluster,
+    cluster::{Cluster, ImageAvailability},
     error::broken,
     helper_pod::{HelperPod, NOBODY_UID, image_pull_error, restricted_pod, scheduler_message},
 };
@@ -29,10 +29,6 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The number of hash digits in the name of a probe pod.
 const NAME_HASH_LENGTH: usize = 12;
-
-/// Whether the cluster can run an image. `Ok` holds the name of our fixture if one runs in the
-/// image's place, and `Err` holds the reason why the image is unavailable.
-pub(super) type ImageAvailability = Result<Option<&'static str>, String>;
 
 impl Cluster {
     /// Checks whether the cluster can run the image with this pull policy. The answer is cached for

@@ -1,6 +1,9 @@
 //! Runs commands in a scenario's containers and reads their logs, through the Kubernetes API.
 
-use super::{error::broken, scenario::ClusterScenario};
+use super::{
+    error::broken,
+    scenario::{ClusterScenario, ContainerOnNode},
+};
 use crate::{
     base::wait::at_most,
     manifest::ObjectKey,
@@ -37,13 +40,6 @@ const HTTP_BAD_REQUEST: u16 = 400;
 // The exit codes of a shell that cannot start a command.
 const EXIT_NOT_EXECUTABLE: i32 = 126;
 const EXIT_NOT_FOUND: i32 = 127;
-
-/// Identifies a container to the container runtime of its node.
-pub(super) struct ContainerOnNode {
-    pub(super) node: String,
-    /// The runtime's ID of the container.
-    pub(super) id: String,
-}
 
 impl ClusterScenario {
     /// Returns the API for pods in the container's namespace.

@@ -13,7 +13,6 @@ use super::{
     kinds::ServedKind,
     names::NameTranslator,
     probe::probe_verdict,
-    processes::ContainerOnNode,
     watches::Watches,
     workers::{control_plane_survives, is_reserved_node},
 };
@@ -78,6 +77,13 @@ pub(super) struct ClusterScenarioState {
     pub(super) fills_volumes: bool,
     /// Cancelled when the API server loses power, to end the streams that go through it.
     pub(super) power_cut: CancellationToken,
+}
+
+/// Identifies a container to the container runtime of its node.
+pub(super) struct ContainerOnNode {
+    pub(super) node: String,
+    /// The runtime's ID of the container.
+    pub(super) id: String,
 }
 
 /// A scenario's shared or exclusive lock on the cluster. Dropping it releases the lock.

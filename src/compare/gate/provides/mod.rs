@@ -21,7 +21,8 @@ use super::{
     uses::JudgedUses,
     version::{BASE, CHANGE},
 };
-use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example};
+use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example, roles::ServicePort};
+use routes::{ComparedRedis, routes_to};
 use std::{collections::BTreeSet, path::Path};
 use view::{DeploymentPair, DeploymentView};
 
@@ -59,10 +60,33 @@ fn added_objects([base, change]: &[ComparedSide<'_>; 2], diff: &Diff) -> Manifes
 fn distinct_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let mut losses = data::losses(pair);
     losses.extend(references::losses(pair));
-    losses.extend(routes::losses(pair));
+    losses.extend(access_losses(pair));
     losses.extend(effect::losses(pair));
 
     let mut seen_texts = BTreeSet::new();
     losses.retain(|loss| seen_texts.insert(loss.finding.text.clone()));
+    losses
+}
+
+/// Returns the losses of routes, clients and network access of each Redis that both versions have.
+fn access_losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
+    let routes_to_any_redis: Vec<ServicePort> =
+        pair.new.roles.redis.iter().flat_map(|redis| routes_to(&pair.new, redis)).collect();
+
+    let mut losses = Vec::new();
+    for (old, new) in pair.redis_in_both() {
+        let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
+        losses.extend(clients::losses(&redis));
+        losses.extend(redis.unpublished_ports());
+
+        if pair.old.is_of_compose(old) {
+            // Only the services of its project know the names of a Compose service, and a run tests
+            // their connections.
+            losses.extend(redis.changed_port());
+        } else {
+            losses.extend(redis.lost_routes(&routes_to_any_redis));
+            losses.extend(policies::losses(&redis));
+        }
+    }
     losses
 }

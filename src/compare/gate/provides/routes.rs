@@ -4,10 +4,7 @@
 //! repository. [`super::clients`] checks those that are, and [`super::policies`] the network
 //! policies.
 
-use super::{
-    clients, policies,
-    view::{DeploymentPair, DeploymentView},
-};
+use super::view::{DeploymentPair, DeploymentView};
 use crate::{
     compare::gate::loss::PredictedLoss,
     manifest::{
@@ -26,29 +23,6 @@ use crate::{
 
 const NO_CLIENT: &str =
     "No client of this Redis is in these files, so nothing shows that they follow.";
-
-/// Returns the losses of routes, clients and network access of each Redis that both versions have.
-pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
-    let routes_to_any_redis: Vec<ServicePort> =
-        pair.new.roles.redis.iter().flat_map(|redis| routes_to(&pair.new, redis)).collect();
-
-    let mut losses = Vec::new();
-    for (old, new) in pair.redis_in_both() {
-        let redis = ComparedRedis { pair, old, new, usage: pair.old.usage(old) };
-        losses.extend(clients::losses(&redis));
-        losses.extend(redis.unpublished_ports());
-
-        if pair.old.is_of_compose(old) {
-            // Only the services of its project know the names of a Compose service, and a run tests
-            // their connections.
-            losses.extend(redis.changed_port());
-        } else {
-            losses.extend(redis.lost_routes(&routes_to_any_redis));
-            losses.extend(policies::losses(&redis));
-        }
-    }
-    losses
-}
 
 /// Returns the ports of Services that lead to a Redis, its replicas, its Sentinels or its proxies.
 pub(super) fn routes_to(view: &DeploymentView<'_>, redis: &Redis) -> Vec<ServicePort> {
@@ -79,7 +53,7 @@ pub(super) struct ComparedRedis<'p> {
     pub(super) old: &'p Redis,
     pub(super) new: &'p Redis,
     /// How the Redis is used in the base.
-    usage: RedisUsage,
+    pub(super) usage: RedisUsage,
 }
 
 impl ComparedRedis<'_> {
@@ -113,7 +87,7 @@ impl ComparedRedis<'_> {
 
     /// Returns a loss if a Redis of Compose listens on another port and has no known client. In
     /// Compose, clients name the port on which Redis listens.
-    fn changed_port(&self) -> Option<PredictedLoss> {
+    pub(super) fn changed_port(&self) -> Option<PredictedLoss> {
         let before = known_port(self.old)?;
         let after = known_port(self.new)?;
         if before == after || !self.has_no_client() {
@@ -126,7 +100,7 @@ impl ComparedRedis<'_> {
     }
 
     /// Returns a loss for each route of the base that no longer leads to this Redis.
-    fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<PredictedLoss> {
+    pub(super) fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<PredictedLoss> {
         let before = routes_to(&self.pair.old, self.old);
         let after = routes_to(&self.pair.new, self.new);
         let keeps_a_route = before.iter().any(|route| has_route(&after, route));
@@ -217,7 +191,7 @@ impl ComparedRedis<'_> {
 
     /// Returns a warning for each closed route from other machines. They are only warnings, because
     /// closing one is often the purpose of a change.
-    fn unpublished_ports(&self) -> Vec<PredictedLoss> {
+    pub(super) fn unpublished_ports(&self) -> Vec<PredictedLoss> {
         let DeploymentPair { old, new, .. } = self.pair;
         let fix = "Make sure that no client on another machine uses it.";
 

@@ -6,7 +6,7 @@
 
 use crate::{
     base::wait::{Look, Until},
-    scenario::steps::{StepResult, World, world::runtime::ServerInstance},
+    scenario::steps::{StepResult, World},
     survival::{
         replies,
         run::SurvivalRun,
@@ -67,7 +67,16 @@ impl World {
 
         let mut master_persistence = Vec::new();
         for redis in &instances {
-            let persistence = read_persistence(self, run, redis, bound).await?;
+            let append_only = self.setting_of(redis, "appendonly").await?;
+            let persistence = if append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes"))
+            {
+                PersistenceInBound::AppendOnly
+            } else {
+                let save = self.setting_of(redis, "save").await?.unwrap_or_default();
+                let changes = changes_to_save(self, run, &redis.endpoint).await?;
+                PersistenceInBound::from_save_rules(&save, bound, changes)
+            };
+
             if matches!(persistence, PersistenceInBound::Snapshot { .. }) {
                 let is_save_allowed = save_snapshot(self, &redis.endpoint).await?;
                 if !is_save_allowed {
@@ -80,22 +89,6 @@ impl World {
         }
         Ok(Some(master_persistence))
     }
-}
-
-async fn read_persistence(
-    world: &mut World,
-    run: &SurvivalRun,
-    redis: &ServerInstance,
-    bound: Duration,
-) -> StepResult<PersistenceInBound> {
-    let append_only = world.setting_of(redis, "appendonly").await?;
-    if append_only.is_some_and(|value| value.eq_ignore_ascii_case("yes")) {
-        return Ok(PersistenceInBound::AppendOnly);
-    }
-
-    let save = world.setting_of(redis, "save").await?.unwrap_or_default();
-    let changes = changes_to_save(world, run, &redis.endpoint).await?;
-    Ok(PersistenceInBound::from_save_rules(&save, bound, changes))
 }
 
 /// Returns how many changes count for a save rule, or `u64::MAX` if Redis does not report that.

@@ -4,7 +4,7 @@
 //! programs on this machine. Both are written to an archive, which each node's containerd imports.
 
 use super::{
-    managed::ManagedCluster,
+    managed::{LoadedImages, ManagedCluster},
     tools::{IMPORT_SCRIPT, PRINT_MANIFEST_SCRIPT},
 };
 use crate::{
@@ -33,15 +33,6 @@ use tokio::task::spawn_blocking;
 
 /// Long enough to copy an image of hundreds of megabytes to every node.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
-
-/// Facts about the images on the nodes that are known without asking the nodes.
-#[derive(Default)]
-pub(super) struct LoadedImages {
-    /// Whether this run has created the cluster, so that no earlier run has left an image.
-    pub(super) is_new_cluster: bool,
-    /// The digest of the layer with this program, once all nodes have it.
-    own_layer: Option<String>,
-}
 
 impl ManagedCluster {
     pub(super) fn images(&self) -> MutexGuard<'_, LoadedImages> {

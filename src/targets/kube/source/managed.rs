@@ -1,10 +1,7 @@
 //! Creates and deletes clusters with kind or k3d. Their nodes are containers in this machine's
 //! Docker.
 
-use super::{
-    image_loading::LoadedImages,
-    tools::{ClusterToolSpec, K3D, KIND, KIND_NODES, MIRRORED_NODE, expand_arguments},
-};
+use super::tools::{ClusterToolSpec, K3D, KIND, KIND_NODES, MIRRORED_NODE, expand_arguments};
 use crate::{
     base::{
         host,
@@ -83,6 +80,15 @@ pub struct ManagedCluster {
     pub(super) images: Mutex<LoadedImages>,
     /// The journal entry for the cluster's deletion, if this run has to delete it.
     debt: Mutex<Option<Debt>>,
+}
+
+/// Facts about the images on the nodes that are known without asking the nodes.
+#[derive(Default)]
+pub(super) struct LoadedImages {
+    /// Whether this run has created the cluster, so that no earlier run has left an image.
+    pub(super) is_new_cluster: bool,
+    /// The digest of the layer with this program, once all nodes have it.
+    pub(super) own_layer: Option<String>,
 }
 
 /// The released name.
