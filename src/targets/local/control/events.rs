@@ -161,11 +161,11 @@ mod tests {
         for reason in reasons {
             record_event(&store, &pod, EventType::Normal, reason, "", "kubelet");
         }
-        let reasons: Vec<String> = store
+        let listed: Vec<String> = store
             .list("Event", Some("n"))
             .iter()
             .map(|event| text(event, "/reason").to_owned())
             .collect();
-        assert_eq!(reasons, reasons);
+        assert_eq!(listed, reasons);
     }
 }
