@@ -1,8 +1,10 @@
-//! Finds the deployments that can share a run, because they are equal in everything that an event
-//! can depend on.
+//! Finds the deployments for which `gate` needs only one run, because they are equal in everything
+//! that an event can depend on.
 //!
-//! A typical case is a set of overlays that differ only in their namespace. The set that runs is
-//! the leader, and the others are its followers.
+//! An event is a disruption that a run causes, such as a deleted pod. A set is one deployment in
+//! both versions: before the change (the base) and after it. A typical case is a group of overlays
+//! that differ only in their namespace. The set that runs is the leader. The others are its
+//! followers, and get a copy of its results.
 
 use super::{
     digest::digest,
@@ -47,11 +49,13 @@ pub(super) fn without_copies(
     sets
 }
 
-/// Whether `set` has the same content as `other`, and is made from its files and more.
+/// Whether `set` has the same content as `other`, and is made from all files of `other` plus some
+/// of its own.
 fn is_copy_of(set: &ComparedSet, other: &ComparedSet) -> bool {
-    let is_equal = other.contents() == set.contents()
+    let has_same_content = other.contents() == set.contents()
         && set.losses.iter().all(|loss| other.losses.contains(loss));
-    if !is_equal || set.rules.is_some() || !set.differs() {
+    let compares_guarantees = set.rules.is_some();
+    if !has_same_content || compares_guarantees || !set.differs() {
         return false;
     }
 
@@ -64,9 +68,9 @@ pub(super) fn leaders(sets: &[&ComparedSet], configs: &[Config; 2]) -> Vec<Optio
     let mut first_with_key = BTreeMap::new();
     let mut leaders = Vec::new();
     for (index, set) in sets.iter().enumerate() {
-        let first =
+        let first_index =
             sharing_key(set, configs).map(|key| *first_with_key.entry(key).or_insert(index));
-        leaders.push(first.filter(|first| *first != index));
+        leaders.push(first_index.filter(|first_index| *first_index != index));
     }
     leaders
 }
@@ -84,14 +88,16 @@ pub(super) fn copy_results(
     follower: &ComparedSet,
 ) -> SetResults {
     let mut copy = set_results.clone();
-    // The third results are those of the upgrade, which use the names after the change.
+    // The results are those of the base, of the change and of the upgrade. The upgrade uses the
+    // names after the change.
     for (results, side) in copy.results.iter_mut().zip([BASE, CHANGE, CHANGE]) {
-        let Some(from) = &leader.states[side] else { continue };
-        let Some(to) = &follower.states[side] else { continue };
+        let Some(leader_state) = &leader.states[side] else { continue };
+        let Some(follower_state) = &follower.states[side] else { continue };
 
-        let new_names: BTreeMap<&String, &String> = from.redis.iter().zip(&to.redis).collect();
+        let new_names: BTreeMap<&String, &String> =
+            leader_state.redis.iter().zip(&follower_state.redis).collect();
         for scenario in &mut results.scenarios {
-            scenario.system.clone_from(&to.name);
+            scenario.system.clone_from(&follower_state.name);
             rename_workloads(scenario, &new_names);
         }
     }
@@ -112,19 +118,20 @@ fn rename_workloads(scenario: &mut ScenarioResult, new_names: &BTreeMap<&String,
 /// share a run.
 fn sharing_key(set: &ComparedSet, configs: &[Config; 2]) -> Option<String> {
     let [Some(old), Some(new)] = &set.states else { return None };
-    if set.rules.is_some() || depends_on_more_than_objects(old) || depends_on_more_than_objects(new)
+    let compares_guarantees = set.rules.is_some();
+    if compares_guarantees || depends_on_more_than_objects(old) || depends_on_more_than_objects(new)
     {
         return None;
     }
 
-    // A login of the config file may be for one namespace.
+    // A login under `clients` in the config file may apply to only one namespace.
     let has_logins = configs.iter().any(|config| !config.clients.is_empty());
     let namespace = if has_logins { None } else { unmentioned_namespace([old, new]) };
-    let versions = [
+    let version_keys = [
         key_of_version(old, new, namespace, configs),
         key_of_version(new, old, namespace, configs),
     ];
-    Some(digest((versions, JudgedUses::for_set(set, configs).caches.len())))
+    Some(digest((version_keys, JudgedUses::for_set(set, configs).caches.len())))
 }
 
 fn depends_on_more_than_objects(state: &DeploymentState) -> bool {
@@ -143,16 +150,17 @@ fn key_of_version(
 ) -> String {
     let other_hashes: BTreeSet<String> = other.running.objects.iter().map(Object::hash).collect();
     let running = normalised_set(&state.running, state, &other_hashes, namespace);
-    let whole = normalised_set(&state.rendered.set, state, &other_hashes, namespace);
+    let all_objects = normalised_set(&state.rendered.set, state, &other_hashes, namespace);
 
-    let objects = running.hashes();
-    let upgraded = state.upgraded.as_ref().map(ManifestSet::hashes);
-    let clients = ApplicationAnalysis::from_set(&whole).fingerprint();
+    let running_hashes = running.hashes();
+    let upgraded_hashes = state.upgraded.as_ref().map(ManifestSet::hashes);
+    let client_fingerprint = ApplicationAnalysis::from_set(&all_objects).fingerprint();
     let connections = &state.applications.connections;
-    let faults: Vec<bool> =
+    let connection_has_fault: Vec<bool> =
         connections.iter().map(|connection| connection.fault.is_some()).collect();
 
-    // Findings point into the file of a workload, and are milder for development.
+    // Findings point into the file of a workload, and are less severe if the workload is meant for
+    // development. So both facts are part of the key.
     let mut servers = Vec::new();
     for redis in Roles::of(&state.needed).redis {
         let key = &redis.server.id.workload;
@@ -160,7 +168,7 @@ fn key_of_version(
         let stated_uses = configs.each_ref().map(|config| config.stated_use(key));
         servers.push((format!("{origin:?}"), stated_uses));
     }
-    digest((objects, upgraded, clients, faults, servers))
+    digest((running_hashes, upgraded_hashes, client_fingerprint, connection_has_fault, servers))
 }
 
 /// Returns the objects without the details that no event depends on. `other_hashes` are those of
@@ -209,8 +217,9 @@ fn unmentioned_namespace(states: [&DeploymentState; 2]) -> Option<&str> {
     let [namespace] = Vec::from_iter(namespaces)[..] else { return None };
 
     for object in objects {
-        let rest = Object::made(without_namespace(object, Some(namespace)), object.place.clone());
-        if mentions(&rest, namespace) {
+        let anonymised =
+            Object::made(without_namespace(object, Some(namespace)), object.place.clone());
+        if mentions(&anonymised, namespace) {
             return None;
         }
     }

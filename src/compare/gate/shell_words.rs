@@ -1,13 +1,17 @@
-//! Splits a script into commands and words, well enough to find the paths in it. A variable becomes
-//! `*`.
+//! Splits a shell script into commands and words, well enough for `gate` to find the files that the
+//! script uses.
+//!
+//! The script is never run, so the values of its variables are unknown. A variable becomes its
+//! default value, or else the wildcard `*`.
 
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// `${NAME:-default}`.
+/// Matches `${NAME:-default}` and captures the default value.
 static DEFAULT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$\{\w+:?[-=]([^}]*)\}").expect("a constant expression"));
-/// A variable of a shell, of `make` or of a template, or alternatives in braces or brackets.
+/// Matches text that may expand to anything: a variable of a shell, of `make` or of a template, or
+/// alternatives in braces or brackets.
 static ANY_TEXT: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$\{[^}]*\}|\$\(\w+\)|\$+[\w@<*]+|\{\{[^}]*\}\}|\{[\w.-]*(,[\w.-]*)+\}|\[\w-\w\]")
         .expect("a constant expression")
@@ -29,7 +33,7 @@ pub(super) fn program<'a>(words: &[&'a str]) -> Option<&'a str> {
     let mut rest = words;
     loop {
         match rest {
-            [name, _, tail @ ..] if name.ends_with('=') => rest = tail,
+            [name, _value, tail @ ..] if name.ends_with('=') => rest = tail,
             [word, tail @ ..] if PREFIXES.contains(word) => rest = tail,
             _ => return rest.first().copied(),
         }
@@ -54,31 +58,31 @@ fn without_variables(script: &str) -> String {
 /// `$(` moves to a new line.
 fn without_quotes(line: &str) -> String {
     // The quotes and the `$(` that are still open, innermost last.
-    let mut open = Vec::new();
-    let mut plain = String::new();
-    for letter in line.chars() {
-        let within = open.last().copied();
-        let is_quoted = matches!(within, Some('"' | '\''));
-        match letter {
-            '"' | '\'' if within == Some(letter) => {
-                open.pop();
+    let mut open_delimiters = Vec::new();
+    let mut unquoted = String::new();
+    for character in line.chars() {
+        let innermost = open_delimiters.last().copied();
+        let is_quoted = matches!(innermost, Some('"' | '\''));
+        match character {
+            '"' | '\'' if innermost == Some(character) => {
+                open_delimiters.pop();
             }
-            '"' | '\'' if !is_quoted => open.push(letter),
+            '"' | '\'' if !is_quoted => open_delimiters.push(character),
             '"' | '\'' => {}
-            '(' if within != Some('\'') && plain.ends_with('$') => {
-                open.push(letter);
-                plain.pop();
-                plain.push_str("*\n");
+            '(' if innermost != Some('\'') && unquoted.ends_with('$') => {
+                open_delimiters.push(character);
+                unquoted.pop();
+                unquoted.push_str("*\n");
             }
-            ')' if within == Some('(') => {
-                open.pop();
-                plain.push(letter);
+            ')' if innermost == Some('(') => {
+                open_delimiters.pop();
+                unquoted.push(character);
             }
-            ';' | '|' | '&' | '<' if is_quoted => plain.push(' '),
-            _ => plain.push(letter),
+            ';' | '|' | '&' | '<' if is_quoted => unquoted.push(' '),
+            _ => unquoted.push(character),
         }
     }
-    plain
+    unquoted
 }
 
 /// Turns `a <b` into `a` and `cat b`.
@@ -91,8 +95,8 @@ fn split_redirections(command: &str) -> Vec<String> {
 
 /// Splits a command into words. `NAME=value` becomes `NAME=` and `value`.
 fn split_words(command: &str) -> Vec<String> {
-    let words =
-        command.split(|letter: char| letter.is_whitespace() || ",>()[]{}@\\".contains(letter));
+    let words = command
+        .split(|character: char| character.is_whitespace() || ",>()[]{}@\\".contains(character));
     words.flat_map(|word| word.split_inclusive('=')).map(str::to_owned).collect()
 }
 

@@ -1,7 +1,10 @@
 //! Lists the deployments of one version, tracks the files that each is made from, and renders them.
 //!
-//! A candidate is a folder or file that the inventory takes for a deployment. Only the candidates
-//! that the change may touch are rendered.
+//! `gate` compares two versions of a repository, called sides: the base, which is the version
+//! before the change, and the change. A survey searches a version for candidates, which are folders
+//! or files that look like a deployment. Only the candidates that the change may touch are
+//! rendered. A system is a set of manifests with its own scenarios, declared under `systems:` in
+//! the config file. A release is a declaration of what a tool such as Flux or Argo CD installs.
 
 use super::{
     diff::Diff,
@@ -42,15 +45,17 @@ pub(super) struct ComparedSide<'a> {
     pub(super) version: &'a mut VersionCheckout,
     pub(super) request: &'a GateRequest<'a>,
     pub(super) config: Config,
-    /// The options for listing files, which have the trust of the user. Rendering uses the trust of
-    /// the version.
+    /// The options for listing files, which may reach whatever the user allows. Rendering is
+    /// restricted by [`VersionCheckout::trust`] instead.
     pub(super) listing: LoadOptions,
     pub(super) survey: Survey,
+    /// Finds the files that a deployment or release is made from.
     pub(super) graph: InputGraph,
     /// The names that are always rendered: the systems, and the user's paths and charts in which
-    /// the inventory finds nothing.
+    /// the survey finds nothing.
     named: BTreeSet<String>,
-    /// The files of each candidate and name, relative to the top of the repository.
+    /// The input files of each candidate and of each name that is always rendered, relative to the
+    /// top of the repository.
     pub(super) inputs: BTreeMap<String, RenderInputs>,
     /// The result of the latest [`Self::render`], by name.
     pub(super) rendered: BTreeMap<String, Result<RenderedDeployment, CommandError>>,
@@ -64,24 +69,28 @@ pub(super) struct RenderedDeployment {
 }
 
 impl<'a> ComparedSide<'a> {
-    /// Takes the inventory of the paths that the user named, or else of the whole repository.
+    /// Surveys the paths that the user named, or else the whole repository.
     pub(super) fn new(
         version: &'a mut VersionCheckout,
         request: &'a GateRequest<'a>,
     ) -> Result<Self, CommandError> {
         let config = request.config(version.root())?;
         let selection = version.selection(request);
-        let given = request.selection.names_given();
+        let given_names = request.selection.names_given();
         let listing = LoadOptions {
             trust: request.selection.trust.rooted_at(&version.folder),
             ..selection.load_options(&config)
         };
 
-        let paths: Vec<PathBuf> =
-            given.iter().filter(|name| !is_system(name, &config)).map(PathBuf::from).collect();
-        let survey = take_survey(version, &paths, given.is_empty(), &listing)
+        let paths: Vec<PathBuf> = given_names
+            .iter()
+            .filter(|name| !is_system(name, &config))
+            .map(PathBuf::from)
+            .collect();
+        let is_whole_repository = given_names.is_empty();
+        let survey = take_survey(version, &paths, is_whole_repository, &listing)
             .map_err(anyhow::Error::from)?;
-        let named = names_outside_survey(given, &selection, &config, &survey, &listing);
+        let extra_names = names_outside_survey(given_names, &selection, &config, &survey, &listing);
         let roots: Vec<_> = survey
             .candidates
             .iter()
@@ -103,7 +112,7 @@ impl<'a> ComparedSide<'a> {
         for (name, roots) in roots {
             side.add_inputs(&name, &roots);
         }
-        for name in named {
+        for name in extra_names {
             side.select(&name);
         }
         Ok(side)
@@ -162,12 +171,12 @@ impl<'a> ComparedSide<'a> {
     /// cannot be shown to be equal in the `other` version.
     pub(super) fn touched_candidates(&self, other: &Self, diff: &Diff) -> BTreeSet<String> {
         let has_same_settings = self.settings_digest() == other.settings_digest();
-        let check = TouchCheck::new(self, other, diff);
+        let touch_check = TouchCheck::new(self, other, diff);
 
         let mut names = BTreeSet::new();
         for (name, candidate) in &self.survey.candidates {
             let is_given = self.request.selection.names_given().contains(name);
-            let is_untouched = || has_same_settings && check.is_untouched(name, candidate);
+            let is_untouched = || has_same_settings && touch_check.is_untouched(name, candidate);
             if is_given || !(self.is_shared_file(candidate) || is_untouched()) {
                 names.insert(name.clone());
             }
@@ -183,9 +192,9 @@ impl<'a> ComparedSide<'a> {
             .any(|file| normalize_path(file) == normalize_path(candidate.path()))
     }
 
-    /// Returns the folders that contain the declaration of their own release, if a file beside that
-    /// declaration changed. With its first patch, such a release takes over the folder's
-    /// deployments.
+    /// Returns each folder that a release applies and that also contains the file which declares
+    /// that release, if a file beside that declaration changed. With its first patch, such a
+    /// release takes over the folder's deployments.
     fn folders_with_changed_declaration(&self, diff: &Diff) -> BTreeSet<&Path> {
         let files = self.inputs.values().flat_map(|inputs| &inputs.files);
         let changed_folders: BTreeSet<Option<&Path>> =
@@ -213,8 +222,8 @@ impl<'a> ComparedSide<'a> {
         digest((programs, &self.config.uses))
     }
 
-    /// Renders the selected names and these candidates. Of their releases, only the given ones are
-    /// rendered.
+    /// Renders the names that are always rendered and these `candidates`, and stores the results.
+    /// Of the releases that they declare, only those in `releases` are rendered.
     pub(super) async fn render(
         &mut self,
         candidates: &BTreeSet<String>,
@@ -263,11 +272,12 @@ impl<'a> ComparedSide<'a> {
             subject.cache_loaded(&subject.system.manifests, loaded).await;
         }
 
-        // Rendering the variants records what the base reaches, before the change is rendered.
+        // The result is not needed. Rendering the variants records which paths and URLs the base
+        // uses, and that must happen before the change is rendered.
         render_variants(&subject).await;
         match subject.manifests().await {
             Ok(set) => Ok(RenderedDeployment { subject, set }),
-            // The last object was taken out.
+            // The deployment's last object was removed, which leaves an empty set.
             Err(error) if matches!(*error, ManifestError::Empty { .. }) => {
                 Ok(RenderedDeployment { subject, set: Arc::default() })
             }
@@ -314,10 +324,11 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
 
         // Plain manifests and Compose files may use a file or an object from anywhere, and cost
         // little to read.
-        let is_plain = matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
-            && candidate.stands_alone()
-            && files.is_disjoint(&self.declarations);
-        if is_plain || inputs.may_be_more {
+        let is_plain_files =
+            matches!(candidate.kind, CandidateKind::Manifests | CandidateKind::Compose)
+                && candidate.stands_alone()
+                && files.is_disjoint(&self.declarations);
+        if is_plain_files || inputs.may_be_more {
             return false;
         }
 
@@ -346,8 +357,8 @@ impl<'c, 'a> TouchCheck<'c, 'a> {
     }
 }
 
-/// Renders the variants of a system: those of the config file, and the overlays that its steps
-/// name.
+/// Renders the variants of a system, which are alternative forms of its manifests: those of the
+/// config file, and the overlays that its steps name.
 ///
 /// A variant that cannot be rendered is `None`. The scenarios that use it report why.
 pub(super) async fn render_variants(
@@ -358,11 +369,11 @@ pub(super) async fn render_variants(
         return variants;
     }
 
-    let arguments: BTreeSet<&str> =
+    let step_arguments: BTreeSet<&str> =
         steps_of(&subject.system).flat_map(|step| step.value.split(['"', '\''])).collect();
     for name in subject.variant_names().into_iter().chain(["compose".to_owned()]) {
         let is_used =
-            subject.parts.variants.contains_key(&name) || arguments.contains(name.as_str());
+            subject.parts.variants.contains_key(&name) || step_arguments.contains(name.as_str());
         if is_used && let Variant::Overlay(_, set) = subject.variant(&name).await {
             variants.insert(name, set.ok());
         }
@@ -375,20 +386,20 @@ fn is_system(name: &str, config: &Config) -> bool {
 }
 
 /// Returns the names to render that the survey does not cover: systems, charts, and paths in which
-/// it found nothing. Without `given` names, these are all systems of the config file.
+/// it found nothing. Without `given_names`, these are all systems of the config file.
 fn names_outside_survey(
-    given: &[String],
+    given_names: &[String],
     selection: &Selection,
     config: &Config,
     survey: &Survey,
     listing: &LoadOptions,
 ) -> Vec<String> {
-    if given.is_empty() {
+    if given_names.is_empty() {
         return config.systems.sources.keys().cloned().collect();
     }
 
     let mut names = Vec::new();
-    for name in given {
+    for name in given_names {
         let path = Path::new(name);
         let is_wanted = if is_system(name, config) {
             config.systems.sources.contains_key(name)

@@ -1,7 +1,12 @@
 //! Reduces a rendered deployment to the parts that matter for Redis.
 //!
-//! The result has the digests by which two versions are compared, and the arguments with which
+//! The result has the digests by which `gate` compares two versions, and the arguments with which
 //! `verify` runs one of them.
+//!
+//! A plain deployment is tested only with events, which are built-in disruptions such as a deleted
+//! pod. A system is declared under `systems:` in the config file and also has guarantees: Gherkin
+//! scenarios of its own. A variant is an alternative form of the manifests, such as an overlay. The
+//! subject is the deployment or system that `verify` runs.
 
 use super::{
     digest::digest,
@@ -65,7 +70,8 @@ pub(super) struct DeploymentState {
     pub(super) switches: Vec<String>,
     /// For a variant of a chart, the additional `--values` file.
     pub(super) values: Option<PathBuf>,
-    /// The flags with which `verify` reads the paths, if they are those of a system or its variant.
+    /// The flags with which `verify` reads the paths. `Some` only if the paths are the manifests of
+    /// a system or of its variant.
     pub(super) form: Option<Selection>,
     /// Whether `verify` runs it as a system, and not as a path.
     pub(super) has_guarantees: bool,
@@ -83,8 +89,8 @@ pub(super) struct DeploymentState {
     pub(super) redis: BTreeSet<String>,
     /// The claims that these workloads mount.
     pub(super) claims: BTreeSet<String>,
-    /// The Redis workloads that are caches by their own and all their clients' settings, each with
-    /// whether it saves snapshots.
+    /// The Redis workloads whose own settings and whose clients all show that they are caches. The
+    /// value is whether the workload saves snapshots.
     pub(super) evident_caches: BTreeMap<ObjectKey, bool>,
     /// The objects that Redis needs and the deployment does not have.
     pub(super) missing: BTreeSet<ObjectKey>,
@@ -92,11 +98,13 @@ pub(super) struct DeploymentState {
     pub(super) upgraded: Option<ManifestSet>,
     /// All objects and releases of the deployment.
     pub(super) rendered: RenderedDeployment,
+    /// The clients of Redis in the deployment, and their connections.
     pub(super) applications: Arc<ApplicationAnalysis>,
 }
 
 impl DeploymentState {
-    /// Returns `None` if the deployment has no Redis that can run on the target.
+    /// Computes the state of a rendered deployment. Returns `None` if the deployment has no Redis
+    /// that can run on the target.
     ///
     /// With a `candidate`, the manifests of a system count as a plain deployment: only the events
     /// run on them.
@@ -105,56 +113,58 @@ impl DeploymentState {
         rendered: &RenderedDeployment,
         candidate: Option<&DeploymentCandidate>,
     ) -> Option<Self> {
-        let RenderedDeployment { subject, set: whole } = rendered;
+        let RenderedDeployment { subject, set: all_objects } = rendered;
         let has_guarantees = is_system(subject) && candidate.is_none();
-        let roles = Roles::of(whole);
-        let resources = operator_resources(side, rendered);
+        let roles = Roles::of(all_objects);
+        let custom_resources = operator_resources(side, rendered);
         let variants =
             if has_guarantees { render_variants(subject).await } else { BTreeMap::new() };
-        if roles.redis.is_empty() && resources.is_empty() && !may_have_redis(&variants) {
+        if roles.redis.is_empty() && custom_resources.is_empty() && !may_have_redis(&variants) {
             return None;
         }
 
-        let mut needed = whole.relevant(&roles);
+        let mut needed = all_objects.relevant(&roles);
         let applications = subject.applications().await;
-        add_resources(&mut needed.set, &resources, whole);
+        add_resources(&mut needed.set, &custom_resources, all_objects);
         let upgraded = subject.upgraded().await;
 
         // Guarantees may judge any field. And if an upgrade changes a Secret, a client that
         // restarts may get another password than Redis has.
-        let is_exact = candidate.is_none()
+        let must_compare_all_fields = candidate.is_none()
             || upgraded
                 .as_ref()
                 .is_some_and(|set| secret_hashes(set) != secret_hashes(&needed.set));
         let comparable = |set: &ManifestSet| {
-            if is_exact { set.clone() } else { without_versions(set, &applications) }
+            if must_compare_all_fields { set.clone() } else { without_versions(set, &applications) }
         };
         let as_installed = comparable(&needed.set.with_lifecycle_annotations()).hashes();
         let as_upgraded = upgraded.as_ref().map(|set| comparable(set).hashes());
-        let hashes = digest((as_installed, as_upgraded));
+        let objects_digest = digest((as_installed, as_upgraded));
 
-        let clients = ApplicationAnalysis::from_set(&comparable(whole)).fingerprint()
+        let client_fingerprint = ApplicationAnalysis::from_set(&comparable(all_objects))
+            .fingerprint()
             + &subject.workers().await.fingerprint();
-        let of_steps = if has_guarantees {
+        let step_files = if has_guarantees {
             FilesOfSteps::find(side, rendered, &variants).await
         } else {
             FilesOfSteps::default()
         };
-        let surroundings = digest((
+        let surroundings_digest = digest((
             side.settings_digest(),
-            clients,
-            // A policy may select a client by its version.
+            client_fingerprint,
+            // A network policy may select a client by its version label, which the fingerprint
+            // leaves out.
             fault_count(&applications),
-            of_steps.digest,
+            step_files.digest,
             variant_hashes(&variants),
         ));
 
         let paths = verify_paths(subject, candidate);
         let mut state = Self {
-            content_digest: digest((&hashes, &surroundings)),
+            content_digest: digest((&objects_digest, &surroundings_digest)),
             cache_digest: String::new(),
-            surroundings_digest: surroundings,
-            objects_digest: hashes,
+            surroundings_digest,
+            objects_digest,
             name: verify_name(subject, candidate, &paths),
             needs_arguments: candidate.is_some_and(needs_arguments),
             paths,
@@ -163,13 +173,13 @@ impl DeploymentState {
             values: None,
             form: None,
             has_guarantees,
-            files: of_steps.readable,
-            required_files: of_steps.required,
+            files: step_files.readable,
+            required_files: step_files.required,
             variants: variants.into_iter().filter_map(|(name, set)| Some((name, set?))).collect(),
-            redis: redis_names(&roles, &resources),
-            claims: claims_of_redis(&roles, whole),
+            redis: redis_names(&roles, &custom_resources),
+            claims: claims_of_redis(&roles, all_objects),
             evident_caches: evident_caches(&roles, &applications),
-            running: running_objects(whole, &needed.set, &applications),
+            running: running_objects(all_objects, &needed.set, &applications),
             missing: needed.missing,
             needed: needed.set,
             upgraded,
@@ -182,7 +192,7 @@ impl DeploymentState {
 
     /// Returns the digest of the [`CacheKey`].
     fn digest_with_lines(&self, version: &VersionCheckout) -> String {
-        let RenderedDeployment { subject, set: whole } = &self.rendered;
+        let RenderedDeployment { subject, set: all_objects } = &self.rendered;
         let connections = &self.applications.connections;
 
         // The features of a system do not run if it is tested as a plain deployment.
@@ -193,8 +203,8 @@ impl DeploymentState {
             }
         }
 
-        let read = if self.has_guarantees { whole.as_ref() } else { &self.needed };
-        let places = read
+        let objects_read = if self.has_guarantees { all_objects.as_ref() } else { &self.needed };
+        let places = objects_read
             .objects
             .iter()
             .flat_map(|object| object.places.values())
@@ -214,9 +224,10 @@ impl DeploymentState {
         })
     }
 
-    /// Returns the scenarios of its guarantees, without drafts.
+    /// Returns the scenarios of its guarantees, except those that have no steps yet.
     pub(super) fn cases(&self) -> Vec<Case> {
-        Case::of(std::slice::from_ref(&self.rendered.subject), 1, |_, scenario| {
+        let repetitions = 1;
+        Case::of(std::slice::from_ref(&self.rendered.subject), repetitions, |_, scenario| {
             self.has_guarantees && !scenario.steps.is_empty()
         })
     }
@@ -257,12 +268,12 @@ impl DeploymentState {
             let roles = Roles::of(set);
             for redis in &roles.redis {
                 let group = peers(&roles, redis);
-                let mut of_group = roles.clone();
-                of_group
+                let mut group_roles = roles.clone();
+                group_roles
                     .redis
                     .retain(|other| group.iter().any(|(peer, _)| peer.id == other.server.id));
 
-                let hashes = set.relevant(&of_group).set.with_lifecycle_annotations().hashes();
+                let hashes = set.relevant(&group_roles).set.with_lifecycle_annotations().hashes();
                 let workload = redis.server.id.workload.to_string();
                 digests
                     .entry(workload)
@@ -292,15 +303,15 @@ impl FilesOfSteps {
         variants: &RenderedVariants,
     ) -> Self {
         let subject = &rendered.subject;
-        let of_shell = runbook::shell_files(subject, side.version, &side.listing);
-        let names = Vec::from_iter(variants.keys());
-        let of_variants =
-            inputs::variant_sources(subject, &names, side.version, &side.listing).await;
+        let shell_files = runbook::shell_files(subject, side.version, &side.listing);
+        let variant_names = Vec::from_iter(variants.keys());
+        let variant_files =
+            inputs::variant_sources(subject, &variant_names, side.version, &side.listing).await;
 
-        let readable = inputs::file_digests(subject, side.version, &of_shell);
-        let required = of_shell
+        let readable = inputs::file_digests(subject, side.version, &shell_files);
+        let required = shell_files
             .required
-            .union(&of_variants)
+            .union(&variant_files)
             .filter_map(|file| side.version.in_repository(file))
             .collect();
 
@@ -323,7 +334,9 @@ struct CacheKey<'a> {
     fields: Vec<Vec<&'a String>>,
     /// The clients and the setting of each connection.
     connections: Vec<(&'a [String], &'a str)>,
+    /// The user's values for each chart. The flag is true for a `--set-string`.
     values: Option<Vec<Vec<(String, bool)>>>,
+    /// The file, line and column of everything that a finding may point to.
     lines: Vec<(&'a Path, u64, u64)>,
 }
 
@@ -350,8 +363,8 @@ fn digest_of_scenario(scenario: &Scenario, version: &VersionCheckout) -> String 
     let Scenario { name, place, steps, tags } = scenario;
     let mut step_digests = Vec::new();
     for (index, (step, role)) in steps.with_roles().enumerate() {
-        let written = scenario.lines(index);
-        let lines: Vec<_> = written
+        let source_lines = scenario.lines(index);
+        let lines: Vec<_> = source_lines
             .iter()
             .map(|line| (line.with_keyword(), portable_place(&line.place, version)))
             .collect();
@@ -385,9 +398,10 @@ fn may_have_redis(variants: &RenderedVariants) -> bool {
 }
 
 /// Adds the custom resources, and the objects that they name, to the `needed` objects.
-fn add_resources(needed: &mut ManifestSet, resources: &[&Object], whole: &ManifestSet) {
+fn add_resources(needed: &mut ManifestSet, resources: &[&Object], all_objects: &ManifestSet) {
     for &resource in resources {
-        for object in operator::referenced_objects(resource, &whole.objects).chain([resource]) {
+        for object in operator::referenced_objects(resource, &all_objects.objects).chain([resource])
+        {
             if needed.get(&object.key()).is_none() {
                 needed.objects.push(object.clone());
             }
@@ -430,6 +444,7 @@ fn verify_name(
     }
 }
 
+/// Whether `verify` needs more than one path to read the candidate in the same way.
 fn needs_arguments(candidate: &DeploymentCandidate) -> bool {
     !candidate.with.is_empty()
         || candidate.kind == CandidateKind::Compose
@@ -458,14 +473,14 @@ fn evident_caches(roles: &Roles, applications: &ApplicationAnalysis) -> BTreeMap
 
 /// Returns the objects that an upgrade starts from: the needed ones, the clients and all Secrets.
 fn running_objects(
-    whole: &ManifestSet,
+    all_objects: &ManifestSet,
     needed: &ManifestSet,
     applications: &ApplicationAnalysis,
 ) -> ManifestSet {
-    let mut keys = applications.client_objects(whole);
-    keys.extend(needed.objects.iter().chain(whole.of_kind("Secret")).map(Object::key));
+    let mut keys = applications.client_objects(all_objects);
+    keys.extend(needed.objects.iter().chain(all_objects.of_kind("Secret")).map(Object::key));
 
-    let objects = whole.objects.iter().filter(|object| keys.contains(&object.key()));
+    let objects = all_objects.objects.iter().filter(|object| keys.contains(&object.key()));
     ManifestSet { objects: objects.cloned().collect(), remarks: Vec::new() }
 }
 

@@ -1,7 +1,11 @@
-//! Builds the set that compares the guarantees of a system, and checks that `verify` can run them.
+//! Prepares the guarantees of each system for `gate` to compare, and checks that `verify` can run
+//! them.
 //!
 //! A system is an entry under `systems:` in the config file: manifests with their own feature
-//! files. [`super::forms`] builds the sets for its events.
+//! files. A guarantee is a Gherkin `Rule` in those files. The two sides are the base, which is the
+//! version before the change, and the change. A set is what is compared between them. A system gets
+//! one set for its guarantees, and [`super::forms`] builds the sets for its events, which are the
+//! built-in disruptions.
 
 use super::{
     diff::{Diff, reads},
@@ -45,9 +49,9 @@ struct RenameLikeness {
 /// Selects the systems to compare in both versions, and returns their names.
 pub(super) fn select_systems(sides: &mut [ComparedSide<'_>; 2]) -> Vec<SystemNames> {
     let mut systems = pair_names(&sides[BASE].config, &sides[CHANGE].config);
-    let given = sides[BASE].request.selection.names_given();
-    if !given.is_empty() {
-        systems.retain(|names| names.iter().flatten().any(|name| given.contains(name)));
+    let given_names = sides[BASE].request.selection.names_given();
+    if !given_names.is_empty() {
+        systems.retain(|names| names.iter().flatten().any(|name| given_names.contains(name)));
     }
 
     for (index, side) in sides.iter_mut().enumerate() {
@@ -72,19 +76,20 @@ fn pair_names(old: &Config, new: &Config) -> Vec<SystemNames> {
     let mut systems: Vec<SystemNames> =
         kept.into_iter().map(|name| [Some(name.clone()), Some(name.clone())]).collect();
     for name in added {
-        let mut alike = Vec::new();
+        let mut rename_candidates = Vec::new();
         for &old_name in &removed {
             let likeness = RenameLikeness {
                 same_manifests: old_sources[old_name] == new_sources[name],
                 same_features: have_same_features(old, old_name, new, name),
                 is_only_pair,
             };
-            if likeness != RenameLikeness::default() {
-                alike.push((likeness, old_name));
+            let has_any_likeness = likeness != RenameLikeness::default();
+            if has_any_likeness {
+                rename_candidates.push((likeness, old_name));
             }
         }
 
-        let old_name = alike.into_iter().max().map(|(_, old_name)| old_name);
+        let old_name = rename_candidates.into_iter().max().map(|(_, old_name)| old_name);
         removed.retain(|other| Some(*other) != old_name);
         systems.push([old_name.cloned(), Some(name.clone())]);
     }
@@ -168,19 +173,19 @@ pub(super) fn check_guarantees(
     sides: &[ComparedSide<'_>; 2],
     systems: &[SystemNames],
 ) -> Result<(), CommandError> {
-    let mut readable = Vec::new();
+    let mut readable_systems = Vec::new();
     for names in systems {
         for (side, name) in sides.iter().zip(names) {
             let Some(name) = name else { continue };
             match &side.rendered[name] {
-                Ok(rendered) => readable.push(&rendered.subject.system),
+                Ok(rendered) => readable_systems.push(&rendered.subject.system),
                 // The guarantee may be in this system, which is reported as unreadable.
                 Err(_) if side.version.side == CHANGE => return Ok(()),
                 Err(_) => {}
             }
         }
     }
-    if readable.is_empty() {
+    if readable_systems.is_empty() {
         return Ok(());
     }
 
@@ -191,7 +196,7 @@ pub(super) fn check_guarantees(
     if !has_only_systems {
         selection.guarantees.retain(|id| !is_generic(&normal_id(id)));
     }
-    selection.check_guarantees(&labels, readable.into_iter())
+    selection.check_guarantees(&labels, readable_systems.into_iter())
 }
 
 /// Returns the name of a system in the report: its new name, or else its old one.
@@ -202,7 +207,8 @@ pub(super) fn label(names: &SystemNames) -> String {
 /// Builds the set for the guarantees of a system. The edits of its Rules go into `changes`.
 ///
 /// # Errors
-/// The change keeps `verify` from starting.
+/// Fails if the system can be read in the base and not after the change, because `verify` then
+/// cannot start.
 pub(super) async fn set_of_guarantees(
     sides: &mut [ComparedSide<'_>; 2],
     names: &SystemNames,
@@ -229,7 +235,8 @@ pub(super) async fn set_of_guarantees(
                 return Err(side.version.reworded(problem));
             }
             Err(problem) => {
-                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, true));
+                let shows_redis = true;
+                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, shows_redis));
             }
         }
     }
@@ -325,8 +332,8 @@ fn compare_rules(
     let old = old.unwrap_or_default();
     let new = new.unwrap_or_default();
 
-    let elsewhere = features_of_other_systems(sides, names, &set.name);
-    let rules = RuleVersions::new(&old, &new, &elsewhere);
+    let other_features = features_of_other_systems(sides, names, &set.name);
+    let rules = RuleVersions::new(&old, &new, &other_features);
     if !are_readable {
         return rules;
     }
@@ -409,30 +416,32 @@ fn is_input_of_deployment(file: &Path, sides: &[ComparedSide<'_>; 2]) -> bool {
 /// Reports a system that the change renames or points at other files. The old files are then left
 /// without guarantees.
 fn report_other_manifests(
-    [before, after]: &[ComparedSide<'_>; 2],
+    [base, change]: &[ComparedSide<'_>; 2],
     names: &SystemNames,
     changes: &mut Changes,
 ) {
-    let [Some(old_name), Some(name)] = names else { return };
-    if old_name != name {
-        changes.changed.push(format!("{name}: the system was named {old_name}"));
+    let [Some(old_name), Some(new_name)] = names else { return };
+    if old_name != new_name {
+        changes.changed.push(format!("{new_name}: the system was named {old_name}"));
     }
-    let source = &before.config.systems.sources[old_name];
-    if *source != after.config.systems.sources[name] {
-        changes.changed.push(format!("{name}: the config file gives it other manifests or values"));
+    let source = &base.config.systems.sources[old_name];
+    if *source != change.config.systems.sources[new_name] {
+        changes
+            .changed
+            .push(format!("{new_name}: the config file gives it other manifests or values"));
     }
 
     for path in source.manifests.iter().chain(&source.values) {
-        let Some(from_top) = after.version.in_repository(path) else { continue };
-        if after.inputs[name].files.iter().any(|file| file.starts_with(&from_top)) {
+        let Some(path_in_repository) = change.version.in_repository(path) else { continue };
+        if change.inputs[new_name].files.iter().any(|file| file.starts_with(&path_in_repository)) {
             continue;
         }
 
         let mut old_files =
-            before.inputs[old_name].files.iter().filter(|file| file.starts_with(&from_top));
-        if old_files.any(|file| after.version.top.join(file).exists()) {
+            base.inputs[old_name].files.iter().filter(|file| file.starts_with(&path_in_repository));
+        if old_files.any(|file| change.version.top.join(file).exists()) {
             changes.undecided.push(format!(
-                "the guarantees of {name} no longer cover {}, which is still there",
+                "the guarantees of {new_name} no longer cover {}, which is still there",
                 path.display()
             ));
         }

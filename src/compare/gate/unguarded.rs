@@ -1,7 +1,9 @@
-//! Finds the scenarios that run in neither version, although the change edits what they check.
+//! Finds the scenarios that `gate` could run neither before nor after a change, although the change
+//! edits what they check. Such an edit is unguarded.
 //!
-//! A scenario counts only if a tool or another wording of its steps would let it run. One that the
-//! target cannot run at all blocks nothing.
+//! A scenario counts only if installing a tool or rewording its steps would let it run. A scenario
+//! that the target (the environment that runs the manifests) cannot run at all does not block the
+//! change.
 
 use super::{
     digest::digest,
@@ -67,10 +69,10 @@ pub(super) fn find_results<'r>(
 
 /// Returns the parts that the scenario should have checked, if it could not run.
 fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
-    let is_absent = result.cause.as_ref().is_some_and(|cause| cause.absent);
+    let manifests_lack_topic = result.cause.as_ref().is_some_and(|cause| cause.absent);
     let mut parts = match &result.outcome {
         Outcome::Unsupported { capability: Capability::Program(image), .. } => {
-            // The events test Redis itself.
+            // The built-in disruptions test Redis itself, so only files and objects stay unchecked.
             let mut parts = checked_by_steps(case, result);
             parts.retain(|part| matches!(part, CheckedPart::File(_) | CheckedPart::Object { .. }));
             parts.push(CheckedPart::Image(image.clone()));
@@ -81,7 +83,7 @@ fn left_unchecked(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         }
         Outcome::Broken { .. } => checked_by_steps(case, result),
         // A team cannot reword a built-in scenario.
-        Outcome::Skipped { .. } if !is_absent && !case.is_built_in() => {
+        Outcome::Skipped { .. } if !manifests_lack_topic && !case.is_built_in() => {
             checked_by_steps(case, result)
         }
         _ => return Vec::new(),
@@ -116,7 +118,8 @@ fn checked_by_steps(case: &Case, result: &ScenarioResult) -> Vec<CheckedPart> {
         parts.push(CheckedPart::File("README.md".into()));
     }
 
-    // With an undefined step nothing runs, and only its names show what the scenario is about.
+    // A scenario with an undefined step does not begin. Then only the names in its steps show what
+    // it is about.
     let has_begun = !result.steps.is_empty();
     let names_nothing = parts.is_empty() && !steps.any_has(Property::ReadsMonitoring);
     let asks_redis = steps.any_has(Property::SendsRedisCommand) || names_nothing;
@@ -138,8 +141,8 @@ impl CheckedPart {
     fn digests(&self, state: &DeploymentState, case: &Case) -> Vec<String> {
         let mut digests = match self {
             Self::File(name) => {
-                let without_dots = name.rsplit("./").next().unwrap_or(name);
-                digests_of_files(state, Path::new(without_dots))
+                let path_suffix = name.rsplit("./").next().unwrap_or(name);
+                digests_of_files(state, Path::new(path_suffix))
             }
             Self::Monitoring => digests_of_files(state, Dashboard::file_name()),
             _ => Vec::new(),
@@ -227,7 +230,7 @@ fn monitoring_contents(set: &ManifestSet) -> Vec<String> {
 /// an edit.
 fn runs_image(workload: &Workload<'_>, image: &str) -> bool {
     let mut images = workload.containers().filter_map(|container| container.json["image"].as_str());
-    images.any(|own| without_tag(own) == without_tag(image))
+    images.any(|container_image| without_tag(container_image) == without_tag(image))
 }
 
 /// Returns a digest of the commands and variables of a workload, and of the ConfigMaps and Secrets

@@ -1,8 +1,11 @@
-//! Reports the edited files that affect Redis and that no run reads.
+//! Reports the edited files that affect Redis and that no run of `gate` reads.
 //!
 //! These are files that define a Redis outside any deployment, such as those of Terraform, and the
 //! sources of images that Compose builds. This check can only hold a change back, never let it
 //! pass.
+//!
+//! The two sides are the versions before the change (the base) and after it. A set is one
+//! deployment in both versions. A change is undecided if `gate` cannot tell whether it is safe.
 
 use super::{
     diff::Diff,
@@ -37,13 +40,13 @@ pub(super) fn files_in_use(
     sides: &mut [ComparedSide<'_>; 2],
     sets: &[ComparedSet],
 ) -> BTreeSet<PathBuf> {
-    let mut read: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
+    let mut files: BTreeSet<PathBuf> = sets.iter().flat_map(|set| &set.sources).cloned().collect();
     for side in sides {
         let releases: Vec<_> =
             side.releases().flat_map(|(_, releases)| &releases.declared).cloned().collect();
-        read.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
+        files.extend(releases.iter().flat_map(|release| side.inputs_of(release).files));
     }
-    read
+    files
 }
 
 /// The parts of an edited file that define a Redis, in both versions.
@@ -53,12 +56,12 @@ struct FileDefinitions<'f> {
     new: BTreeSet<String>,
 }
 
-/// Reports each edited file that is not among the `read` ones and whose definition of a Redis
+/// Reports each edited file that is not among `files_read` and whose definition of a Redis
 /// changes.
 pub(super) fn report(
     sides: &[ComparedSide<'_>; 2],
     diff: &Diff,
-    read: &BTreeSet<PathBuf>,
+    files_read: &BTreeSet<PathBuf>,
     changes: &mut Changes,
 ) {
     let [base, change] = sides;
@@ -66,7 +69,7 @@ pub(super) fn report(
     let mut files = Vec::new();
     for file in &diff.edited {
         let is_in_scope = scope.iter().any(|path| file.starts_with(path));
-        if !read.contains(file) && !is_in_excluded_folder(file) && is_in_scope {
+        if !files_read.contains(file) && !is_in_excluded_folder(file) && is_in_scope {
             let old = redis_definitions(base, file);
             let new = redis_definitions(change, file);
             files.push(FileDefinitions { file, old, new });
@@ -90,9 +93,10 @@ pub(super) fn report(
             "{name} configures a Redis that no deployment here renders; add --values if a chart \
              needs them, or test the result with `verify --from`"
         );
+        let may_hide_data = true;
         CoverageGap::for_file(file, reason).report(
             &name,
-            true,
+            may_hide_data,
             [&base.config, &change.config],
             changes,
         );
@@ -124,12 +128,12 @@ fn redis_definitions(side: &ComparedSide<'_>, file: &Path) -> BTreeSet<String> {
     }
 
     let services = redis_services_above(side, file);
-    let used = variables_in(&services);
+    let used_variables = variables_in(&services);
     // This version may not have the file.
     let text = fs::read_to_string(top.join(file)).unwrap_or_default();
     for line in text.lines() {
         if let Some((name, _)) = line.split_once('=')
-            && used.contains(name.trim_start_matches("export ").trim())
+            && used_variables.contains(name.trim_start_matches("export ").trim())
         {
             parts.insert(line.to_owned());
         }
@@ -214,7 +218,8 @@ pub(super) fn report_builds(
 
 /// Whether the service is an application whose built image a run starts.
 fn runs_built_image(service: &Object, state: &DeploymentState, side: &ComparedSide<'_>) -> bool {
-    // The sources of a Redis are compared by this annotation.
+    // A Redis that is built has this annotation with a hash of its sources, so edits of those
+    // sources are compared already.
     let is_redis = service.json["metadata"]["annotations"][compose::BUILD].is_string();
     let image = service.str_at("/spec/template/spec/containers/0/image").unwrap_or_default();
     if is_redis || Programs::is_configured(&side.config.images, image) {
@@ -285,10 +290,10 @@ fn is_named_by_script(
         }
     }
 
-    let container = service.container_name(1);
-    scripts
-        .iter()
-        .any(|script| has_word(script, service.written_name()) || has_word(script, &container))
+    let first_container = service.container_name(1);
+    scripts.iter().any(|script| {
+        has_word(script, service.written_name()) || has_word(script, &first_container)
+    })
 }
 
 /// Whether the text has the word with no letter or digit next to it.
@@ -304,7 +309,7 @@ fn has_word(text: &str, word: &str) -> bool {
 /// compares them itself.
 fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
     let version = &*side.version;
-    let is_text = file
+    let is_prose = file
         .extension()
         .is_some_and(|extension| NON_CODE_EXTENSIONS.iter().any(|other| extension == *other));
     let is_config_file = version.in_repository(side.request.config_file()).as_deref() == Some(file);
@@ -313,5 +318,5 @@ fn is_code(file: &Path, side: &ComparedSide<'_>, diff: &Diff) -> bool {
     let is_manifest = has_objects
         || (is_manifest_name(file)
             && compose::is_compose_file(&version.top.join(file), version.root()));
-    !is_text && !is_config_file && !is_manifest
+    !is_prose && !is_config_file && !is_manifest
 }

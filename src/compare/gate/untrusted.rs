@@ -1,7 +1,9 @@
-//! Keeps a change from running its own programs on this machine.
+//! Keeps the change that `gate` tests from running its own programs on this machine.
 //!
-//! Unless the user trusts the change, its copy gets the base's version of each script, and of each
-//! setting of the config file that reaches this machine. The report lists what was held back.
+//! The base is the version before the change, and is trusted. Unless the user passes
+//! `--trust-change`, the temporary copy of the change gets the base's version of each script, and
+//! of each setting of the config file that can affect this machine. The report lists the edits that
+//! were held back in this way.
 
 use super::{
     configs::keys_in,
@@ -28,8 +30,8 @@ use std::{
 /// runbooks are compared with those of the base.
 const DATA_EXTENSIONS: [&str; 7] = ["yaml", "yml", "json", "conf", "acl", "feature", "md"];
 
-/// Confines both versions, and gives the change the base's config for everything that reaches this
-/// machine. `variables` are the environment variables that the user passes on.
+/// Restricts what both versions may access, and gives the change the base's config for everything
+/// that can affect this machine. `variables` are the environment variables that the user passes on.
 pub(super) fn confine(
     versions: &mut [VersionCheckout; 2],
     request: &GateRequest<'_>,
@@ -42,22 +44,22 @@ pub(super) fn confine(
     }
 
     let config_file = request.config_file();
-    let files = versions.each_ref().map(|version| version.folder.join(config_file));
-    if config_file.is_absolute() || !files.iter().any(|file| file.is_file()) {
+    let config_files = versions.each_ref().map(|version| version.folder.join(config_file));
+    if config_file.is_absolute() || !config_files.iter().any(|file| file.is_file()) {
         return Ok(());
     }
 
-    let old = keys_in(&files[BASE]);
-    let mut new = keys_in(&files[CHANGE]);
-    for key in hold_back_settings(&old, &mut new, base_config) {
+    let old_settings = keys_in(&config_files[BASE]);
+    let mut new_settings = keys_in(&config_files[CHANGE]);
+    for key in hold_back_settings(&old_settings, &mut new_settings, base_config) {
         changes.undecided.push(format!(
             "the change to `{key}` in {} was not used; {REMEDY}",
             config_file.display()
         ));
     }
 
-    for (mut config, file) in [old, new].into_iter().zip(&files) {
-        use_programs_of_base(&mut config, &files[BASE]);
+    for (mut config, file) in [old_settings, new_settings].into_iter().zip(&config_files) {
+        use_programs_of_base(&mut config, &config_files[BASE]);
         write_config(config, file).context("the config file cannot be copied")?;
     }
     Ok(())
@@ -106,9 +108,9 @@ fn hold_back_images(old: &Value, new: &mut Value) -> bool {
         None => Vec::new(),
     };
 
-    let count = images.len();
+    let count_before = images.len();
     images.retain(|_, program| known_programs.contains(&&*program));
-    images.len() < count
+    images.len() < count_before
 }
 
 /// Gives each system the base's `start` list, if the change would let more workloads start. Returns
@@ -140,7 +142,7 @@ fn allowed_to_start<'c>(base_config: &'c Config, system: &str) -> Option<&'c [St
     match systems.start.get(system) {
         Some(allowed) => Some(allowed.as_slice()),
         None if systems.start.is_empty() || systems.sources.contains_key(system) => None,
-        // A new or renamed system must not get around the key.
+        // A new or renamed system must not get around the `start` limits of the base.
         None => Some(&[]),
     }
 }
@@ -173,8 +175,10 @@ fn write_config(mut config: Value, file: &Path) -> io::Result<()> {
     fs::write(file, config.to_string())
 }
 
-/// Gives shell steps the base's version of every changed file that they might run. A file that a
-/// set requires keeps its change, and then no shell step runs.
+/// Gives shell steps the base's version of every changed file that they might run.
+///
+/// If one of the compared deployments (`sets`) needs the changed file, the file keeps its change,
+/// and then no shell step runs at all.
 pub(super) fn hold_back_programs(
     [base, change]: &mut [VersionCheckout; 2],
     changed: &[PathBuf],
@@ -188,15 +192,16 @@ pub(super) fn hold_back_programs(
     // The files that scenarios can read and that are replaced with the base's version.
     let mut outdated = Vec::new();
     for path in changed {
-        let old = base.top.join(path);
-        let new = change.top.join(path);
-        let is_script = has_shebang(&new);
+        let base_file = base.top.join(path);
+        let changed_file = change.top.join(path);
+        let is_script = has_shebang(&changed_file);
         let is_task_file =
             has_recipes(path) && sets.iter().any(|set| set.has_guarantees() && set.may_read(path));
 
-        // The change edits only recipes that no step runs.
-        if is_task_file && old.is_file() && sets.iter().all(|set| set.is_same_for_steps(path)) {
-            take_from_base(&old, &new, path)?;
+        // The change edits only recipes (such as Makefile targets) that no step runs.
+        if is_task_file && base_file.is_file() && sets.iter().all(|set| set.is_same_for_steps(path))
+        {
+            take_from_base(&base_file, &changed_file, path)?;
             continue;
         }
 
@@ -206,7 +211,7 @@ pub(super) fn hold_back_programs(
         }
 
         let is_required = is_data || sets.iter().any(|set| set.requires(path));
-        if is_required || old.is_dir() || new.is_dir() {
+        if is_required || base_file.is_dir() || changed_file.is_dir() {
             change.trust.note_altered_program(path);
             continue;
         }
@@ -218,7 +223,7 @@ pub(super) fn hold_back_programs(
                 format!("shell steps do not get the change to {}; {REMEDY}", path.display());
             changes.remarks.push(remark);
         }
-        take_from_base(&old, &new, path)?;
+        take_from_base(&base_file, &changed_file, path)?;
     }
 
     report_outdated_files(&outdated, sets, changes);

@@ -1,8 +1,9 @@
 //! Finds the files of a repository that shell commands may use, directly or through the scripts
-//! that they call.
+//! that they call. `gate` uses this to tell whether a change affects the shell steps of a scenario.
 //!
 //! The commands are only read, never run. They can change their folder, so a word matches a file by
-//! the suffix of its path: `ops/a.sh` may mean `deploy/ops/a.sh`. A variable matches any name.
+//! the suffix of its path: `ops/a.sh` may mean `deploy/ops/a.sh`. A variable matches any name. A
+//! recipe is a part of a file that runs as a whole, such as one target of a Makefile.
 
 use super::{
     recipes::{self, Recipe},
@@ -21,7 +22,7 @@ const SHELL_EXTENSIONS: [&str; 2] = ["sh", "bash"];
 const MODULE_EXTENSIONS: [&str; 8] = ["py", "lua", "js", "mjs", "cjs", "ts", "rb", "pl"];
 /// The files that run if their folder is imported.
 const PACKAGE_ENTRY_POINTS: [&str; 3] = ["__init__", "__main__", "index"];
-/// The words that the names of modules follow.
+/// The keywords and flags that come before the name of a module.
 const IMPORT_KEYWORDS: [&str; 5] = ["import", "from", "require", "require_relative", "-m"];
 /// Commands that take folders of scripts.
 const FOLDER_RUNNERS: [&str; 2] = ["run-parts", "find"];
@@ -75,8 +76,9 @@ pub(super) fn used_by(
             }
         }
 
-        let running: Vec<PendingRecipe> =
-            pending.extract_if(.., |part| part.recipe.runs_for(&mentions.targets)).collect();
+        let running: Vec<PendingRecipe> = pending
+            .extract_if(.., |candidate| candidate.recipe.runs_for(&mentions.targets))
+            .collect();
         if running.is_empty() {
             break;
         }
@@ -181,20 +183,21 @@ impl Mentions {
 
     /// Whether a command names the file by a path or a pattern, or starts its task runner.
     fn may_name(&self, file: &Path) -> bool {
-        let mut lengths = suffix_lengths(&self.paths, file);
+        let mut matched_lengths = suffix_lengths(&self.paths, file);
 
-        // `make` counts as the bare name `Makefile`.
+        // The command `make` counts as the bare name `Makefile`, which is a suffix of one
+        // component.
         let runners = recipes::runners_of(file);
         if runners.iter().any(|runner| self.paths.contains(Path::new(runner))) {
-            lengths.push(1);
+            matched_lengths.push(1);
         }
         for pattern in self.patterns.values() {
             if pattern.matches(file) {
-                lengths.push(pattern.length);
+                matched_lengths.push(pattern.length);
             }
         }
 
-        self.is_reachable(file, &lengths)
+        self.is_reachable(file, &matched_lengths)
     }
 
     fn may_import(&self, file: &Path) -> bool {
@@ -218,13 +221,14 @@ impl Mentions {
             return true;
         }
 
-        // A variable may pass a kustomization on: `O=k8s/job; kubectl apply -k "$O"`.
-        let is_in_a_word = suffix_lengths(&self.paths, folder).iter().any(|length| *length > 1);
-        is_in_a_word && folder.join("kustomization.yaml").is_file()
+        // The folder may reach `kubectl` through a variable: `O=k8s/job; kubectl apply -k "$O"`.
+        let is_mentioned = suffix_lengths(&self.paths, folder).iter().any(|length| *length > 1);
+        is_mentioned && folder.join("kustomization.yaml").is_file()
     }
 
-    /// Whether a suffix of `path` with one of these `lengths` starts in a folder in which the
-    /// commands may run. So `pod/$NAME` does not match the files of `src/pod`.
+    /// Whether a suffix of `path` starts in a folder in which the commands may run. `lengths` are
+    /// the numbers of components of the suffixes to try. This keeps `pod/$NAME` from matching the
+    /// files of `src/pod`.
     fn is_reachable(&self, path: &Path, lengths: &[usize]) -> bool {
         lengths
             .iter()
@@ -314,7 +318,8 @@ fn is_script(file: &Path) -> bool {
         || has_shebang(file)
 }
 
-/// Decides by the extension. Only a file without one is opened.
+/// Whether the file is a shell script, judged by its extension. Only a file without an extension is
+/// opened, to look for `#!`.
 fn is_shell_script(file: &Path) -> bool {
     if file.extension().is_some() {
         has_extension(file, &SHELL_EXTENSIONS)

@@ -1,7 +1,8 @@
-//! Decides whether each Redis is judged as a cache, a queue or a store.
+//! Decides whether `gate` judges each Redis as a cache, a queue or a store. This is called its use.
 //!
-//! The config file states that under `uses`. Both versions are judged under the same use, so that a
-//! change cannot excuse its own data loss: the one that the base states, or else the stricter one.
+//! The config file states the use under `uses`. The version before the change (the base) and the
+//! change are judged under the same use, so that a change cannot excuse its own data loss. That use
+//! is the one that the base states, or else the stricter one.
 
 use super::set::ComparedSet;
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The uses under which the Redis workloads of one set are judged.
+/// The uses under which the Redis workloads of one compared deployment are judged.
 #[derive(Default)]
 pub(super) struct JudgedUses {
     /// The value of `uses` to pass to `verify`. `None` if both config files have that value
@@ -40,38 +41,40 @@ impl JudgedUses {
         let old_keys = redis_workloads(old_set);
         let new_keys = redis_workloads(new_set);
         let mut uses = Self::default();
-        let mut config = old_config.clone();
+        let mut merged_config = old_config.clone();
 
         for (index, key) in new_keys.iter().enumerate() {
             let old_key = old_set.counterpart(new_set, index).map(|index| &old_keys[index]);
-            let of_change = new_config.stated_use(key);
-            // Without a stated use every loss counts, except that of an evident cache.
+            let use_in_change = new_config.stated_use(key);
+            // Without a stated use every loss counts, except that of a Redis whose settings and
+            // clients show it to be a cache.
             let fallback = evident_caches.contains(key).then_some(Use::Cache);
             let Some(old_key) = old_key else {
-                config.restate_use(key, of_change.or(fallback));
+                merged_config.restate_use(key, use_in_change.or(fallback));
                 continue;
             };
 
-            // The change may state a first use, but not that of a cache, which is less strict.
-            let of_base = old_config.stated_use(old_key);
-            let stricter = of_change.filter(|kind| *kind != Use::Cache);
-            let judged = of_base.or(stricter).or(fallback);
-            config.restate_use(old_key, judged);
-            config.restate_use(key, judged);
+            // If the base states no use, the one of the change counts, unless it is `cache`, which
+            // is less strict.
+            let use_in_base = old_config.stated_use(old_key);
+            let stricter = use_in_change.filter(|kind| *kind != Use::Cache);
+            let judged_use = use_in_base.or(stricter).or(fallback);
+            merged_config.restate_use(old_key, judged_use);
+            merged_config.restate_use(key, judged_use);
 
-            if judged == Some(Use::Cache) {
+            if judged_use == Some(Use::Cache) {
                 uses.caches.push(old_key.clone());
             }
-            if of_base != of_change {
-                uses.restated.push(describe_new_use(key, of_base, of_change, judged));
+            if use_in_base != use_in_change {
+                uses.restated.push(describe_new_use(key, use_in_base, use_in_change, judged_use));
             }
         }
 
-        let is_cache = |key: &ObjectKey| config.stated_use(key) == Some(Use::Cache);
+        let is_cache = |key: &ObjectKey| merged_config.stated_use(key) == Some(Use::Cache);
         uses.are_all_caches =
             !new_keys.is_empty() && old_keys.iter().chain(&new_keys).all(is_cache);
-        if config.uses != old_config.uses || config.uses != new_config.uses {
-            uses.stated = Some(config.uses);
+        if merged_config.uses != old_config.uses || merged_config.uses != new_config.uses {
+            uses.stated = Some(merged_config.uses);
         }
         uses
     }
@@ -83,12 +86,12 @@ fn redis_workloads(set: &ManifestSet) -> Vec<ObjectKey> {
 
 fn describe_new_use(
     key: &ObjectKey,
-    of_base: Option<Use>,
-    of_change: Option<Use>,
+    use_in_base: Option<Use>,
+    use_in_change: Option<Use>,
     judged: Option<Use>,
 ) -> String {
-    let [from, to] =
-        [of_base, of_change].map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
+    let [from, to] = [use_in_base, use_in_change]
+        .map(|kind| kind.map_or("unstated".into(), |kind| kind.to_string()));
     let judged = match judged {
         Some(kind) => format!("a {kind}"),
         None => "a Redis that must keep its data".to_owned(),

@@ -1,5 +1,8 @@
-//! Points a new finding at the Helm value that the change edits, instead of at the unchanged
-//! template that uses the value.
+//! Points a new finding of `gate` at the Helm value that the change edits, instead of at the
+//! unchanged template that uses the value.
+//!
+//! A finding is a reported problem with a location in the user's files. It is new if the version
+//! before the change does not have it.
 
 use super::{
     set::ComparedSet,
@@ -35,7 +38,7 @@ impl EditedValue {
 pub(super) fn point_at_edits(
     set: &ComparedSet,
     versions: &[VersionCheckout; 2],
-    changed: &[PathBuf],
+    changed_files: &[PathBuf],
     changes: &mut Changes,
 ) {
     let Some(state) = &set.states[CHANGE] else { return };
@@ -43,10 +46,12 @@ pub(super) fn point_at_edits(
         return;
     }
 
-    let files: Vec<&PathBuf> = changed.iter().filter(|file| set.sources.contains(*file)).collect();
+    let edited_files: Vec<&PathBuf> =
+        changed_files.iter().filter(|file| set.sources.contains(*file)).collect();
     let values: Vec<EditedValue> =
-        files.iter().filter_map(|file| edited_values(versions, file)).flatten().collect();
-    let only_edit = if files.len() == 1 && values.len() == 1 { values.first() } else { None };
+        edited_files.iter().filter_map(|file| edited_values(versions, file)).flatten().collect();
+    let only_edit =
+        if edited_files.len() == 1 && values.len() == 1 { values.first() } else { None };
 
     for index in 0..changes.findings.len() {
         let reported = &changes.findings[index];
@@ -55,12 +60,13 @@ pub(super) fn point_at_edits(
             continue;
         }
         let Some(template) = reported.finding.place.clone() else { continue };
-        let Some(line) = unchanged_template_line(&versions[CHANGE], &template, changed) else {
+        let Some(line) = unchanged_template_line(&versions[CHANGE], &template, changed_files)
+        else {
             continue;
         };
 
-        let used = values.iter().find(|value| value.is_used_in(&line));
-        if let Some(value) = used.or(only_edit) {
+        let used_value = values.iter().find(|value| value.is_used_in(&line));
+        if let Some(value) = used_value.or(only_edit) {
             move_finding(changes, index, &template, value);
         }
     }
@@ -76,7 +82,8 @@ fn edited_values([base, change]: &[VersionCheckout; 2], file: &Path) -> Option<V
     let reported_path = Arc::new(normalize_path(&relative(&change.folder, &change.top.join(file))));
     let old = only_document(&fs::read_to_string(base.top.join(file)).ok()?, &reported_path)?;
     let new = only_document(&fs::read_to_string(change.top.join(file)).ok()?, &reported_path)?;
-    if new.at("/apiVersion").is_some() {
+    let is_kubernetes_object = new.at("/apiVersion").is_some();
+    if is_kubernetes_object {
         return None;
     }
 
@@ -100,10 +107,10 @@ fn is_template(file: &Path) -> bool {
 fn unchanged_template_line(
     version: &VersionCheckout,
     place: &Place,
-    changed: &[PathBuf],
+    changed_files: &[PathBuf],
 ) -> Option<String> {
     let file = version.in_repository(&place.file)?;
-    if !is_template(&file) || changed.contains(&file) {
+    if !is_template(&file) || changed_files.contains(&file) {
         return None;
     }
 

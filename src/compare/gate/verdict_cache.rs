@@ -1,6 +1,8 @@
-//! Caches verdicts on disk, keyed by the manifests, programs and images that produced them.
+//! Caches verdicts on disk, keyed by the manifests, programs and images that produced them. A
+//! verdict is the results of one run of `verify`.
 //!
-//! The version after one change is the base of the next, so the next `gate` need not run it again.
+//! `gate` compares a change with its base, the version before it. The version after one change is
+//! the base of the next, so the next `gate` need not run it again.
 
 use super::{digest::digest, state::DeploymentState, version::VersionCheckout};
 use crate::{
@@ -25,7 +27,8 @@ use std::{
     time::SystemTime,
 };
 
-/// Raised when results change their meaning, so that those of two engines are never compared.
+/// Part of each cache key. Raise it when results change their meaning, so that old and new results
+/// are never compared.
 const ENGINE: u32 = 3;
 /// The number of verdicts that the cache keeps.
 const MAX_VERDICTS: usize = 500;
@@ -48,9 +51,9 @@ impl VerdictCache {
             .remarks
             .iter()
             .any(|remark| matches!(remark.kind, RemarkKind::FailedPull { .. }));
-        let may_get_image = has_failed_pull && !is_without_registries();
+        let may_pull_next_time = has_failed_pull && !is_without_registries();
         let is_complete = !verdict.scenarios.is_empty() && verdict.scenarios.iter().all(is_final);
-        if is_complete && !may_get_image {
+        if is_complete && !may_pull_next_time {
             self.0.borrow_mut().push((key, verdict.clone()));
         }
     }
@@ -106,12 +109,12 @@ impl DockerImages {
         let mut ids = BTreeSet::new();
         let Some(docker) = &self.docker else { return ids };
 
-        let mut known = self.ids.borrow_mut();
+        let mut known_ids = self.ids.borrow_mut();
         for container in set.workloads().flat_map(|workload| workload.containers()) {
             let image = container.json["image"].as_str().unwrap_or_default();
             let name = BuiltImage::from_reference(image)
                 .map_or_else(|| image.to_owned(), |built| built.name());
-            if let Some(id) = known.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
+            if let Some(id) = known_ids.entry(name.clone()).or_insert_with(|| docker.id_of(&name)) {
                 ids.insert((name, id.clone()));
             }
         }
@@ -167,13 +170,14 @@ pub(super) fn is_confirmed_by(verdict: &RunResults, other: &RunResults) -> bool 
     bad_results(verdict).is_subset(&bad_results(other))
 }
 
-/// A failed scenario, or an event in which Redis did not keep its data.
+/// A failed scenario, or an event (a built-in disruption) in which Redis did not keep its data.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct BadResult<'r> {
     guarantee: &'r str,
     scenario: &'r str,
-    /// The workload of an event.
+    /// The Redis workload that the event disrupted. `None` if the scenario is not an event.
     redis: Option<&'r str>,
+    /// The effect of the event on Redis and its data.
     fate: Option<Fate>,
     errors: BTreeSet<&'r str>,
 }
@@ -203,7 +207,8 @@ fn is_final(scenario: &ScenarioResult) -> bool {
     match scenario.outcome {
         Outcome::Broken { .. } => false,
         Outcome::Skipped { .. } => {
-            is_tried && scenario.cause.as_ref().is_some_and(|cause| cause.absent)
+            let manifests_lack_topic = scenario.cause.as_ref().is_some_and(|cause| cause.absent);
+            is_tried && manifests_lack_topic
         }
         _ => is_tried,
     }

@@ -1,7 +1,8 @@
-//! Writes one version of the repository, the base or the change, into a temporary folder.
+//! Writes one of the two versions that `gate` compares into a temporary folder: the base, which is
+//! the repository before the change, or the change.
 //!
 //! Values that exist once for each version are kept in arrays of two, indexed by [`BASE`] and
-//! [`CHANGE`].
+//! [`CHANGE`]. Such an index is called a side.
 
 use super::request::GateRequest;
 use crate::{
@@ -43,9 +44,10 @@ pub(super) struct VersionCheckout {
     pub(super) left_out: Vec<LeftOut>,
     /// The declared releases to render, at any depth.
     pub(super) selected_releases: Vec<String>,
-    /// The subjects of the releases and resources that cannot run, such as `HelmRelease jobs`.
+    /// The kinds and names of the releases and resources that cannot run, such as
+    /// `HelmRelease jobs`.
     pub(super) untested: BTreeSet<String>,
-    /// [`BASE`] or [`CHANGE`].
+    /// Which version this is: [`BASE`] or [`CHANGE`].
     pub(super) side: usize,
 }
 
@@ -63,10 +65,10 @@ impl VersionCheckout {
         // same project name as the repository.
         let repository_name = repository.top.file_name().unwrap_or_default().to_string_lossy();
         let project = compose::project_name(&repository_name);
-        let tops = ["~", "+"].map(|suffix| scratch.join(format!("{project}{suffix}")));
+        let top_folders = ["~", "+"].map(|suffix| scratch.join(format!("{project}{suffix}")));
         let other_side = if side == BASE { CHANGE } else { BASE };
 
-        let top = tops[side].clone();
+        let top = top_folders[side].clone();
         let left_out = repository.write(id, &top)?;
 
         // The user's folder may not exist in this version.
@@ -78,9 +80,9 @@ impl VersionCheckout {
         let trust = trust.rooted_at(&folder);
         Ok(Self {
             top,
-            top_of_base: tops[BASE].clone(),
+            top_of_base: top_folders[BASE].clone(),
             folder,
-            other_folder: tops[other_side].join(subfolder),
+            other_folder: top_folders[other_side].join(subfolder),
             trust,
             built_in_folder: scratch.join("program"),
             left_out,
@@ -142,14 +144,14 @@ impl VersionCheckout {
         }
     }
 
-    /// Returns the same problem with the text of [`Self::describe`].
-    pub(super) fn reworded(&self, problem: &CommandError) -> CommandError {
-        CommandError { exit: problem.exit, error: anyhow::anyhow!(self.describe(problem)) }
+    /// Returns the same error without the temporary folders in its message.
+    pub(super) fn reworded(&self, error: &CommandError) -> CommandError {
+        CommandError { exit: error.exit, error: anyhow::anyhow!(self.describe(error)) }
     }
 
     /// Returns the message of an error without the temporary folders in its paths.
-    pub(super) fn describe(&self, problem: &CommandError) -> String {
-        let mut text = format!("{:#}", problem.error);
+    pub(super) fn describe(&self, command_error: &CommandError) -> String {
+        let mut text = format!("{:#}", command_error.error);
         for folder in [&self.folder, &self.top] {
             text = text.replace(&format!("{}/", folder.display()), "");
         }

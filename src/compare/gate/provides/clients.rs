@@ -1,5 +1,8 @@
-//! Finds the clients in the repository that reach a Redis in the base, and no longer do after the
-//! change.
+//! Finds the clients in the repository that reach a Redis before a change (in the base), and no
+//! longer do after it.
+//!
+//! Each such client becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files
+//! alone, without a run. A route is a port of a Service that leads to Redis.
 
 use super::{
     routes::{ComparedRedis, routes_to},
@@ -27,13 +30,14 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 
 /// Returns a loss for each client that gets another Redis or database in the place of this one.
 fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
-    let to_same_data = new_connections_to_group(redis);
+    let connections_to_same_data = new_connections_to_group(redis);
 
     let mut losses = Vec::new();
     for old in redis.old_connections().filter(|old| !is_for_cache(old)) {
         for client in &old.clients {
-            let mut of_client = to_same_data.iter().filter(|new| has_client(new, client));
-            if of_client.any(|new| may_reach_same_database(old, new)) {
+            let mut client_connections =
+                connections_to_same_data.iter().filter(|new| has_client(new, client));
+            if client_connections.any(|new| may_reach_same_database(old, new)) {
                 continue;
             }
             let Some(new) = added_connection(redis.pair, client) else { continue };
@@ -49,7 +53,8 @@ fn clients_that_leave(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     losses
 }
 
-/// Returns the connections that reach this Redis or one of its peers after the change.
+/// Returns the connections that reach this Redis or a server of its replication group after the
+/// change.
 fn new_connections_to_group(redis: &ComparedRedis<'_>) -> Vec<AppConnection> {
     let view = &redis.pair.new;
     let group = peers(&view.roles, redis.new);
@@ -73,8 +78,13 @@ fn added_connection<'p>(pair: &'p DeploymentPair<'_>, client: &str) -> Option<&'
     new_connections
         .iter()
         .filter(|new| has_client(new, client))
-        .filter(|new| new.dial.is_some() || new.is_external)
+        .filter(|new| is_testable(new) || new.is_external)
         .find(|new| !before.iter().any(|old| has_same_target(old, new)))
+}
+
+/// Whether a run knows enough about the connection to try it.
+fn is_testable(connection: &AppConnection) -> bool {
+    connection.dial.is_some()
 }
 
 fn has_client(connection: &AppConnection, client: &str) -> bool {
@@ -102,7 +112,7 @@ fn is_for_cache(connection: &AppConnection) -> bool {
 /// these files. No run has a connection to test for such a client.
 fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let new_workloads = redis.pair.new.state.rendered.set.workloads();
-    let subjects: BTreeSet<String> =
+    let remaining_workloads: BTreeSet<String> =
         new_workloads.map(|workload| workload.object.subject()).collect();
 
     let mut losses = Vec::new();
@@ -115,8 +125,9 @@ fn clients_without_address(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 
         let replacements = possible_replacements(redis, old);
         for client in &old.clients {
-            let is_checked = subjects.contains(client) && !old.doubtful.contains(client);
-            if is_checked && !replacements.iter().any(|new| has_client(new, client)) {
+            let is_remaining_client =
+                remaining_workloads.contains(client) && !old.doubtful.contains(client);
+            if is_remaining_client && !replacements.iter().any(|new| has_client(new, client)) {
                 let address = format!("{} ({})", old.address, old.setting);
                 losses.push(lost_address(redis, client, &address, &old.place));
             }
@@ -139,7 +150,7 @@ fn possible_replacements<'r>(
         if new.is_external && !is_external_reported {
             continue;
         }
-        // A connection that the client had beside this one does not replace it.
+        // Another connection that the client already had before the change is no replacement.
         if new.address == old.address || !before.iter().any(|known| is_same_setting(known, new)) {
             replacements.push(new);
         }
@@ -161,9 +172,9 @@ fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
         old_routes.iter().filter(|route| !has_service(&new_routes, &route.key)).collect();
 
     let new_usage = new.usage(redis.new);
-    let new_connections = new_usage.connections.iter().filter(|new| new.dial.is_some());
+    let new_connections = new_usage.connections.iter().filter(|new| is_testable(new));
     let connections = redis.old_connections().chain(new_connections);
-    let with_setting: BTreeSet<&String> =
+    let clients_with_setting: BTreeSet<&String> =
         connections.flat_map(|connection| &connection.clients).collect();
 
     let mut still_connected = BTreeSet::new();
@@ -183,13 +194,13 @@ fn clients_without_mention(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
         }
 
         let Some(object) = new.index.get(workload) else { continue };
-        let subject = object.subject();
+        let client_name = object.subject();
         let address =
             client.addresses.iter().find(|address| has_service(&old_routes, &address.service));
         if let Some(address) = address
-            && !with_setting.contains(&subject)
+            && !clients_with_setting.contains(&client_name)
         {
-            losses.push(lost_address(redis, &subject, &address.host, &address.place));
+            losses.push(lost_address(redis, &client_name, &address.host, &address.place));
         }
     }
     losses
@@ -199,8 +210,8 @@ fn has_service(routes: &[ServicePort], service: &ObjectKey) -> bool {
     routes.iter().any(|route| route.key == *service)
 }
 
-/// Whether a command of the workload keeps the address of a closed route. The check of that route
-/// reports it, except in Compose.
+/// Whether a command of the workload still uses the address of a route that the change closes. The
+/// check of that route reports such a command already, except in Compose.
 fn has_stranded_command(
     redis: &ComparedRedis<'_>,
     workload: &ObjectKey,

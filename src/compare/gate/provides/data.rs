@@ -1,5 +1,10 @@
 //! Finds the data that a change leaves behind, or that a deployment tool deletes even if the
 //! objects stay equal.
+//!
+//! Each case becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone,
+//! without a run. The base is the version before the change. A holder is an object whose deletion
+//! may delete the data: a claim, a namespace or a workload. A release is a declaration of what a
+//! tool such as Flux or Argo CD installs.
 
 use super::view::DeploymentPair;
 use crate::{
@@ -132,8 +137,8 @@ fn losses_by_tools(
     new: &Redis,
     kept_claims: &[String],
 ) -> Vec<PredictedLoss> {
-    let before = &pair.old.applied;
-    let after = &pair.new.applied;
+    let applied_before = &pair.old.applied;
+    let applied_after = &pair.new.applied;
     let old_key = &old.server.id.workload;
     let new_key = &new.server.id.workload;
     let holders = data_holders(old_key, new_key, kept_claims);
@@ -141,9 +146,9 @@ fn losses_by_tools(
 
     let mut losses = Vec::new();
     for holder in &holders {
-        let Some(old_object) = before.find(holder) else { continue };
-        let new_object = after.find(holder);
-        let matters = if holder == old_key {
+        let Some(old_object) = applied_before.find(holder) else { continue };
+        let new_object = applied_after.find(holder);
+        let deletion_matters = if holder == old_key {
             let policy =
                 old_object.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
             needs_data && policy == Some("Delete")
@@ -152,7 +157,9 @@ fn losses_by_tools(
             needs_data || new_object.is_none()
         };
 
-        if matters && let Some(removal) = before.removal(after, old_object, new_object) {
+        if deletion_matters
+            && let Some(removal) = applied_before.removal(applied_after, old_object, new_object)
+        {
             let place = new_object.map_or(&new.server.id.place, |object| &object.place);
             losses.push(loss_of_removal(removal, holder, new_key, place.clone()));
         }
@@ -160,8 +167,8 @@ fn losses_by_tools(
 
     if needs_data {
         let keys: Vec<&ObjectKey> = holders.iter().chain([new_key]).collect();
-        let old_releases = releases_with_clusters(before, &keys);
-        let new_releases = releases_with_clusters(after, &keys);
+        let old_releases = releases_with_clusters(applied_before, &keys);
+        let new_releases = releases_with_clusters(applied_after, &keys);
         if let Some(release) = moved_to_another_cluster(&old_releases, &new_releases) {
             let text = format!(
                 "{release} moves to another cluster, and the data of {old_key} stays behind."
@@ -201,8 +208,8 @@ fn loss_of_removal(
     redis: &ObjectKey,
     place: Place,
 ) -> PredictedLoss {
-    let ObjectRemoval { why, kept_by_versions: unless, keep_annotation: mark, .. } = removal;
-    if let Some(versions) = unless {
+    let ObjectRemoval { why, kept_by_versions, keep_annotation, .. } = removal;
+    if let Some(versions) = kept_by_versions {
         let text =
             format!("{holder} has the data of {redis}, and stays only with {versions}: {why}.");
         let fix = "Check the version in your cluster.";
@@ -210,9 +217,9 @@ fn loss_of_removal(
     }
 
     let text = format!("The change would delete {holder}, which has the data of {redis}: {why}.");
-    let fix = match mark {
-        Some(mark) => format!(
-            "Annotate it with `{mark}` in an earlier change. Or migrate the data, and accept this \
+    let fix = match keep_annotation {
+        Some(annotation) => format!(
+            "Annotate it with `{annotation}` in an earlier change. Or migrate the data, and accept this \
              finding."
         ),
         None => MIGRATE.to_owned(),
@@ -242,18 +249,22 @@ fn releases_with_clusters(
         .collect()
 }
 
-/// Returns a release that leaves its cluster while it, or one in its place, arrives on another.
+/// Returns a release that leaves its cluster, if that release or a replacement arrives on another
+/// cluster.
 fn moved_to_another_cluster<'r>(
     old: &'r BTreeSet<ReleaseOnCluster>,
     new: &'r BTreeSet<ReleaseOnCluster>,
 ) -> Option<&'r String> {
-    let leaving: BTreeMap<&String, &String> =
+    let releases_by_left_cluster: BTreeMap<&String, &String> =
         old.difference(new).map(|left| (&left.cluster, &left.release)).collect();
-    let reached: BTreeSet<&String> = new.difference(old).map(|arrived| &arrived.cluster).collect();
-    if reached.iter().all(|cluster| leaving.contains_key(cluster)) {
+    let reached_clusters: BTreeSet<&String> =
+        new.difference(old).map(|arrived| &arrived.cluster).collect();
+    if reached_clusters.iter().all(|cluster| releases_by_left_cluster.contains_key(cluster)) {
         return None;
     }
 
-    let (_, release) = leaving.into_iter().find(|(cluster, _)| !reached.contains(cluster))?;
+    let (_, release) = releases_by_left_cluster
+        .into_iter()
+        .find(|(cluster, _)| !reached_clusters.contains(cluster))?;
     Some(release)
 }

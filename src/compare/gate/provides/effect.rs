@@ -1,4 +1,7 @@
 //! Finds changes that do not take effect, or that keep Redis from coming back by itself.
+//!
+//! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from comparing the files before
+//! and after the change, without a run.
 
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
@@ -18,10 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Returns warnings about pods that are not restarted, lost restart policies, and unset Flux
 /// variables.
 pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
-    let changed = changed_configuration(&pair.old.state.needed, &pair.new.state.needed);
+    let changed_config_names =
+        changed_configuration(&pair.old.state.needed, &pair.new.state.needed);
     let mut losses = Vec::new();
     for server in pair.new.roles.servers() {
-        losses.extend(not_restarted(pair, &server.id, &changed));
+        losses.extend(not_restarted(pair, &server.id, &changed_config_names));
     }
     for (old, new) in pair.redis_in_both() {
         losses.extend(lost_restart_policy(pair, old, new));
@@ -33,12 +37,13 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
 /// Returns a warning if the running pods of a server keep their old configuration after the change.
 fn not_restarted(
     pair: &DeploymentPair<'_>,
-    id: &ContainerId,
-    changed: &BTreeSet<String>,
+    server_id: &ContainerId,
+    changed_config_names: &BTreeSet<String>,
 ) -> Option<PredictedLoss> {
-    let key = &id.workload;
+    let key = &server_id.workload;
     let old = pair.old.workload(key)?;
-    if !old.lasts() || old.replicas() == Some(0) {
+    let is_long_running = old.lasts();
+    if !is_long_running || old.replicas() == Some(0) {
         return None;
     }
     let new = pair.new.workload(key)?;
@@ -49,17 +54,17 @@ fn not_restarted(
     if old.object.at(old.template) != applied.at(new.template) {
         return blocked_by_update_strategy(key, applied, new.object);
     }
-    if is_reloaded(new.object, changed) {
+    if is_reloaded(new.object, changed_config_names) {
         return None;
     }
 
-    let before = read_at_start(&pair.old, old, id);
-    let after = read_at_start(&pair.new, new, id);
-    // An object that only one version has in a file may have any entries.
+    let before = read_at_start(&pair.old, old, server_id);
+    let after = read_at_start(&pair.new, new, server_id);
+    // If only one version defines a ConfigMap or Secret, its entries in the other are unknown.
     let has_same_sources = pair.old.state.missing == pair.new.state.missing;
     let name = first_difference(&before, &after, has_same_sources)?;
 
-    let place = after.get(name).map_or(&id.place, |value| &value.place);
+    let place = after.get(name).map_or(&server_id.place, |value| &value.place);
     let effect = if before.contains_key(name) {
         format!("keeps the old {name}")
     } else {
@@ -118,11 +123,11 @@ struct StartupValue {
 fn read_at_start(
     view: &DeploymentView<'_>,
     workload: Workload<'_>,
-    id: &ContainerId,
+    server_id: &ContainerId,
 ) -> BTreeMap<String, StartupValue> {
     let mut values = BTreeMap::new();
     for container in workload.containers() {
-        if !container.init && container.pointer != id.pointer {
+        if !container.init && container.pointer != server_id.pointer {
             continue;
         }
 

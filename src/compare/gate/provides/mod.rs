@@ -1,8 +1,8 @@
 //! Compares what both versions provide: the data of each Redis, the objects that pods refer to, the
 //! ways to Redis, and a change's effect.
 //!
-//! These checks read only the files. Each thing that the base provides and the change takes away
-//! becomes a [`PredictedLoss`].
+//! These checks of `gate` read only the files. The base is the version before the change. Each
+//! thing that the base provides and the change takes away becomes a [`PredictedLoss`].
 
 mod clients;
 mod data;
@@ -30,6 +30,7 @@ use view::{DeploymentPair, DeploymentView};
 pub(super) fn compare(sets: &mut [ComparedSet], sides: &mut [ComparedSide<'_>; 2], diff: &Diff) {
     let configs = sides.each_ref().map(|side| side.config.clone());
     let added = added_objects(sides, diff);
+    // A set with `rules` compares the guarantees of a system. Its manifests are in other sets.
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
         let old = DeploymentView::new(&mut sides[BASE], old);

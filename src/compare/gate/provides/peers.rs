@@ -30,8 +30,9 @@ impl AdmittedSources {
 
         // Without a namespace selector, a peer means the namespace of its policy.
         let own_namespace = json!({ "matchLabels": { NAMESPACE_NAME: namespace } });
-        let stated = &peer["namespaceSelector"];
-        let namespace_selector = if stated.is_null() { &own_namespace } else { stated };
+        let stated_selector = &peer["namespaceSelector"];
+        let namespace_selector =
+            if stated_selector.is_null() { &own_namespace } else { stated_selector };
 
         let mut requirements = requirements_of("pod", &peer["podSelector"]);
         requirements.extend(requirements_of("namespace", namespace_selector));
@@ -66,15 +67,17 @@ impl AdmittedSources {
             self.pods.iter().map(|peer| peer.iter().collect()).collect();
         let mut cases = vec![all_peers];
         for _ in 0..MAX_CASES {
+            // If no case is left, there is no counterexample.
             let Some(peers) = cases.pop() else { return true };
             // If no peer is left, the pod is a counterexample.
             let Some(shortest) = peers.iter().min_by_key(|peer| peer.len()) else { return false };
             // A peer without remaining requirements admits the pod.
-            let Some(next) = shortest.first() else { continue };
+            let Some(next_requirement) = shortest.first() else { continue };
 
-            let key = json::text(next, "/key");
+            let key = json::text(next_requirement, "/key");
             for label in distinct_labels(key, peers.iter().flatten().copied().chain(wanted)) {
-                if remaining(wanted.iter(), key, &label).is_none() {
+                let is_wanted_pod = remaining(wanted.iter(), key, &label).is_some();
+                if !is_wanted_pod {
                     continue;
                 }
                 let still_possible =
@@ -146,7 +149,8 @@ fn distinct_labels<'v>(
     labels
 }
 
-/// Returns the requirements on other keys, or `None` if the label fails one on its own key.
+/// Checks a `label` against the requirements on its `key`. Returns the requirements on other keys,
+/// or `None` if the label fails the check.
 fn remaining<'v>(
     requirements: impl Iterator<Item = &'v Value>,
     key: &str,

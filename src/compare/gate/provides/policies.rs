@@ -1,7 +1,8 @@
 //! Finds the changes of network policies that may shut clients out of a Redis.
 //!
-//! A plugin policy is a custom resource of a network plugin. No run enforces those, so a change
-//! that depends on one stays untested.
+//! Each becomes a [`PredictedLoss`]: a finding of `gate` that comes from the files alone, without a
+//! run. A plugin policy is a custom resource of a network plugin. No run enforces those, so a
+//! change that depends on one stays untested.
 
 use super::{peers::AdmittedSources, routes::ComparedRedis, view::DeploymentView};
 use crate::{
@@ -38,12 +39,12 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let policy = *pod.policies(&view.index, Direction::Ingress).first()?;
     let place = Some(policy.place_of("/spec/ingress"));
     let key = policy.key();
-    let which = if before.covers(&after) { "fewer" } else { "other" };
+    let fewer_or_other = if before.covers(&after) { "fewer" } else { "other" };
 
     if let Some(plugin_policy) = pod.plugin_policy(&view.index, Direction::Ingress) {
         // In this case, no run tests the clients in the repository either.
         let text = format!(
-            "{key} admits {which} clients than before, and {}.",
+            "{key} admits {fewer_or_other} clients than before, and {}.",
             plugin_policy_message(plugin_policy)
         );
         let fix = "Check that one of these policies admits each client.";
@@ -57,7 +58,7 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     }
 
     let text = format!(
-        "{key} admits {which} clients than before. Those outside these files may lose Redis."
+        "{key} admits {fewer_or_other} clients than before. Those outside these files may lose Redis."
     );
     Some(redis.loss(Severity::Warning, place, text, fix))
 }
@@ -86,7 +87,7 @@ fn changed_plugin_policy(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
 /// whether it is admitted.
 fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     let old_connections = &redis.pair.old.state.applications.connections;
-    let undecided_before: BTreeSet<&String> = old_connections
+    let already_left_to_plugin: BTreeSet<&String> = old_connections
         .iter()
         .filter(|old| old.plugin_policy.is_some())
         .flat_map(|old| &old.clients)
@@ -95,7 +96,7 @@ fn client_left_to_plugin(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     for connection in &redis.pair.new.state.applications.connections {
         let Some(policy) = &connection.plugin_policy else { continue };
         let mut clients = connection.clients.iter();
-        let Some(client) = clients.find(|client| !undecided_before.contains(*client)) else {
+        let Some(client) = clients.find(|client| !already_left_to_plugin.contains(*client)) else {
             continue;
         };
 
