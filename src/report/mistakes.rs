@@ -1,5 +1,9 @@
-//! Renders the result of making common mistakes in a user's own manifests: which mistakes make each
-//! guarantee fail ("turn it red"), and which mistakes no guarantee notices.
+//! Renders the part of the `mutate` report that is about a user's own manifests.
+//!
+//! A mistake is a common misconfiguration that `mutate` makes on purpose in a copy of the
+//! manifests. A guarantee is a Gherkin `Rule` that the manifests should satisfy, and a system is
+//! one set of manifests. The report shows which mistakes make each guarantee fail ("turn it red"),
+//! and which mistakes no guarantee notices.
 
 use super::{
     Style,
@@ -15,13 +19,15 @@ use crate::verdicts::{
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
+// The sign and the colour of each kind of result.
 pub(super) const GOOD: (&str, Paint) = OutcomeMark::Holds.symbol();
 pub(super) const BAD: (&str, Paint) = OutcomeMark::Violated.symbol();
 pub(super) const NO_VERDICT: (&str, Paint) = OutcomeMark::NoVerdict.symbol();
 pub(super) const NOT_TESTED: (&str, Paint) = OutcomeMark::NotTested.symbol();
 const NOT_COUNTED: (&str, Paint) = ("–", Paint::Quiet);
 
-/// The width to which a reaction is cut if that of the terminal is unknown.
+/// The width to which the line about a guarantee's reaction to a mistake is cut, if the terminal's
+/// width is unknown.
 const DEFAULT_WIDTH: usize = 160;
 
 /// Renders two lists for each system: its guarantees, and the mistakes.
@@ -89,7 +95,11 @@ fn guarantee_lines(guarantee: &Challenged, scope: MutationScope, style: &Style) 
     out
 }
 
-/// Returns the coloured sign of a guarantee, and a summary unless its reactions explain the sign.
+/// Returns the coloured sign that says whether a guarantee was seen to fail. It comes with a
+/// summary, unless the lines about the single mistakes explain the sign.
+///
+/// `scope` says whether the user selected only some mistakes or guarantees. A few selected mistakes
+/// need not turn every guarantee red.
 fn describe_proof(
     guarantee: &Challenged,
     scope: MutationScope,
@@ -122,7 +132,7 @@ fn describe_reaction(reaction: &Reaction, turns_red: bool) -> Option<String> {
             Some(message.lines().next().unwrap_or_default().to_owned())
         }
         Reaction::Holds => None,
-        // The other reactions only matter as long as nothing is proved.
+        // The other reactions only matter if no mistake makes the guarantee fail.
         _ if turns_red => None,
         Reaction::Broken { reason } => Some(format!("no verdict: {reason}")),
         Reaction::Blocked { reason } => {
@@ -148,6 +158,7 @@ fn describe_mistake(
             (BAD, format!("no selected guarantee notices: {}", result.change))
         }
         MistakeFate::Survived => (BAD, format!("no guarantee notices: {}", result.change)),
+        // The mistake keeps Redis from starting, or keeps the guarantees from being tested.
         MistakeFate::Stillborn { reason } => (NOT_TESTED, format!("proves nothing: {reason}")),
         MistakeFate::NotApplicable { reason } => (NOT_COUNTED, format!("does not apply: {reason}")),
         MistakeFate::NoEffect { reason } => (NOT_COUNTED, format!("changes nothing: {reason}")),
@@ -156,10 +167,12 @@ fn describe_mistake(
     }
 }
 
-/// The guarantees that do not hold before any mistake is made, and what to do.
+/// Renders the guarantees that do not hold even for the unchanged manifests (the baseline),
+/// followed by advice.
 pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style) -> String {
     let mut out =
         format!("\n{}\n", style.paint(Paint::Strong, "The unchanged manifests do not pass"));
+    // `Standing` is ordered from best to worst.
     for guarantee in
         baseline.guarantees().iter().filter(|guarantee| guarantee.standing > Standing::HoldsInPart)
     {
@@ -182,7 +195,8 @@ pub(super) fn red_baseline(baseline: &Verdict, systems: &[String], style: &Style
     out
 }
 
-/// Returns the guarantees as a JSON array, each with the added field `proof`.
+/// Returns the guarantees as a JSON array. Each gets the field `proof`, which says whether it was
+/// seen to fail.
 pub(super) fn guarantees_json(mistakes: &Mistakes) -> Value {
     mistakes.guarantees.iter().map(guarantee_json).collect()
 }

@@ -80,7 +80,7 @@ pub(crate) use tour::Tour;
 pub struct RunReport {
     /// Names the run in namespaces and folders.
     pub id: String,
-    /// Where it ran: `local`.
+    /// The environment in which it ran, such as `local` or `docker`.
     pub target: String,
     /// Version of this program.
     pub version: String,
@@ -91,7 +91,7 @@ pub struct RunReport {
     pub took: Duration,
     /// Whether a guarantee that cannot be proven on this target counts as undecided.
     pub strict: bool,
-    /// Events that every Redis must survive.
+    /// The disruptive events, such as a deleted pod, that every Redis must survive.
     #[serde(default)]
     pub required: Vec<SurvivalEvent>,
     /// Arguments other than the systems that decided what ran, such as `--manifests DIR`. A command
@@ -111,24 +111,25 @@ pub struct RunReport {
     pub verdict: Verdict,
 }
 
-/// The released name.
+/// The name under which [`RunReport`] was released.
 pub use self::RunReport as Run;
 
 impl RunReport {
-    /// Returns the events that did not run because they run only on request. Empty if the user
-    /// limited the run, or if no Redis acknowledged a write.
+    /// Returns the disruptive events, such as a lost node, that did not run because they run only
+    /// on request. The list is empty if the user limited the run, or if no Redis acknowledged a
+    /// write.
     fn not_run(&self) -> Vec<SurvivalEvent> {
         let redis_ran = self.verdict.events().any(|(_, survival)| survival.acknowledged > 0);
         if !self.limited_by.is_empty() || !redis_ran {
             return Vec::new();
         }
 
-        let ran: Vec<SurvivalEvent> =
+        let tested_events: Vec<SurvivalEvent> =
             self.verdict.events().map(|(_, survival)| survival.event).collect();
         SurvivalEvent::ALL
             .iter()
             .copied()
-            .filter(|event| event.is_on_request() && !ran.contains(event))
+            .filter(|event| event.is_on_request() && !tested_events.contains(event))
             .collect()
     }
 
@@ -227,6 +228,7 @@ pub const CHANGE_FORMATS: &[Format<Compared>] = &[
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Extras<'a> {
     pub(crate) verbose: bool,
+    /// The sections of the specification documents that the guarantees cite.
     pub(crate) coverage: &'a [crate::plan::spec::Coverage],
     pub(crate) origins: &'a [SystemOrigin],
 }
@@ -251,7 +253,7 @@ impl Format {
 
 #[cfg(test)]
 impl RunReport {
-    /// A run for tests, of nothing.
+    /// Returns a run without scenarios, for tests.
     fn sample() -> Self {
         Self {
             id: "r".into(),

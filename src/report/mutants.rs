@@ -1,7 +1,11 @@
-//! Renders the result of mutation testing as a table or as JSON.
+//! Renders the result of `mutate` (mutation testing) as a table or as JSON.
 //!
 //! A mutant is a deliberate mistake in the manifests. It is killed if a guarantee fails under it,
-//! and survives otherwise. The baseline is the run of the unchanged manifests.
+//! and survives otherwise. It is stillborn if the run stops before the guarantee is tested. The
+//! baseline is the run of the unchanged manifests.
+//!
+//! This file shows the mutants of the built-in examples. `mistakes.rs` shows the general mistakes
+//! that are made in a user's own manifests.
 
 use super::{
     Style,
@@ -27,6 +31,8 @@ pub fn mutation_text(mutation: &Mutation, took: Duration, style: &Style) -> Stri
     mutation_run_text(&mutation.into(), took, style)
 }
 
+/// Like [`mutation_text`], and also shows the general mistakes and the finding for each killed
+/// mutant.
 pub(crate) fn mutation_run_text(run: &MutationRun, took: Duration, style: &Style) -> String {
     let mut out = table_of_mutants(run, style);
     out.push_str(&mistakes::text(&run.mistakes, style));
@@ -45,14 +51,15 @@ fn table_of_mutants(run: &MutationRun, style: &Style) -> String {
     let mutant_width =
         mutants.iter().map(|mutant| mutant.mutant.chars().count()).max().unwrap_or(0);
     let id_width = mutants.iter().map(|mutant| mutant.guarantee.chars().count()).max().unwrap_or(0);
+    // The indent and the sign take four columns. Two blanks follow the id and the mutant's name.
     let detail_column = 4 + id_width + 2 + mutant_width + 2;
 
     let mut out = String::new();
-    let mut system = "";
+    let mut current_system = "";
     for (index, mutant) in mutants.iter().enumerate() {
-        if system != mutant.system {
-            system = &mutant.system;
-            let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, system));
+        if current_system != mutant.system {
+            current_system = &mutant.system;
+            let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, current_system));
         }
 
         let ((sign, paint), detail) = describe_fate(&mutant.fate);
@@ -106,11 +113,13 @@ fn fit_detail(detail: &str, fate: &Fate, column: usize, style: &Style) -> String
 
 /// Returns the last two lines: the counts, and the exit code with its reason.
 fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
-    let MutationRun { mutation, mistakes: general, .. } = run;
+    let MutationRun { mutation, mistakes: general_mistakes, .. } = run;
     let mutants = &mutation.mutants;
     let ending = run.exit();
-    let has_untested =
-        general.results.iter().any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
+    let has_untested = general_mistakes
+        .results
+        .iter()
+        .any(|result| matches!(result.fate, MistakeFate::Undecided { .. }));
     let all_killed = mutants.iter().all(|mutant| matches!(mutant.fate, Fate::Killed { .. }));
     let paint = match ending.exit {
         Exit::Conformant if all_killed && !has_untested => Paint::Good,
@@ -122,7 +131,7 @@ fn summary(run: &MutationRun, took: Duration, style: &Style) -> String {
     let _ = writeln!(
         out,
         "\n{} · baseline of {} · {}",
-        plural(mutants.len() + general.counted(), "mutant"),
+        plural(mutants.len() + general_mistakes.counted(), "mutant"),
         plural(mutation.baseline.scenarios.len(), "scenario"),
         seconds(took)
     );
@@ -136,13 +145,15 @@ pub fn mutation_json(mutation: &Mutation, target: &str, took: Duration, version:
     mutation_run_json(&mutation.into(), target, took, version)
 }
 
+/// Like [`mutation_json`], and also has the general mistakes and the finding for each killed
+/// mutant.
 pub(crate) fn mutation_run_json(
     run: &MutationRun,
     target: &str,
     took: Duration,
     version: &str,
 ) -> String {
-    let MutationRun { mutation, findings, mistakes: general } = run;
+    let MutationRun { mutation, findings, mistakes: general_mistakes } = run;
     let mut report = json!({
         "schema": SCHEMA,
         "tool": tool(version),
@@ -154,9 +165,9 @@ pub(crate) fn mutation_run_json(
         "mutants": mutation.mutants,
     });
 
-    if !general.systems.is_empty() {
-        report["guarantees"] = mistakes::guarantees_json(general);
-        report["mistakes"] = json!(general.results);
+    if !general_mistakes.systems.is_empty() {
+        report["guarantees"] = mistakes::guarantees_json(general_mistakes);
+        report["mistakes"] = json!(general_mistakes.results);
     }
     if !mutation.baseline.exemptions.is_empty() {
         report["exemptions"] = json!(mutation.baseline.exemptions);

@@ -1,4 +1,8 @@
 //! Renders the result of `check`, which applies the rules to manifests without running anything.
+//!
+//! A finding is an error or warning at one location. A fault is a group of findings that differ
+//! only in their object and location, and is shown once. A deployment is one set of manifests, such
+//! as a chart or a Kustomize overlay. A report is short unless `-v` is given.
 
 use super::{
     Format, ListedDeployment, Paint, Style,
@@ -17,23 +21,25 @@ use std::{
 
 /// The number of deployments that a short report lists.
 const MOST_DEPLOYMENTS: usize = 6;
-/// With more deployments than this, a short report omits their uses and external addresses.
+/// With more deployments than this, a short report omits what they use Redis for, and their
+/// external addresses.
 const MOST_IN_DETAIL: usize = 3;
 
 /// The findings that the rules predict for some manifests, and the options of the report.
 #[derive(Debug, Default)]
 pub(crate) struct Predicted {
-    /// One for each location.
+    /// The errors and warnings, one for each location.
     pub(crate) findings: Vec<Reported>,
     pub(crate) hints: Vec<Reported>,
     pub(crate) deployments: Vec<ListedDeployment>,
     /// A line for each path without a Redis, which says what was searched.
     pub(crate) without_redis: Vec<String>,
+    /// Notes on how the manifests were read, which are no faults.
     pub(crate) remarks: Vec<String>,
-    /// The command that tests the same manifests.
+    /// The `verify` command line that tests the same manifests with a real Redis.
     pub(crate) verify: String,
     pub(crate) verbose: bool,
-    /// Warnings fail too, unless they are accepted.
+    /// Whether warnings make `check` fail too, unless the user has accepted them.
     pub(crate) strict: bool,
 }
 
@@ -50,12 +56,13 @@ impl Predicted {
 
     /// Returns the exit code of `check` with its reason.
     pub(crate) fn exit(&self) -> Ending {
-        let redis: usize = self.deployments.iter().map(|deployment| deployment.redis.len()).sum();
+        let redis_count: usize =
+            self.deployments.iter().map(|deployment| deployment.redis.len()).sum();
         let has_untested =
             self.findings.iter().any(|reported| reported.finding.severity == Severity::Untested);
         let exit = if self.findings.iter().any(|reported| self.fails(reported)) {
             Exit::Violated
-        } else if redis == 0 || has_untested {
+        } else if redis_count == 0 || has_untested {
             Exit::Undecided
         } else {
             Exit::Conformant
@@ -66,7 +73,7 @@ impl Predicted {
             format!("0 Redis {}", searched.trim_start_matches("no Redis "))
         } else {
             let faults = shared::group(&self.findings);
-            format!("{redis} Redis: {}; nothing was run", counts(&faults, None))
+            format!("{redis_count} Redis: {}; nothing was run", counts(&faults, None))
         };
         Ending { exit, reason }
     }
@@ -104,7 +111,7 @@ fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
     let mut untested: usize = 0;
     for fault in faults {
         if let Some(system) = system
-            && !fault.systems().any(|own| own == system)
+            && !fault.systems().any(|affected| affected == system)
         {
             continue;
         }
@@ -119,8 +126,9 @@ fn counts(faults: &[FindingGroup<'_>], system: Option<&str>) -> String {
     format!("{}, {}{untested}", plural(errors, "error"), plural(warnings, "warning"))
 }
 
-/// Renders a line for each deployment and for each of its Redis, followed by its details. A short
-/// report does not repeat what it has shown for an earlier deployment.
+/// Renders a line for each deployment, then the outlook of each of its Redis (what data it keeps
+/// and which clients reach it), then its details. A short report does not repeat what it has shown
+/// for an earlier deployment.
 fn deployments(predicted: &Predicted, faults: &[FindingGroup<'_>], style: &Style) -> String {
     let verbose = predicted.verbose;
     let mut sorted: Vec<&ListedDeployment> = predicted.deployments.iter().collect();
@@ -171,16 +179,16 @@ fn summary_line(
 ) -> String {
     let title = deployment.title(style);
     let counts = counts(faults, Some(&deployment.name));
-    let same = if deployment.same.is_empty() {
+    let overlays_note = if deployment.same.is_empty() {
         String::new()
     } else {
         format!(" · same Redis in {}", escape_ci_commands(&deployment.same.join(", ")))
     };
-    format!("{title} · {counts}{same}")
+    format!("{title} · {counts}{overlays_note}")
 }
 
-/// Writes a deployment's uses, unknown settings and external addresses. A short report skips the
-/// lines that are in `already_shown`, and adds the others to it.
+/// Writes what a deployment uses Redis for, its unknown settings and its external addresses. A
+/// short report skips the lines that are in `already_shown`, and adds the others to that set.
 fn write_details<'a>(
     out: &mut String,
     predicted: &Predicted,
@@ -263,13 +271,16 @@ fn text(predicted: &Predicted, style: &Style) -> String {
     let out = predictions(predicted, style);
     let Ending { exit, reason } = predicted.exit();
     let has_redis = predicted.deployments.iter().any(|deployment| !deployment.redis.is_empty());
-    let offer = if has_redis {
+    let verify_hint = if has_redis {
         format!("; to test it, run: {}", escape_ci_commands(&predicted.verify))
     } else {
         String::new()
     };
-    let report =
-        format!("{out}\nchecked (exit {}): {}{offer}\n", exit.code(), escape_ci_commands(&reason));
+    let report = format!(
+        "{out}\nchecked (exit {}): {}{verify_hint}\n",
+        exit.code(),
+        escape_ci_commands(&reason)
+    );
     report.trim_start().to_owned()
 }
 
@@ -283,11 +294,11 @@ fn with_overlays(predicted: &Predicted, findings: &[Reported]) -> Vec<serde_json
 
     let mut entries = Vec::new();
     for fault in shared::group(findings) {
-        let same: BTreeSet<&String> =
+        let affected_overlays: BTreeSet<&String> =
             fault.systems().filter_map(|system| overlays.get(system).copied()).flatten().collect();
         let mut entry = serde_json::json!(fault);
-        if !same.is_empty() {
-            entry["same"] = serde_json::json!(same);
+        if !affected_overlays.is_empty() {
+            entry["same"] = serde_json::json!(affected_overlays);
         }
         entries.push(entry);
     }

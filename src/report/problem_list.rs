@@ -1,5 +1,9 @@
 //! Renders the numbered problems of a run for a terminal: the first ones in full, and each later
 //! one in a single line.
+//!
+//! A problem is one thing to fix; `problems.rs` builds them. It is shown as a heading and rows with
+//! a label, such as `seen`, `log`, or `again` for the command that repeats the test. A guarantee is
+//! blocked if a fault that it is not about kept it from being tested.
 
 use super::{
     RunReport, Style,
@@ -28,7 +32,7 @@ const CONTINUATION_WIDTH: usize = 2;
 /// How much a report says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
-    /// Only what a repair needs, because much is wrong.
+    /// Only what is needed for the fixes. It is used when there are many problems or guarantees.
     Abridged,
     Usual,
     Verbose,
@@ -42,7 +46,7 @@ pub(super) fn text(
     style: &Style,
 ) -> String {
     let mut out = String::new();
-    let shown_whole = if detail == Detail::Verbose { problems.len() } else { SHOWN_WHOLE };
+    let full_count = if detail == Detail::Verbose { problems.len() } else { SHOWN_WHOLE };
     let problem_detail = if detail == Detail::Abridged && problems.len() <= SHOWN_WHOLE {
         Detail::Usual
     } else {
@@ -55,10 +59,10 @@ pub(super) fn text(
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, section[0].urgency.heading()));
         for (position, problem) in section.iter().enumerate() {
             // A blank line follows each problem that is shown in full.
-            if position > 0 && problem.number <= shown_whole + 1 {
+            if position > 0 && problem.number <= full_count + 1 {
                 out.push('\n');
             }
-            if problem.number <= shown_whole {
+            if problem.number <= full_count {
                 write_problem(&mut out, run, problem, problem_detail, style);
             } else {
                 let place = problem.source.place();
@@ -67,7 +71,7 @@ pub(super) fn text(
         }
     }
 
-    if detail == Detail::Abridged || problems.len() > shown_whole {
+    if detail == Detail::Abridged || problems.len() > full_count {
         let hint = style.paint(Paint::Quiet, details_hint(run));
         let _ = writeln!(out, "\n{}", style.wrap(&hint, 0, 2));
     }
@@ -89,7 +93,7 @@ fn details_hint(run: &RunReport) -> String {
     }
 }
 
-/// `[1] ✗ HA-2  Sentinel does not start`.
+/// Returns the first line of a problem, such as `[1] ✗ HA-2  Sentinel does not start`.
 fn heading(problem: &ReportedProblem<'_, '_>, style: &Style) -> String {
     let (standing, ids) = match &problem.source {
         ProblemSource::Finding(fault) => return diagnostic::heading(problem.number, fault, style),
@@ -126,21 +130,21 @@ fn write_problem(
 
 /// Writes the guarantees that the problem blocks or affects, except for those that are named above.
 fn write_other_guarantees(out: &mut String, problem: &ReportedProblem<'_, '_>, style: &Style) {
-    let mut named: Vec<&str> = Vec::new();
+    let mut already_named: Vec<&str> = Vec::new();
     if let ProblemSource::Finding(fault) = &problem.source {
-        named.push(fault.first.finding.id.as_str());
+        already_named.push(fault.first.finding.id.as_str());
     }
 
     let mut blocked: Vec<&Guarantee<'_>> = Vec::new();
     for source in problem.sources() {
         let ProblemSource::Failure(reason) = source else { continue };
         for &guarantee in &reason.blocked {
-            if !named.contains(&guarantee.id.as_str()) {
+            if !already_named.contains(&guarantee.id.as_str()) {
                 blocked.push(guarantee);
             }
         }
         for guarantee in reason.guarantees.iter().chain(&reason.blocked) {
-            named.push(guarantee.id.as_str());
+            already_named.push(guarantee.id.as_str());
         }
     }
     if !blocked.is_empty() {
@@ -148,7 +152,7 @@ fn write_other_guarantees(out: &mut String, problem: &ReportedProblem<'_, '_>, s
     }
 
     let mut affected = problem.affected.clone();
-    affected.retain(|guarantee| !named.contains(&guarantee.id.as_str()));
+    affected.retain(|guarantee| !already_named.contains(&guarantee.id.as_str()));
     if !affected.is_empty() {
         write_row(out, "affects", &ids(&affected), style);
     }
@@ -164,10 +168,11 @@ fn write_repeat(
     style: &Style,
 ) {
     let title = source.title();
-    // A finding of a rule with the same title is the one that the problem shows as its cause.
-    let is_of_step = source.findings().iter().all(|(_, finding)| !finding.is_of_rule());
-    let has_details = is_of_step && detail == Detail::Verbose;
-    let is_new = has_details || title != problem.source.title();
+    // Findings come from the diagnostic rules or from the steps of a scenario. If a rule's finding
+    // has the problem's title, the problem already shows that finding as its cause.
+    let is_reported_by_step = source.findings().iter().all(|(_, finding)| !finding.is_of_rule());
+    let has_details = is_reported_by_step && detail == Detail::Verbose;
+    let adds_information = has_details || title != problem.source.title();
 
     match source {
         ProblemSource::Failure(reason) if !reason.scenario.is_blocked() => {
@@ -175,7 +180,7 @@ fn write_repeat(
             let first_line = headline.lines().next().unwrap_or_default();
             write_row(out, "violates", &violation::shortened(first_line), style);
         }
-        ProblemSource::Finding(fault) if is_new => {
+        ProblemSource::Finding(fault) if adds_information => {
             write_row(out, "also", &format!("{}: {title}", fault.first.finding.label()), style);
         }
         _ => return,
@@ -185,6 +190,7 @@ fn write_repeat(
     }
 }
 
+/// Writes the rows that explain a failure or finding. An abridged report cuts long evidence.
 fn write_details(
     out: &mut String,
     run: &RunReport,
@@ -273,8 +279,9 @@ fn scenario_rows(reason: &Reason<'_, '_>, guarantee: &Guarantee<'_>) -> Vec<Name
     rows
 }
 
-/// Returns the citation of each guarantee's document. An abridged report has only the first one,
-/// and those that we added.
+/// Returns a row for each guarantee that cites the specification document it comes from. An
+/// abridged report has only the first citation, and those whose failed step demands more than the
+/// document does.
 fn citation_rows(reason: &Reason<'_, '_>, detail: Detail) -> Vec<NamedRow> {
     let mut rows = Vec::new();
     for guarantee in &reason.guarantees {
@@ -354,14 +361,14 @@ fn repetition_note(guarantee: &Guarantee<'_>, scenario: &ScenarioResult) -> Stri
 
     let standing = scenario.outcome.standing();
     let (step, _) = step_and_message(&scenario.outcome);
-    let mut same: usize = 0;
+    let mut same_outcome_count: usize = 0;
     for other in runs {
         let (other_step, _) = step_and_message(&other.outcome);
         if other.outcome.standing() == standing && other_step == step {
-            same += 1;
+            same_outcome_count += 1;
         }
     }
-    format!(" ({same} of {repetitions} repetitions)")
+    format!(" ({same_outcome_count} of {repetitions} repetitions)")
 }
 
 #[cfg(test)]

@@ -3,6 +3,10 @@
 //! One cause often shows up several times: as a failed scenario, as a crash and as a finding of a
 //! rule. These are merged into one problem with one number, which all report formats share. This
 //! module renders nothing.
+//!
+//! A finding is an error or warning about the manifests, from a diagnostic rule or from a step of a
+//! scenario. A system is one set of manifests. The lifetime `'v` borrows from the `Verdict`, and
+//! `'g` from the guarantees and findings in `ProblemInputs`.
 
 use super::{
     causes::{Reason, mask_numbered_words, reason_of, reasons, sorted_guarantees},
@@ -25,10 +29,11 @@ pub(super) const SHOWN_WHOLE: usize = 5;
 /// How soon a problem must be fixed, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
-    /// An error that keeps guarantees from being tried, or that the run got past only with a
-    /// repaired copy.
+    /// An error that keeps guarantees from being tested, or that the run got past only by fixing it
+    /// in a copy of the manifests.
     Blocker,
     Error,
+    /// The test itself failed.
     NoVerdict,
     NotTested,
     Warning,
@@ -39,7 +44,8 @@ impl Urgency {
         self <= Self::Error
     }
 
-    /// A limit of the test is no fault of the manifests, and has a heading of its own.
+    /// Returns the heading of the report's section. What could not be tested is no fault of the
+    /// manifests, so it has a heading of its own.
     pub(super) fn heading(self) -> &'static str {
         match self {
             Self::Blocker | Self::Error => "What to fix first",
@@ -54,7 +60,7 @@ impl Urgency {
 pub(super) enum ProblemSource<'g, 'v> {
     /// Scenarios that did not pass.
     Failure(Reason<'g, 'v>),
-    /// A scenario that passed without a container that crashes.
+    /// A scenario that passed only because a crashing container was left out.
     Crash(&'v ScenarioResult),
     /// A finding that is not the cause of a failed scenario.
     Finding(FindingGroup<'g>),
@@ -79,7 +85,7 @@ pub(super) struct ReportedProblem<'g, 'v> {
 /// The guarantees and findings of a run, from which its problems are derived.
 pub(super) struct ProblemInputs<'v> {
     verdict: &'v Verdict,
-    /// In the order of their ids, without those that a table of events shows.
+    /// Sorted by id. It omits the guarantees that the table in `survival.rs` shows.
     pub(super) guarantees: Vec<Guarantee<'v>>,
     pub(super) findings: Vec<Reported>,
 }
@@ -156,17 +162,19 @@ impl<'v> ProblemInputs<'v> {
     }
 }
 
-/// Merges the sources that have the same cause into one problem each.
+/// Merges the sources that have the same cause into one problem each. The problems are not numbered
+/// yet.
 fn one_for_each_cause<'g, 'v>(
     mut sources: Vec<(Urgency, ProblemSource<'g, 'v>)>,
 ) -> Vec<ReportedProblem<'g, 'v>> {
-    // The first source of a cause represents the others. A warning never represents an error.
+    // The first source of a cause represents the others, so a warning must not precede an error.
+    // `max` makes blockers and errors equal here, which leaves their order to the rank.
     sources.sort_by_key(|(urgency, source)| ((*urgency).max(Urgency::Error), source.rank()));
     let mut problems: Vec<ReportedProblem<'g, 'v>> = Vec::new();
     for (urgency, source) in sources {
-        if let Some(known) = problems.iter_mut().find(|known| known.explains(&source)) {
-            known.urgency = known.urgency.min(urgency);
-            known.repeats.push(source);
+        if let Some(existing) = problems.iter_mut().find(|existing| existing.explains(&source)) {
+            existing.urgency = existing.urgency.min(urgency);
+            existing.repeats.push(source);
         } else {
             problems.push(ReportedProblem {
                 number: 0,
@@ -181,7 +189,7 @@ fn one_for_each_cause<'g, 'v>(
     problems
 }
 
-/// The problem that kept a scenario from passing.
+/// Returns the problem that kept a scenario from passing.
 pub(super) fn find_for_scenario<'p, 'g, 'v>(
     problems: &'p [ReportedProblem<'g, 'v>],
     scenario: &ScenarioResult,
@@ -189,7 +197,8 @@ pub(super) fn find_for_scenario<'p, 'g, 'v>(
     if let Some(problem) = problems.iter().find(|problem| problem.ends(scenario)) {
         return Some(problem);
     }
-    // An event has only its findings.
+    // The scenario of a built-in event, such as a deleted pod, is linked to a problem only through
+    // its findings.
     let error = scenario
         .findings()
         .into_iter()
@@ -207,7 +216,7 @@ pub(super) fn find_for_finding<'p, 'g, 'v>(
     exact.or_else(|| problems.iter().find(|problem| problem.covers(system, finding)))
 }
 
-/// The number of the problem of each finding, by the index of the finding.
+/// Maps the index of each finding to the number of its problem.
 pub(super) fn numbers(problems: &[ReportedProblem<'_, '_>]) -> shared::FindingNumbers {
     problems
         .iter()
@@ -215,7 +224,8 @@ pub(super) fn numbers(problems: &[ReportedProblem<'_, '_>]) -> shared::FindingNu
         .collect()
 }
 
-/// `None` if there is nothing to fix: the target or the manifests lack something, or the run was
+/// Returns the urgency of scenarios that did not pass for one reason. Returns `None` if there is
+/// nothing to fix: the environment, the manifests or the config file lack something, or the run was
 /// interrupted.
 fn urgency_of_reason(reason: &Reason<'_, '_>, interrupted: bool) -> Option<Urgency> {
     match reason.standing {
@@ -243,10 +253,11 @@ pub(super) fn urgency_of_finding(finding: &Finding) -> Urgency {
 /// Whether the finding is the error that stands for a violation that no rule explains. Such an
 /// error has the id of its guarantee.
 fn only_repeats_a_failure(verdict: &Verdict, reported: &Reported) -> bool {
-    let has_its_id = |scenario: &ScenarioResult| {
+    let is_failure_with_same_id = |scenario: &ScenarioResult| {
         scenario.guarantee == reported.finding.id && scenario.outcome != Outcome::Passed
     };
-    reported.finding.severity == Severity::Error && verdict.scenarios.iter().any(has_its_id)
+    reported.finding.severity == Severity::Error
+        && verdict.scenarios.iter().any(is_failure_with_same_id)
 }
 
 /// Whether two findings have one cause. Findings of steps have the id of their guarantee, so they
@@ -312,30 +323,31 @@ impl<'v> ProblemSource<'_, 'v> {
 
     /// Whether one of its findings has the same cause as `finding`.
     fn covers(&self, system: &str, finding: &Finding) -> bool {
-        self.findings()
-            .into_iter()
-            .any(|(its_system, own)| its_system == system && is_same_cause(own, finding))
+        self.findings().into_iter().any(|(own_system, own_finding)| {
+            own_system == system && is_same_cause(own_finding, finding)
+        })
     }
 
-    /// Whether the other has no cause that this one lacks.
+    /// Whether this source accounts for every cause of `other`, so that both are one problem.
     fn explains(&self, other: &Self) -> bool {
-        let findings = other.findings();
-        if !findings.is_empty()
-            && findings.iter().all(|(system, finding)| self.covers(system, finding))
+        let other_findings = other.findings();
+        if !other_findings.is_empty()
+            && other_findings.iter().all(|(system, finding)| self.covers(system, finding))
         {
             return true;
         }
         match (self.scenario(), other.scenario()) {
-            (Some(own), None) => findings
-                .iter()
-                .all(|(system, finding)| *system == own.system && is_echo(finding, own)),
+            (Some(own_scenario), None) => other_findings.iter().all(|(system, finding)| {
+                *system == own_scenario.system && is_echo(finding, own_scenario)
+            }),
             // The other scenario has a known cause, and this source does not cover it.
-            (_, Some(theirs)) if theirs.causes().next().is_some() => false,
-            (Some(own), Some(theirs)) => is_same_crash(own, theirs),
-            (None, Some(theirs)) => self
-                .findings()
-                .iter()
-                .any(|(system, finding)| *system == theirs.system && quotes_crash(finding, theirs)),
+            (_, Some(other_scenario)) if other_scenario.causes().next().is_some() => false,
+            (Some(own_scenario), Some(other_scenario)) => {
+                is_same_crash(own_scenario, other_scenario)
+            }
+            (None, Some(other_scenario)) => self.findings().iter().any(|(system, finding)| {
+                *system == other_scenario.system && quotes_crash(finding, other_scenario)
+            }),
             (None, None) => false,
         }
     }
@@ -344,7 +356,9 @@ impl<'v> ProblemSource<'_, 'v> {
     fn ends(&self, scenario: &ScenarioResult) -> bool {
         match self {
             Self::Failure(reason) => reason.is_cause_of(scenario),
-            Self::Crash(first) => scenario.system == first.system && scenario.cause == first.cause,
+            Self::Crash(crashed) => {
+                scenario.system == crashed.system && scenario.cause == crashed.cause
+            }
             Self::Finding(_) => false,
         }
     }
@@ -356,7 +370,7 @@ impl<'v> ProblemSource<'_, 'v> {
         })
     }
 
-    /// The first line to edit.
+    /// Returns the location of the first manifest line that must be edited.
     pub(super) fn place(&self) -> Option<&Place> {
         match self {
             Self::Failure(Reason { scenario, .. }) | Self::Crash(scenario) => {
@@ -370,7 +384,7 @@ impl<'v> ProblemSource<'_, 'v> {
 /// A crash in a form that can be compared between scenarios.
 #[derive(PartialEq)]
 struct CrashSignature {
-    /// In lower case.
+    /// What happened to the container, in lower case.
     description: String,
     /// The last lines of the log, without times and addresses.
     log: Vec<String>,
@@ -410,8 +424,9 @@ fn quotes_crash(finding: &Finding, scenario: &ScenarioResult) -> bool {
 /// Whether the finding only repeats why the scenario failed: it quotes the crash, or it is a
 /// warning of the scenario's guarantee that needs no other edit than one of its errors.
 fn is_echo(finding: &Finding, scenario: &ScenarioResult) -> bool {
-    let is_its_warning = finding.severity == Severity::Warning && finding.id == scenario.guarantee;
-    let needs_no_other_edit = is_its_warning
+    let is_warning_of_guarantee =
+        finding.severity == Severity::Warning && finding.id == scenario.guarantee;
+    let needs_no_other_edit = is_warning_of_guarantee
         && finding.place.is_some()
         && scenario.errors().any(|error| is_fixed_along_with(finding, error));
     needs_no_other_edit || quotes_crash(finding, scenario)
@@ -453,7 +468,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
             || scenario.findings.iter().any(|finding| self.covers(&scenario.system, finding))
     }
 
-    /// `[1] Sentinel cannot resolve its master's name`.
+    /// Returns the number and title, such as `[1] Sentinel cannot resolve its master's name`.
     pub(super) fn headline(&self) -> String {
         format!("[{}] {}", self.number, self.source.title())
     }
@@ -472,7 +487,7 @@ impl<'g, 'v> ReportedProblem<'g, 'v> {
     pub(super) fn affects(&self, guarantee: &Guarantee<'_>) -> bool {
         self.affected
             .iter()
-            .any(|own| own.is_about(guarantee.system, guarantee.feature, &guarantee.id))
+            .any(|affected| affected.is_about(guarantee.system, guarantee.feature, &guarantee.id))
     }
 }
 

@@ -1,8 +1,11 @@
-//! Shows the progress of a run.
+//! Shows the progress of a run, from the events that the runner sends.
 //!
 //! A terminal gets a frame that is redrawn in place. It has the current step of each scenario, what
 //! the step waits for, and the time until that wait times out. A log gets a line for each finished
 //! scenario, and a periodic reminder of what is still running.
+//!
+//! `Event` is a message from the runner. A `survival::Event` is something else: a built-in
+//! disruption, such as a deleted pod, whose results the final report shows in a table.
 
 use super::{
     Event, Purpose, Style,
@@ -53,8 +56,9 @@ pub struct Progress {
     style: Style,
     started: Instant,
     purpose: Purpose,
+    /// The guarantee id or event name of each scenario of the run.
     selected: Vec<String>,
-    /// By the scenario's index in `selected`.
+    /// The running scenarios, by their index in `selected`.
     running: BTreeMap<usize, RunningScenario>,
     pulls: Pulls,
     done: usize,
@@ -80,12 +84,14 @@ impl RunningScenario {
         if self.step.is_empty() { "is being set up" } else { &self.step }
     }
 
+    /// Returns the step and what it waits for. Scenarios with the same activity share a row.
     fn activity(&self) -> (&str, Option<&str>) {
         (&self.step, self.waiting.as_ref().map(|waiting| waiting.what.as_str()))
     }
 }
 
-/// A running scenario, and the number of others that are in the same step and wait.
+/// A running scenario, and the number of others that are in the same step and wait for the same
+/// thing.
 struct ActivityGroup<'a> {
     id: &'a str,
     running: &'a RunningScenario,
@@ -168,9 +174,9 @@ impl Progress {
         groups
     }
 
-    /// Returns the line of a finished scenario. `as_first` is an earlier guarantee that ended for
+    /// Returns the line of a finished scenario. `earlier` is an earlier guarantee that ended for
     /// the same reason.
-    fn finished_line(&self, result: &ScenarioResult, as_first: Option<&str>) -> String {
+    fn finished_line(&self, result: &ScenarioResult, earlier: Option<&str>) -> String {
         let standing = result.outcome.standing();
         let total = self.selected.len();
         let digits = total.to_string().len();
@@ -189,7 +195,7 @@ impl Progress {
             result.guarantee,
             strip_control_chars(&result.scenario),
             seconds(result.took),
-            outcome_suffix(result, as_first)
+            outcome_suffix(result, earlier)
         );
         format!("{number} {} {}", self.style.paint(paint, sign), strip_control_chars(&line))
     }
@@ -210,10 +216,12 @@ impl Progress {
             *self.finished.entry(standing).or_default() += 1;
         }
 
-        // A terminal shows each new failure at once. The final report has the rest, including the
-        // table of what each Redis keeps.
+        // `Standing` is ordered from best to worst. Under mutants, scenarios are meant to fail.
         let is_expected = standing <= Standing::NotProven || self.purpose == Purpose::Mutants;
         let earlier = self.record_cause(result);
+
+        // A terminal shows each new failure at once. The final report has the rest, including the
+        // table of which writes each Redis keeps.
         let can_wait = is_expected || earlier.is_some() || result.survival.is_some();
         if self.style.live && can_wait {
             return None;
@@ -340,7 +348,9 @@ impl Screen for Progress {
                 }
             }
             Event::Remark(remark) if !self.style.live => lines.push(strip_control_chars(&remark)),
-            Event::Interrupted { doing } => lines.extend(self.interruption_lines(doing, now)),
+            Event::Interrupted { doing: activities } => {
+                lines.extend(self.interruption_lines(activities, now));
+            }
             Event::ClientsWrote { .. }
             | Event::FaultAnnounced { .. }
             | Event::SceneOpened { .. }
@@ -386,12 +396,16 @@ impl Screen for Progress {
         if lines.is_empty() {
             lines.push("reading the manifests and preparing the target".into());
         }
-        let after = now.duration_since(self.started).as_secs_f64().round();
-        lines.iter().map(|line| format!("still running after {after} s: {line}")).collect()
+        let elapsed_seconds = now.duration_since(self.started).as_secs_f64().round();
+        lines
+            .iter()
+            .map(|line| format!("still running after {elapsed_seconds} s: {line}"))
+            .collect()
     }
 }
 
-/// Describes a step of a built-in event. The user wrote no feature, and does not know its steps.
+/// Describes a step of a built-in event by its Gherkin keyword. The user did not write that feature
+/// file, so the step's own text would mean nothing to them.
 fn phase(step: &str) -> &str {
     match step.split(' ').next() {
         Some("Given") => "starting Redis",

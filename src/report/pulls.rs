@@ -14,6 +14,7 @@ pub(super) struct Pulls(BTreeMap<String, ImagePull>);
 
 #[derive(Debug)]
 struct ImagePull {
+    /// When the first progress of this pull was recorded.
     since: Instant,
     /// The bytes that were already downloaded at `since`.
     initial_bytes: u64,
@@ -79,7 +80,7 @@ impl Pulls {
     }
 }
 
-/// `15.2 MB`.
+/// Formats a number of bytes, such as `15.2 MB`.
 pub(crate) fn size(bytes: u64) -> Display {
     ByteSize::b(bytes).display().si()
 }

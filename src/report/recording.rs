@@ -73,8 +73,9 @@ impl<W: Write> Write for Recording<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         let text = String::from_utf8_lossy(bytes);
-        let moment = json!([self.began.elapsed().as_secs_f64(), "o", text.replace('\n', "\r\n")]);
-        self.moments.push_str(&format!("{moment}\n"));
+        let cast_event =
+            json!([self.began.elapsed().as_secs_f64(), "o", text.replace('\n', "\r\n")]);
+        self.moments.push_str(&format!("{cast_event}\n"));
         self.update_screen(&text);
         Ok(bytes.len())
     }
@@ -110,9 +111,11 @@ fn picture(lines: &[String]) -> String {
 /// Splits a line at its ANSI colour codes, and returns a coloured `tspan` for each part.
 fn parts(line: &str) -> Vec<Markup> {
     let mut parts = Vec::new();
-    for (number, part) in line.split("\x1b[").enumerate() {
+    for (index, part) in line.split("\x1b[").enumerate() {
+        // The text before the first escape sequence has no colour, which is code 0.
         let (code, text) =
-            if number == 0 { ("0", part) } else { part.split_once('m').unwrap_or(("0", part)) };
+            if index == 0 { ("0", part) } else { part.split_once('m').unwrap_or(("0", part)) };
+        // These are the codes that `Style::paint` writes.
         let (fill, weight) = match code {
             "32" => (Some("#55c79c"), None),
             "1;31" => (Some("#ff8a7d"), Some("bold")),

@@ -1,4 +1,8 @@
-//! Chooses the remarks that a short report shows.
+//! Chooses the remarks that a short report (one without `-v`) shows.
+//!
+//! A remark is a line of text about the run itself, not about a fault: for example, that a
+//! placeholder ("stand-in") replaced an unset variable. Remarks are plain strings from many
+//! modules, so this file recognizes them by their wording.
 
 use super::style::plural;
 use crate::{base::host::pods::POLLED_LIMITS, manifest::SECOND_DOCUMENT};
@@ -6,7 +10,8 @@ use std::collections::BTreeSet;
 
 const RUN_APPLICATIONS: &str =
     "add --run-applications to test whether workers take jobs again after an outage";
-/// Stands between a deployment and the overlays that did not run because their Redis is the same.
+/// In a remark, these words join a deployment and the Kustomize overlays that did not run because
+/// they have the same Redis.
 pub(super) const SAME: &str = "stands for the same Redis in";
 
 /// A remark that contains one of these says that the run differed from the manifests, so a short
@@ -28,16 +33,17 @@ const SUBSTITUTES: [&str; 12] = [
 /// The maximum number of such remarks in a short report.
 const MAX_SHOWN: usize = 8;
 
-/// Ends the remark on members of a set that have no run of their own. No table shows them, so it is
-/// never left out.
+/// The end of the remark that says that some members of a set of Redis servers were not tested by
+/// themselves. No table shows those members, so this remark is never left out.
 pub(crate) const NOT_RESTARTED: &str = "the others are never restarted alone";
 
-/// Stands between a container and the reason why it is not started.
+/// In a remark, these words join a container and the reason why it is not started.
 pub(crate) const NOT_STARTED: &str = ", is not started: ";
 /// The number of such containers that keep a remark of their own.
 const MOST_NOT_STARTED: usize = 2;
 
-/// The remark for workers that only `--run-applications` would start.
+/// Returns the remark that names the application workers that only `--run-applications` would
+/// start, or `None` if there are none.
 pub(crate) fn workers_not_run(names: &BTreeSet<String>) -> Option<String> {
     let first = names.first()?;
     let others =
@@ -63,9 +69,9 @@ pub(super) fn condensed(remarks: Vec<String>) -> Vec<String> {
 pub(super) fn short(remarks: &[String], verbose: bool) -> Vec<String> {
     let mut shown: Vec<String> = Vec::new();
     for remark in remarks {
-        let fits =
+        let is_important =
             shown.len() < MAX_SHOWN && SUBSTITUTES.iter().any(|words| remark.contains(words));
-        if verbose || fits || remark.contains(NOT_RESTARTED) {
+        if verbose || is_important || remark.contains(NOT_RESTARTED) {
             shown.push(remark.clone());
         }
     }

@@ -1,11 +1,12 @@
-//! Shows a reviewer how a change edits the Gherkin `Rule`s, each of which states a guarantee.
+//! Shows a reviewer how a change edits the Gherkin `Rule`s, each of which states a guarantee. This
+//! is part of the report of `gate`, which compares two versions of a project.
 
 use crate::verdicts::change::{EditKind, RuleEdit};
 
 /// The maximum number of lines shown from each version of a Rule. The JSON report has all of them.
 const MOST_LINES: usize = 8;
 
-/// More added or removed Rules than this share a line.
+/// If a change adds or removes more Rules than this in one set of manifests, they share a line.
 const MOST_RULES: usize = 8;
 
 /// Returns the heading and the diff of each edit.
@@ -28,7 +29,7 @@ pub(super) fn listed(edits: &[RuleEdit]) -> Vec<(String, Vec<String>)> {
 }
 
 fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
-    let what = match edit {
+    let description = match edit {
         EditKind::Added => "is added",
         EditKind::Extended => "has more scenarios",
         EditKind::Edited => "is edited",
@@ -38,10 +39,11 @@ fn heading(RuleEdit { system, id, promise, edit, .. }: &RuleEdit) -> String {
         EditKind::DraftAdded => "is added as a draft",
         EditKind::DraftRemoved => "was a draft and is removed",
     };
-    format!("{system}: {id} {what}: {promise}")
+    format!("{system}: {id} {description}: {promise}")
 }
 
-/// Both versions, without the lines that they share at their beginning and their end.
+/// Returns the old lines with `-` and the new lines with `+`. It omits the lines that both versions
+/// share at their beginning and their end.
 fn diff(RuleEdit { before, after, .. }: &RuleEdit) -> Vec<String> {
     let common_prefix = before.iter().zip(after).take_while(|(old, new)| old == new).count();
     let before = &before[common_prefix..];

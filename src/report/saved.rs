@@ -1,4 +1,5 @@
-//! Leaves the whole report in the evidence folder, so that no detail needs a second run.
+//! Saves the report with all details, as text and as HTML, in the evidence folder (where a run
+//! leaves its logs). The user then needs no second run with `-v` to see a detail.
 
 use super::{
     Extras, RunReport, Style,
@@ -39,6 +40,7 @@ impl WholeReport {
         Some(Self { text, page: html::render(run, extras) })
     }
 
+    /// Builds the report of `gate`, which compares a base and a head version of the manifests.
     pub(crate) fn for_gate(compared: &Compared) -> Option<Self> {
         let ending = compared.changes.exit(compared.strict);
         let findings = change::numbered_findings(compared);
@@ -60,12 +62,13 @@ impl WholeReport {
         }
 
         let text = fixed::text(fixed, &Style::PLAIN);
-        let [_, (_, ending_after)] = &fixed.results;
-        // The verdict is that of a copy, so the page is never green.
+        let [_before_fixes, (_, ending_after)] = &fixed.results;
+        // The fixes were only tested in a copy of the manifests, so the page is never green.
+        let is_green = false;
         let page = html::comparison(
             "Redis with the proposed fixes",
             ending_after,
-            false,
+            is_green,
             &fixed.unfixed,
             &text,
         );

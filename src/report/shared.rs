@@ -1,4 +1,7 @@
-//! Groups the findings of one fault that several variants or sibling services share.
+//! Groups findings that describe the same fault, so that a report shows the fault once.
+//!
+//! A finding is an error or warning about one object (its subject) in one set of manifests (its
+//! system). Variants of the manifests and sibling services often repeat a fault.
 
 use crate::{
     manifest::Place,
@@ -15,6 +18,7 @@ pub(super) type FindingNumbers = HashMap<usize, usize>;
 pub(super) struct FindingGroup<'a> {
     #[serde(flatten)]
     pub(super) first: &'a Reported,
+    /// The other findings of the same fault.
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "locations")]
     pub(super) also: Vec<&'a Reported>,
     /// The indices of all its findings in the list that was grouped.
@@ -42,8 +46,8 @@ fn locations<S: serde::Serializer>(
     }))
 }
 
-/// The faults in the order of their first findings. Findings are one fault if only their subjects,
-/// locations and assumptions differ.
+/// Groups the findings into faults, in the order of each fault's first finding. Findings are one
+/// fault if only their subjects, locations and assumptions differ.
 pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
     let mut groups: Vec<FindingGroup<'_>> = Vec::new();
     let mut positions = HashMap::new();
@@ -53,11 +57,17 @@ pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
             (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values)
         });
         // A finding without a location is never grouped, so its key is made unique.
-        let unique = if finding.place.is_none() { Some(index) } else { None };
-        // One variant may write down what is only assumed of another.
-        let fault = finding.text.split(ASSUMES).next().unwrap_or_default();
-        let key =
-            (finding.label(), without_subject(reported, fault), fix, &finding.accepted, unique);
+        let unique_index = if finding.place.is_none() { Some(index) } else { None };
+        // The closing sentence "This assumes that ..." is ignored, because one variant may set a
+        // value that can only be assumed for another.
+        let description = finding.text.split(ASSUMES).next().unwrap_or_default();
+        let key = (
+            finding.label(),
+            without_subject(reported, description),
+            fix,
+            &finding.accepted,
+            unique_index,
+        );
 
         let position = *positions.entry(key).or_insert(groups.len());
         if let Some(group) = groups.get_mut(position) {

@@ -54,30 +54,34 @@ impl Style {
     /// Detects the style of a stream. `COLUMNS` overrides the terminal's width.
     #[must_use]
     pub fn of(stream: &(impl IsTerminal + std::os::fd::AsFd), when: ColorWhen) -> Self {
-        let terminal = stream.is_terminal();
-        let size = if terminal { terminal_size_of(stream) } else { None };
+        let is_terminal = stream.is_terminal();
+        let size = if is_terminal { terminal_size_of(stream) } else { None };
         let terminal_width = size.map(|(Width(width), _)| usize::from(width));
         let columns = env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
         let width = columns.or(terminal_width);
 
         let no_color = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
-        Self::choose(when, terminal, no_color, dumb, width)
+        let is_dumb = env::var_os("TERM").is_some_and(|term| term == "dumb");
+        Self::choose(when, is_terminal, no_color, is_dumb, width)
     }
 
     fn choose(
         when: ColorWhen,
-        terminal: bool,
+        is_terminal: bool,
         no_color: bool,
-        dumb: bool,
+        is_dumb: bool,
         width: Option<usize>,
     ) -> Self {
         let color = match when {
             ColorWhen::Always => true,
             ColorWhen::Never => false,
-            ColorWhen::Auto => terminal && !no_color && !dumb,
+            ColorWhen::Auto => is_terminal && !no_color && !is_dumb,
         };
-        Self { color, live: terminal && !dumb, width: width.filter(|width| *width >= MIN_WIDTH) }
+        Self {
+            color,
+            live: is_terminal && !is_dumb,
+            width: width.filter(|width| *width >= MIN_WIDTH),
+        }
     }
 
     pub(crate) fn paint(&self, paint: Paint, text: impl AsRef<str>) -> String {
@@ -100,11 +104,11 @@ impl Style {
     pub(super) fn wrap(&self, text: &str, start: usize, indent: usize) -> String {
         let Some(width) = self.width else { return text.to_owned() };
         let mut out = String::new();
-        let mut used = start;
-        for (number, line) in text.split('\n').enumerate() {
-            if number > 0 {
+        let mut used_columns = start;
+        for (line_index, line) in text.split('\n').enumerate() {
+            if line_index > 0 {
                 out.push('\n');
-                used = 0;
+                used_columns = 0;
             }
 
             let mut has_word = false;
@@ -114,14 +118,14 @@ impl Style {
                     pending_blanks += 1;
                     continue;
                 }
-                if has_word && used + pending_blanks + Self::columns(word) > width {
+                if has_word && used_columns + pending_blanks + Self::columns(word) > width {
                     out.push('\n');
-                    used = 0;
+                    used_columns = 0;
                     pending_blanks = indent;
                 }
                 out.push_str(&" ".repeat(pending_blanks));
                 out.push_str(word);
-                used += pending_blanks + Self::columns(word);
+                used_columns += pending_blanks + Self::columns(word);
                 has_word = true;
                 pending_blanks = 1;
             }
@@ -129,17 +133,17 @@ impl Style {
         out
     }
 
-    /// Returns `start` followed by the wrapped text, whose further lines align with its first.
-    pub(super) fn hanging(&self, start: &str, text: &str) -> String {
-        let indent = Self::columns(start);
+    /// Returns `prefix` followed by the wrapped text, with a hanging indent as wide as the prefix.
+    pub(super) fn hanging(&self, prefix: &str, text: &str) -> String {
+        let indent = Self::columns(prefix);
         let aligned = text.trim_end().replace('\n', &format!("\n{:indent$}", ""));
-        format!("{start}{}", self.wrap(&aligned, indent, indent))
+        format!("{prefix}{}", self.wrap(&aligned, indent, indent))
     }
 
     /// Like [`Self::hanging`], as lines. The text is painted line by line, so that each line can be
     /// drawn by itself.
-    pub(super) fn paragraph(&self, start: &str, paint: Option<Paint>, text: &str) -> Vec<String> {
-        let indent = " ".repeat(Self::columns(start));
+    pub(super) fn paragraph(&self, prefix: &str, paint: Option<Paint>, text: &str) -> Vec<String> {
+        let indent = " ".repeat(Self::columns(prefix));
         let mut lines = Vec::new();
         for line in self.hanging(&indent, text).lines() {
             let words = line.strip_prefix(&indent).unwrap_or(line);
@@ -147,7 +151,7 @@ impl Style {
                 Some(paint) => self.paint(paint, words),
                 None => words.to_owned(),
             };
-            lines.push(format!("{}{words}", if lines.is_empty() { start } else { &indent }));
+            lines.push(format!("{}{words}", if lines.is_empty() { prefix } else { &indent }));
         }
         lines
     }
@@ -157,17 +161,17 @@ impl Style {
         measure_text_width(text)
     }
 
-    /// Cuts a text so that it takes at most `room` columns.
-    pub(super) fn cut(text: &str, room: usize) -> String {
-        if Self::columns(text) <= room {
+    /// Cuts a text so that it takes at most `width` columns.
+    pub(super) fn cut(text: &str, width: usize) -> String {
+        if Self::columns(text) <= width {
             return text.to_owned();
         }
-        format!("{}…", truncate_str(text, room.saturating_sub(1), "").trim_end())
+        format!("{}…", truncate_str(text, width.saturating_sub(1), "").trim_end())
     }
 
-    /// Cuts or pads a text to exactly `room` columns. Wide characters take two.
-    pub(super) fn fit(text: &str, room: usize) -> String {
-        pad_str(&Self::cut(text, room), room, Alignment::Left, None).into_owned()
+    /// Cuts or pads a text to exactly `width` columns. Wide characters take two.
+    pub(super) fn fit(text: &str, width: usize) -> String {
+        pad_str(&Self::cut(text, width), width, Alignment::Left, None).into_owned()
     }
 }
 
@@ -193,7 +197,7 @@ pub(crate) fn capitalize(text: &str) -> String {
     }
 }
 
-/// `1 scenario`, `2 scenarios`.
+/// Formats a count with its noun: `1 scenario`, `2 scenarios`.
 pub(crate) fn plural(number: usize, word: &str) -> String {
     if number == 1 { format!("1 {word}") } else { format!("{number} {word}s") }
 }
@@ -207,9 +211,9 @@ pub(super) fn wrapped(text: &str, indent: usize, width: usize) -> String {
     indented.split_off(indent)
 }
 
-/// Splits a line at its blanks. Code in backticks stays one part if it fits `room` columns, so that
-/// it can be copied.
-fn unbreakable(line: &str, room: usize) -> Vec<&str> {
+/// Splits a line at its blanks. Code in backticks stays one part if it fits `width` columns, so
+/// that it can be copied.
+fn unbreakable(line: &str, width: usize) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;
     let mut in_code = false;
@@ -224,7 +228,7 @@ fn unbreakable(line: &str, room: usize) -> Vec<&str> {
         }
 
         let part = &line[start..position];
-        if Style::columns(part) > room {
+        if Style::columns(part) > width {
             parts.extend(part.split(' '));
         } else {
             parts.push(part);

@@ -1,5 +1,9 @@
 //! Renders the table that shows, for each Redis, whether its writes survived each event, such as a
-//! deleted pod or a lost node. The rows refer to numbered findings.
+//! deleted pod or a lost node. The rows refer to numbered findings (errors and warnings).
+//!
+//! A `Survival` is one test of one event, and `Survivals` has all results of one Redis. A `Fate`
+//! says what became of the writes. A `Standing` is the verdict of the scenario, ordered from best
+//! to worst. Workers are the application's processes that take jobs from Redis.
 
 use super::{
     RunReport, Style,
@@ -21,8 +25,8 @@ const DEFAULT_WIDTH: usize = 80;
 /// A longer event name gets its own line.
 const MAX_EVENT_WIDTH: usize = 28;
 
-/// Whether the table and the findings say everything about a guarantee. A broken test needs its
-/// evidence too.
+/// Whether this table and the findings say everything about a guarantee, so that the report need
+/// not list it again. If the test itself failed, the report must also show its evidence.
 pub(super) fn has_event_table(guarantee: &Guarantee<'_>) -> bool {
     guarantee.scenarios.iter().all(|scenario| scenario.survival.is_some())
         && guarantee.standing != Standing::Broken
@@ -42,7 +46,8 @@ fn in_native_terms(redis: &Survivals<'_>, text: &str) -> String {
     names.without_pods(&in_compose_words(&names.restore(text)), &details.scaled_services)
 }
 
-/// Where a Redis is defined. Its deployment may be named after another file.
+/// Names the file that defines a Redis. If its deployment is named after another file, both are
+/// named.
 fn origin(redis: &Survivals<'_>) -> String {
     match redis.results.values().find_map(|result| result.details.defined_in.as_deref()) {
         Some(file) => format!("{file}, deployed with {}", redis.system),
@@ -59,6 +64,7 @@ pub(super) fn translate_if_compose(of_compose: bool, text: &str) -> String {
 pub(super) struct EventRow {
     pub event: String,
     pub paint: Paint,
+    /// The result, such as `keeps all 100 writes`.
     pub words: String,
     /// How long clients could not write.
     pub down: Option<String>,
@@ -128,17 +134,19 @@ fn down(milliseconds: u64) -> String {
     format!("down {}", seconds(Duration::from_millis(milliseconds)))
 }
 
+/// Describes the result of an event for its row. Bad results are in capitals.
 fn words(survival: &Survival, standing: Standing) -> String {
     let lost = survival.lost;
-    let all = survival.acknowledged;
+    let acknowledged = survival.acknowledged;
     let keeps = if survival.lost_in_flight().is_some() {
-        format!("keeps {all} earlier writes")
+        format!("keeps {acknowledged} earlier writes")
     } else {
-        format!("keeps all {all} writes")
+        format!("keeps all {acknowledged} writes")
     };
+
     let fate = match survival.fate {
         _ if standing == Standing::Broken => return "no verdict".into(),
-        Fate::NeverStarts if all > 0 => return "NEVER STARTS again".into(),
+        Fate::NeverStarts if acknowledged > 0 => return "NEVER STARTS again".into(),
         Fate::NeverStarts => return "NEVER STARTS".into(),
         Fate::NotTried if survival.details.only_workers => return workers_result(survival).into(),
         Fate::NotTried if standing == Standing::Violated => return "FAILS before the event".into(),
@@ -149,9 +157,10 @@ fn words(survival: &Survival, standing: Standing) -> String {
             format!("waits for its master, then {keeps}")
         }
         Fate::Waits => format!("waits for its node, then {keeps}"),
-        Fate::Loses if lost == all => format!("LOSES all {all} writes"),
-        Fate::Loses => format!("LOSES {lost} of {all} writes"),
+        Fate::Loses if lost == acknowledged => format!("LOSES all {acknowledged} writes"),
+        Fate::Loses => format!("LOSES {lost} of {acknowledged} writes"),
     };
+
     match standing {
         _ if survival.stays_down() => format!("DOES NOT RECOVER; {fate}"),
         Standing::Violated if survival.fate != Fate::Loses => format!("FAILS; {fate}"),
@@ -160,7 +169,10 @@ fn words(survival: &Survival, standing: Standing) -> String {
 }
 
 fn workers_result(survival: &Survival) -> &'static str {
-    match survival.details.workers.iter().filter_map(|result| result.listens.verdict()).min() {
+    let workers = survival.details.workers.iter();
+    // `false` sorts first, so one stuck worker decides. It is `None` if no worker has a verdict.
+    let all_listen_again = workers.filter_map(|result| result.listens.verdict()).min();
+    match all_listen_again {
         Some(true) => "the tested workers listen again",
         Some(false) => "a worker is STUCK",
         None => "workers not tested",
@@ -237,7 +249,7 @@ fn differing_pods_line(survival: &Survival) -> Option<String> {
         .iter()
         .filter(|(_, fate)| **fate != survival.fate)
         .map(|(pod, fate)| format!("{pod} {}", pod_result(*fate)))
-        .reduce(|all, pod| format!("{all}, {pod}"))
+        .reduce(|line, pod| format!("{line}, {pod}"))
 }
 
 fn pod_result(fate: Fate) -> &'static str {
@@ -254,7 +266,7 @@ fn failover_line(failover: &Failover, stays_down: bool) -> String {
     let Failover { fault, old_master, new_master, .. } = failover;
     let rejoined = match (failover.rejoined, stays_down) {
         (true, _) => "rejoined",
-        // It became master again, or the next fault came first.
+        // The old master became master again, or the next fault came before it could rejoin.
         (false, false) => "came back later",
         (false, true) => "DID NOT REJOIN",
     };
@@ -292,6 +304,7 @@ pub(super) fn progress_line(survival: &Survival, standing: Standing, style: &Sty
     format!("{event}  {}", style.paint(paint(survival, standing), words))
 }
 
+/// Returns the colour of an event's result. It is green only if all writes were kept beyond doubt.
 pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
     match survival.fate {
         _ if standing >= Standing::Broken || survival.loses() || survival.stays_down() => {
@@ -305,14 +318,14 @@ pub(super) fn paint(survival: &Survival, standing: Standing) -> Paint {
     }
 }
 
-/// How clients and applications connected to this Redis.
+/// Returns the lines that say how clients and applications connected to this Redis.
 pub(super) fn clients(redis: &Survivals<'_>) -> Vec<String> {
-    let ways: BTreeSet<&str> =
+    let routes: BTreeSet<&str> =
         redis.results.values().filter_map(|result| result.details.clients.as_deref()).collect();
 
     let mut lines = Vec::new();
-    if !ways.is_empty() {
-        lines.push(format!("Clients connected through {}.", Vec::from_iter(ways).join(" or ")));
+    if !routes.is_empty() {
+        lines.push(format!("Clients connected through {}.", Vec::from_iter(routes).join(" or ")));
     }
     lines.extend(super::applications::lines(redis));
     lines.iter().map(|line| in_native_terms(redis, &strip_control_chars(line))).collect()
@@ -491,7 +504,8 @@ fn write_row(
     }
 }
 
-/// How an event ended, with its rank from good to bad.
+/// Returns the position of an event's outcome in the line of counts, and the words for the outcome.
+/// Good outcomes come first.
 fn ranked_outcome(result: &Outcome<'_>) -> (u8, &'static str) {
     match result.fate {
         _ if result.standing == Standing::Broken => (7, "with no verdict"),

@@ -1,5 +1,10 @@
-//! The final report for people: the counts, what to fix first, the guarantees, and the verdict
-//! last.
+//! Renders the final report of `verify` for a terminal: the counts, what to fix first, the
+//! guarantees, and the verdict last. `render` lists the sections in order.
+//!
+//! A guarantee is a Gherkin `Rule` with its scenarios, and its `Standing` is its result, ordered
+//! from best to worst. A document is the feature that holds the guarantees, and a system is the set
+//! of manifests under test. A note is a message from one scenario, a remark is about the whole run,
+//! and a caveat limits what a verdict proves.
 
 use super::{
     Extras, RunReport, Style,
@@ -33,7 +38,7 @@ const MAX_TEXT_WIDTH: usize = 76;
 const TIME_WIDTH: usize = 10;
 /// Most lines under one heading of caveats in an abridged report.
 const MAX_CAVEAT_LINES: usize = 2;
-/// A red report of more guarantees than this is abridged.
+/// A report with errors is abridged if it has more guarantees than this.
 const MANY_GUARANTEES: usize = 12;
 /// The sign and colour of a guarantee that another fault blocks.
 pub(super) const BLOCKED: (&str, Paint) = OutcomeMark::Blocked.symbol();
@@ -51,12 +56,12 @@ pub(super) fn render(
         write_verdict(&mut out, run, style);
         return out;
     }
-    let results = ProblemInputs::new(&run.verdict);
-    let guarantees = &results.guarantees;
-    let problems = results.problems();
+    let inputs = ProblemInputs::new(&run.verdict);
+    let guarantees = &inputs.guarantees;
+    let problems = inputs.problems();
     let detail = detail(verbose, guarantees, &problems);
     let has_events = run.verdict.rows().next().is_some();
-    let common = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
+    let shared_notes = if verbose { common_notes(guarantees) } else { BTreeSet::new() };
 
     write_totals(&mut out, run, guarantees, style);
     write_header(&mut out, run, style);
@@ -67,11 +72,11 @@ pub(super) fn render(
     if has_events && let Some(line) = diagnostic::hints(&run.verdict.hints()) {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Quiet, line));
     }
-    write_guarantees(&mut out, guarantees, &problems, &common, detail, style);
+    write_guarantees(&mut out, guarantees, &problems, &shared_notes, detail, style);
     write_not_tested(&mut out, guarantees, style);
     out.push_str(&super::exemptions::text(&run.verdict.exemptions, style));
     write_caveats(&mut out, run, detail, style);
-    write_remarks(&mut out, all_remarks(run, common, coverage), detail, guarantees, style);
+    write_remarks(&mut out, all_remarks(run, shared_notes, coverage), detail, guarantees, style);
 
     out.push('\n');
     write_verdict(&mut out, run, style);
@@ -104,23 +109,24 @@ fn write_header(out: &mut String, run: &RunReport, style: &Style) {
     let _ = writeln!(out, "{}", style.paint(Paint::Quiet, header));
 }
 
-/// Each check that passed, with what it saw.
+/// Returns a line for each check that passed, with its step and the value that it saw.
 fn passed_checks(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
     scenario.checks.iter().filter_map(|check| {
         Some(one_line(&format!("{}: saw {}", scenario.steps.get(check.step)?.text, check.saw)))
     })
 }
 
-/// Writes each document with its guarantees and their notes, except for the `common` notes.
+/// Writes each document with its guarantees and their notes, except for the `shared_notes`, which
+/// are shown once as remarks.
 fn write_guarantees(
     out: &mut String,
     guarantees: &[Guarantee<'_>],
     problems: &[ReportedProblem<'_, '_>],
-    common: &BTreeSet<String>,
+    shared_notes: &BTreeSet<String>,
     detail: Detail,
     style: &Style,
 ) {
-    let folds_holding = detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES;
+    let groups_holding = detail == Detail::Abridged && guarantees.len() > MANY_GUARANTEES;
     let columns = Columns::measure(guarantees, problems, style);
 
     for document in documents(guarantees) {
@@ -133,11 +139,11 @@ fn write_guarantees(
         for guarantee in document {
             if guarantee.is_blocked() {
                 blocked.push(guarantee);
-            } else if folds_holding && guarantee.standing == Standing::Holds {
+            } else if groups_holding && guarantee.standing == Standing::Holds {
                 folded.push(guarantee);
             } else {
                 write_guarantee(out, guarantee, problems, &columns, style);
-                write_notes(out, guarantee, common, detail, &columns, style);
+                write_notes(out, guarantee, shared_notes, detail, &columns, style);
             }
         }
         write_folded(out, &folded, problems, style);
@@ -149,7 +155,7 @@ fn write_guarantees(
 fn write_notes(
     out: &mut String,
     guarantee: &Guarantee<'_>,
-    common: &BTreeSet<String>,
+    shared_notes: &BTreeSet<String>,
     detail: Detail,
     columns: &Columns,
     style: &Style,
@@ -164,7 +170,7 @@ fn write_notes(
         .clone()
         .filter(|scenario| verbose || scenario.outcome.standing() > Standing::Undecided);
     let max_notes = if verbose { usize::MAX } else { NOTES };
-    let mut lines = pack_into_lines(notes(shown, common, max_notes), columns.notes_width);
+    let mut lines = pack_into_lines(notes(shown, shared_notes, max_notes), columns.notes_width);
     if verbose {
         let first_runs = scenarios.filter(|scenario| scenario.repetition == 1);
         lines.extend(first_runs.flat_map(passed_checks));
@@ -210,23 +216,25 @@ fn write_folded(
 ) {
     let mut lines: Vec<(String, Vec<&Guarantee<'_>>)> = Vec::new();
     for &guarantee in holding {
-        let words = format!("{} {}", limits(guarantee).join(", "), references(guarantee, problems));
-        match lines.iter_mut().find(|(known, _)| *known == words) {
+        let status =
+            format!("{} {}", limits(guarantee).join(", "), references(guarantee, problems));
+        match lines.iter_mut().find(|(known_status, _)| *known_status == status) {
             Some((_, alike)) => alike.push(guarantee),
-            None => lines.push((words, vec![guarantee])),
+            None => lines.push((status, vec![guarantee])),
         }
     }
-    for (words, alike) in lines {
+
+    for (status, alike) in lines {
         let (sign, paint) = if alike.iter().any(|guarantee| guarantee.warns()) {
             WARNING
         } else {
             sign(Standing::Holds)
         };
         let verb = if alike.len() == 1 { "holds" } else { "hold" };
-        let limits = if words.trim().is_empty() {
+        let limits = if status.trim().is_empty() {
             String::new()
         } else {
-            format!(": {}", strip_control_chars(words.trim()))
+            format!(": {}", strip_control_chars(status.trim()))
         };
         let text =
             format!("{} {verb}{limits}", style.paint(Paint::Strong, sorted_ids(&alike).join(", ")));
@@ -239,12 +247,18 @@ fn write_folded(
 fn write_not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Style) {
     let reasons = reasons(guarantees);
 
-    let absent: Vec<_> = reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
-    write_untested_section(out, "Not tested: the manifests do not contain it", &absent, style);
+    let not_in_manifests: Vec<_> =
+        reasons.iter().filter(|reason| reason.scenario.is_absent()).collect();
+    write_untested_section(
+        out,
+        "Not tested: the manifests do not contain it",
+        &not_in_manifests,
+        style,
+    );
 
-    let unproven: Vec<_> =
+    let unsupported_here: Vec<_> =
         reasons.iter().filter(|reason| reason.standing == Standing::NotProven).collect();
-    write_untested_section(out, "Not tested: something is missing here", &unproven, style);
+    write_untested_section(out, "Not tested: something is missing here", &unsupported_here, style);
 
     let need_input: Vec<_> = reasons
         .iter()
@@ -253,6 +267,7 @@ fn write_not_tested(out: &mut String, guarantees: &[Guarantee<'_>], style: &Styl
     write_untested_section(out, "Not tested: more information is needed", &need_input, style);
 }
 
+/// Writes the sections that limit what the verdicts prove. An abridged report shortens each one.
 fn write_caveats(out: &mut String, run: &RunReport, detail: Detail, style: &Style) {
     let guarantees = run.verdict.guarantees();
     let mut sections: Vec<_> = caveats::sections(&guarantees).collect();
@@ -292,15 +307,18 @@ fn all_remarks(
 
 fn write_remarks(
     out: &mut String,
-    all: Vec<String>,
+    every_remark: Vec<String>,
     detail: Detail,
     guarantees: &[Guarantee<'_>],
     style: &Style,
 ) {
     let remarks = match detail {
-        Detail::Verbose => all,
-        Detail::Usual if !guarantees.is_empty() => remarks::condensed(all),
-        Detail::Usual | Detail::Abridged => remarks::short(&all, false),
+        Detail::Verbose => every_remark,
+        Detail::Usual if !guarantees.is_empty() => remarks::condensed(every_remark),
+        Detail::Usual | Detail::Abridged => {
+            let verbose = false;
+            remarks::short(&every_remark, verbose)
+        }
     };
     if !remarks.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Remarks"));
@@ -322,7 +340,7 @@ fn write_totals(out: &mut String, run: &RunReport, guarantees: &[Guarantee<'_>],
     }
 }
 
-/// The guarantees of each document, in the order of the run.
+/// Splits the guarantees into one slice for each feature of each system, in the order of the run.
 pub(super) fn documents<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
 ) -> impl Iterator<Item = &'g [Guarantee<'v>]> {
@@ -363,6 +381,7 @@ impl Columns {
             longest_status = Style::columns(&status).max(longest_status);
         }
 
+        // The indent and the sign take four columns. Two blanks separate the other columns.
         let indent = 4 + id_width + 2;
         let needed_width = indent + longest_text + 2 + TIME_WIDTH + 2 + longest_status;
         let text_width = match style.width {
@@ -489,7 +508,8 @@ pub(super) fn words(guarantee: &Guarantee<'_>) -> String {
 
 /// Returns the qualifiers and the warning that limit a guarantee's verdict.
 fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
-    // A repaired error is no warning of this guarantee: a qualifier names the copy.
+    // An error that was fixed in a copy of the manifests does not count as a warning here, because
+    // a qualifier already says that the copy was tested.
     let is_only_repaired = guarantee
         .scenarios
         .iter()
@@ -507,14 +527,15 @@ fn limits(guarantee: &Guarantee<'_>) -> Vec<String> {
 /// elsewhere.
 pub(super) fn notes<'s>(
     scenarios: impl Iterator<Item = &'s ScenarioResult>,
-    common: &BTreeSet<String>,
+    shared_notes: &BTreeSet<String>,
     max_notes: usize,
 ) -> Vec<String> {
     let mut notes: Vec<String> = Vec::new();
     for note in scenarios.flat_map(|scenario| &scenario.notes) {
         let note = one_line(note);
+        // Notes that contradict the document, or say that our example departs from it, are caveats.
         let is_shown_elsewhere =
-            common.contains(&note) || note.starts_with(REFUTED) || note.starts_with(DEPARTS);
+            shared_notes.contains(&note) || note.starts_with(REFUTED) || note.starts_with(DEPARTS);
         if !is_shown_elsewhere && !notes.contains(&note) {
             notes.push(note);
         }
@@ -529,11 +550,11 @@ pub(super) fn notes<'s>(
 }
 
 /// Joins notes into as few lines as possible.
-fn pack_into_lines(all: Vec<String>, room: usize) -> Vec<String> {
+fn pack_into_lines(all_notes: Vec<String>, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
-    for note in all {
+    for note in all_notes {
         match lines.last_mut() {
-            Some(last) if last.chars().count() + note.chars().count() + 3 <= room => {
+            Some(last) if last.chars().count() + note.chars().count() + 3 <= width => {
                 last.push_str(" · ");
                 last.push_str(&note);
             }
@@ -543,12 +564,12 @@ fn pack_into_lines(all: Vec<String>, room: usize) -> Vec<String> {
     lines
 }
 
-/// This program with these arguments, quoted for a shell.
+/// Returns the command that runs this program with these arguments, quoted for a shell.
 pub(crate) fn command_line<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
     format!("redis-conformance {}", shell_words(arguments))
 }
 
-/// The words, quoted for a shell.
+/// Quotes the arguments for a shell and joins them with blanks.
 pub(crate) fn shell_words<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
     // Only a word with a NUL byte cannot be quoted, and no command line has one.
     let quoted: Vec<_> =
@@ -587,8 +608,8 @@ fn write_untested_section(
     }
 }
 
-/// Returns the reason's text after the missing capability and, if the rest of its guarantee holds,
-/// the scenario's name.
+/// Explains why a scenario was not tested. The text begins with the missing capability, if there is
+/// one, and with the scenario's name if the rest of its guarantee holds.
 fn untested_explanation(reason: &Reason<'_, '_>, style: &Style) -> String {
     let capability = match &reason.scenario.outcome {
         Outcome::Unsupported { capability, .. } => {
@@ -659,7 +680,7 @@ fn in_native_terms(run: &RunReport, text: &str) -> String {
     survival::translate_if_compose(is_all_compose, &text)
 }
 
-/// The colour of how a run ended.
+/// Returns the colour of the verdict line.
 pub(super) fn paint_of(exit: Exit, is_fully_tested: bool) -> Paint {
     match exit {
         Exit::Conformant if is_fully_tested => Paint::Good,

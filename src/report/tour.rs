@@ -1,4 +1,5 @@
-//! Shows `demo --tour`: for each scenario its title, what was broken and what was measured.
+//! Shows the progress of `demo --tour`, which runs several built-in example scenarios. For each one
+//! it prints the title, what was broken on purpose and what was measured.
 
 use super::{
     Event, Screen, Style,
@@ -16,7 +17,9 @@ use std::{collections::BTreeMap, time::Instant};
 pub(crate) struct Tour {
     style: Style,
     titles: Vec<&'static str>,
+    /// The results so far, by the scenario's index in `titles`.
     finished: BTreeMap<usize, Box<ScenarioResult>>,
+    /// The number of scenarios that are printed, which is also the index of the next one.
     printed: usize,
     pulls: Pulls,
     started: Instant,
@@ -55,6 +58,7 @@ impl Tour {
         let result_prefix = format!("   {} ", style.paint(sign_paint, sign));
         lines.extend(style.paragraph(&result_prefix, paint, &text));
 
+        // A departure is a way in which our example differs from the document that it illustrates.
         for departure in departures(result) {
             let text = format!("In our example, {}", strip_control_chars(departure));
             lines.extend(style.paragraph("     ", Some(Paint::Quiet), &text));
@@ -62,7 +66,8 @@ impl Tour {
         lines
     }
 
-    /// An indented line is a command. It is not broken, so that it can be copied.
+    /// Wraps a message from the runner. An indented line is a command, and stays whole so that it
+    /// can be copied.
     fn remark(&self, text: &str) -> Vec<String> {
         let mut lines = vec![String::new()];
         for line in text.lines() {
@@ -87,11 +92,14 @@ fn observed(result: &ScenarioResult) -> String {
     }
 }
 
+/// Describes the applications' data before and after the faults, or else the failover, the lost
+/// writes and the outage. Returns `None` if nothing was read back.
 fn measurements(history: &History) -> Option<String> {
     if !history.contents.is_empty() {
         return Some(history.contents.iter().map(before_and_after).collect::<Vec<_>>().join("\n"));
     }
-    if !history.writes.as_ref()?.compared {
+    let were_writes_read_back = history.writes.as_ref()?.compared;
+    if !were_writes_read_back {
         return None;
     }
 

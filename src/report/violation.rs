@@ -7,12 +7,13 @@ use super::{
 };
 use crate::verdicts::{Outcome, ScenarioResult, finding::Finding};
 
+/// A line with more characters than this is cut in the middle.
 const LONGEST_LINE: usize = 480;
 /// The characters that stay at each end of a longer line.
 const KEPT: usize = 220;
 
-/// Returns the rows that are known: the document's section, the expected and the actual result,
-/// the cause, the manifest lines and the fix.
+/// Returns the label and text of each row that is known: the section of the specification that the
+/// scenario cites, the expected and the actual result, the cause, the manifest lines and the fix.
 pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     let (step, _message) = step_and_message(&scenario.outcome);
     let reason = reason_of(scenario);
@@ -23,7 +24,8 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     }
     if matches!(scenario.outcome, Outcome::Failed { .. }) {
         let expected = step.split_once(' ').map_or(step, |(_keyword, text)| text);
-        // A single location has its own row. Of several offenders, each keeps its location.
+        // A single location is cut from the message, because the `manifest` row shows it. A message
+        // about several objects keeps the location of each.
         let seen = match scenario.lines_to_edit().collect::<Vec<_>>()[..] {
             [place] => reason.strip_suffix(&format!(", at {place}")).unwrap_or(reason),
             _ => reason,
@@ -49,6 +51,7 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
 
     rows.retain(|(_, text)| !text.is_empty());
     for (name, text) in &mut rows {
+        // The row `values` has YAML to paste, so it is never cut.
         if *name != "values" {
             *text = text.lines().map(shortened).collect::<Vec<_>>().join("\n");
         }
@@ -56,8 +59,8 @@ pub(super) fn rows(scenario: &ScenarioResult) -> Vec<(&'static str, String)> {
     rows
 }
 
-/// Returns the locations of the step that ended the scenario, if that step has an inner step or
-/// left no verdict.
+/// Returns the feature file's lines for the step that ended the scenario. They are only needed if
+/// that step is defined in terms of another step, or if the test itself failed.
 pub(super) fn step_lines(scenario: &ScenarioResult) -> impl Iterator<Item = String> {
     let is_needed =
         scenario.step_lines.len() > 1 || matches!(scenario.outcome, Outcome::Broken { .. });

@@ -1,4 +1,5 @@
-//! Renders the findings of a comparison that only the verbose report shows.
+//! Renders the findings that only the verbose report of `gate` shows. `gate` compares the manifests
+//! before and after a change, and a finding is an error or warning about them.
 
 use crate::{
     report::{
@@ -14,15 +15,18 @@ pub(super) fn findings_at(changes: &Changes, indices: &[usize]) -> Vec<Reported>
     indices.iter().map(|index| changes.findings[*index].clone()).collect()
 }
 
-/// Renders all findings that are not `shown`. They are numbered after the shown ones, so that those
-/// keep the numbers they have in the terminal.
+/// Renders all findings whose index is not in `shown`. They are numbered after the shown findings,
+/// which therefore keep the numbers that they have in the short report.
 pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String {
     let left_out = (0..changes.findings.len()).filter(|index| !shown.contains(index));
-    let (old, new): (Vec<usize>, Vec<usize>) = left_out.partition(|index| changes.is_old(*index));
+    let (preexisting, introduced): (Vec<usize>, Vec<usize>) =
+        left_out.partition(|index| changes.is_old(*index));
     let mut number = shared::group(&findings_at(changes, shown)).len();
 
+    let names_system = true;
     let mut out = String::new();
-    for (heading, indices) in [("More findings", new), ("As before the change", old)] {
+    for (heading, indices) in [("More findings", introduced), ("As before the change", preexisting)]
+    {
         if indices.is_empty() {
             continue;
         }
@@ -30,7 +34,7 @@ pub(super) fn text(changes: &Changes, shown: &[usize], style: &Style) -> String 
         let findings = findings_at(changes, &indices);
         for fault in shared::group(&findings) {
             number += 1;
-            out.push_str(&diagnostic::text(number, &fault, true, style));
+            out.push_str(&diagnostic::text(number, &fault, names_system, style));
         }
     }
     out
