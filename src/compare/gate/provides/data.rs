@@ -219,8 +219,8 @@ fn loss_of_removal(
     let text = format!("The change would delete {holder}, which has the data of {redis}: {why}.");
     let fix = match keep_annotation {
         Some(annotation) => format!(
-            "Annotate it with `{annotation}` in an earlier change. Or migrate the data, and accept this \
-             finding."
+            "Annotate it with `{annotation}` in an earlier change. Or migrate the data, and \
+             accept this finding."
         ),
         None => MIGRATE.to_owned(),
     };

@@ -58,7 +58,8 @@ fn narrowed_policies(redis: &ComparedRedis<'_>) -> Option<PredictedLoss> {
     }
 
     let text = format!(
-        "{key} admits {fewer_or_other} clients than before. Those outside these files may lose Redis."
+        "{key} admits {fewer_or_other} clients than before. Those outside these files may lose \
+         Redis."
     );
     Some(redis.loss(Severity::Warning, place, text, fix))
 }
