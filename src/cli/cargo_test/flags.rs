@@ -1,5 +1,7 @@
-//! The flags and variables of libtest. `cargo test` gives the same ones to every test program of a
-//! crate.
+//! Parses the flags and environment variables of libtest, Rust's default test harness.
+//!
+//! `cargo test` gives the same ones to every test program of a crate, so ours must accept them too.
+//! libtest-mimic defines most of them and reports the outcomes. It calls a test a `Trial`.
 
 use clap::{Parser, builder::Resettable};
 use libtest_mimic::{Arguments, Trial};
@@ -32,6 +34,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
+    /// Whether the user asked for live output, by `--nocapture` or `RUST_TEST_NOCAPTURE`.
     pub(super) fn shows_progress(&self) -> bool {
         self.common.nocapture
             || env::var_os("RUST_TEST_NOCAPTURE").is_some_and(|value| value != "0")
@@ -42,13 +45,14 @@ impl Flags {
         !self.common.list && self.selects(trial) && !self.common.is_ignored(trial)
     }
 
+    /// Whether the test matches libtest-mimic's own filter or one of the additional filters.
     fn selects(&self, trial: &Trial) -> bool {
-        let mut further = self
+        let mut with_other_filters = self
             .filters
             .iter()
             .map(|filter| Arguments { filter: Some(filter.clone()), ..self.common.clone() });
         !self.common.is_filtered_out(trial)
-            || further.any(|arguments| !arguments.is_filtered_out(trial))
+            || with_other_filters.any(|arguments| !arguments.is_filtered_out(trial))
     }
 
     /// The arguments with which libtest-mimic reports the selected tests.

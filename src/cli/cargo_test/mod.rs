@@ -1,5 +1,9 @@
 //! Guarantees and events as tests of `cargo test`. One `verify` for each target serves all its
 //! tests.
+//!
+//! A guarantee is a Gherkin Rule with its scenarios. An event is a built-in disruption, such as
+//! `pod-deleted`. A target is where the pods run, such as `local` or `kind`. Each `verify` runs as
+//! a child process, and each test only waits for its outcome from that process.
 
 mod child;
 mod flags;
@@ -34,6 +38,7 @@ use std::{
     thread,
 };
 
+/// Explains why a test that could not check everything fails under nextest.
 const INCOMPLETE_IN_NEXTEST: &str = "Nothing was violated, but nextest cannot skip a test that \
                                      has started, and would show it as passed. Use a target that \
                                      can test all of it, or leave it out: cargo nextest run -E \
@@ -100,24 +105,25 @@ fn exec_as_cli() -> ExitCode {
 
 /// Plans the tests for the `verify` arguments of the test program, and runs the selected ones.
 fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
-    let shard = if has_flag(arguments, "--shard") { None } else { shard::flag_of_variable()? };
-    let arguments = &[shard.as_deref().as_slice(), arguments].concat();
+    let shard_flag = if has_flag(arguments, "--shard") { None } else { shard::flag_of_variable()? };
+    let arguments = &[shard_flag.as_deref().as_slice(), arguments].concat();
     let mut parsed = parse([PROGRAM, "verify"].iter().chain(arguments).map(OsString::from));
     if let Ok(CliArguments { command: CliCommand::Verify(verify), .. }) = &mut parsed {
+        // Plan as for a test run that skips no test.
         verify.request = Some(RunRequest::Tests(TestFilter::Skip(Vec::new())));
     }
     let Ok(parsed @ CliArguments { command: CliCommand::Verify(verify), .. }) = &parsed else {
         return Ok(Exit::Usage.into());
     };
 
-    let what = verify.check(parsed)?;
+    let selection = verify.check(parsed)?;
     let cases = verify.planned_cases(parsed)?;
     if !flags.common.list {
         print_notes(&cases, verify.shard);
     }
 
     let targets = if has_flag(arguments, "--target") {
-        vec![what.place.target.as_str()]
+        vec![selection.place.target.as_str()]
     } else {
         target::cargo_test_targets()
     };
@@ -130,17 +136,17 @@ fn run(arguments: &[&str], flags: &Flags) -> Result<ExitCode, CommandError> {
     let mut trials = Vec::new();
     let mut runs = Vec::new();
     for name in targets {
-        let place = target::TargetArgs { target: name.to_owned(), ..what.place.clone() };
+        let target_args = target::TargetArgs { target: name.to_owned(), ..selection.place.clone() };
         let mut run = TargetRun {
             target: name.to_owned(),
-            arguments: verify_arguments(arguments, flags, &place),
+            arguments: verify_arguments(arguments, flags, &target_args),
             skipped: Vec::new(),
-            trust: what.trust.clone(),
+            trust: selection.trust.clone(),
             waiting: BTreeMap::new(),
         };
-        trials.extend(register_tests(plan::tests(&cases, &place), flags, &mut run));
+        trials.extend(register_tests(plan::tests(&cases, &target_args), flags, &mut run));
         if !run.waiting.is_empty() {
-            target::check(&place).with_context(|| {
+            target::check(&target_args).with_context(|| {
                 format!(
                     "the tests on {name} cannot run; to leave them out, run: cargo test -- --skip \
                      {name}::"
@@ -158,10 +164,11 @@ fn has_flag(arguments: &[&str], flag: &str) -> bool {
     arguments.iter().any(|argument| argument.split('=').next() == Some(flag))
 }
 
+/// Prints the notes on the systems under test, each once, and names the shard if there is one.
 fn print_notes(cases: &[Case], shard: Option<shard::ShardNumber>) {
-    let remarks: BTreeSet<String> = cases.iter().flat_map(|case| case.subject.remarks()).collect();
-    for remark in remarks {
-        print_error(&format!("note: {remark}"));
+    let notes: BTreeSet<String> = cases.iter().flat_map(|case| case.subject.remarks()).collect();
+    for note in notes {
+        print_error(&format!("note: {note}"));
     }
     if let Some(shard) = shard {
         print_error(&format!(
@@ -172,14 +179,18 @@ fn print_notes(cases: &[Case], shard: Option<shard::ShardNumber>) {
 
 /// Returns the arguments of `verify` for one target: the given ones, and `--target` and `--jobs`
 /// unless they are among them.
-fn verify_arguments(given: &[&str], flags: &Flags, place: &target::TargetArgs) -> Vec<String> {
+fn verify_arguments(
+    given: &[&str],
+    flags: &Flags,
+    target_args: &target::TargetArgs,
+) -> Vec<String> {
     let mut arguments: Vec<String> = given.iter().map(ToString::to_string).collect();
     if !has_flag(given, "--target") {
-        let name = &place.target;
+        let name = &target_args.target;
         arguments.push(format!("--target={name}"));
     }
     if !has_flag(given, "--jobs")
-        && let Some(jobs) = flags.common.test_threads.or_else(|| default_jobs(flags, place))
+        && let Some(jobs) = flags.common.test_threads.or_else(|| default_jobs(flags, target_args))
     {
         arguments.push(format!("--jobs={}", jobs.clamp(1, 64)));
     }
@@ -226,27 +237,27 @@ fn run_and_report(runs: Vec<TargetRun>, trials: Vec<Trial>, flags: &Flags) -> Ex
 }
 
 /// Returns the `--jobs` for a run without `--test-threads`. `None` leaves the default of `verify`.
-fn default_jobs(flags: &Flags, place: &target::TargetArgs) -> Option<usize> {
-    let usual = if place.is_local() {
+fn default_jobs(flags: &Flags, target_args: &target::TargetArgs) -> Option<usize> {
+    let usual_jobs = if target_args.is_local() {
         local_jobs()
     } else {
-        usize::from(super::selection_args::jobs(place))
+        usize::from(super::selection_args::jobs(target_args))
     };
-    if let Some(most) = flags.most_threads
-        && most < usual
+    if let Some(max_threads) = flags.most_threads
+        && max_threads < usual_jobs
         && !flags.common.list
     {
         print_error(&format!(
-            "note: RUST_TEST_THREADS lowers --jobs on {} from {usual} to {most}",
-            place.target
+            "note: RUST_TEST_THREADS lowers --jobs on {} from {usual_jobs} to {max_threads}",
+            target_args.target
         ));
-        return Some(most);
+        return Some(max_threads);
     }
-    place.is_local().then_some(usual)
+    target_args.is_local().then_some(usual_jobs)
 }
 
-/// Fewer pods than for `verify`: a test program is not optimised, and Sentinels must not wait for a
-/// processor.
+/// Returns the default number of pods on this machine. It is lower than for `verify`, because a
+/// test program is not optimised, and Sentinels must not wait for a processor.
 fn local_jobs() -> usize {
     6 * thread::available_parallelism().map_or(1, usize::from)
 }

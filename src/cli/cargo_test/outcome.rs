@@ -1,4 +1,8 @@
-//! The outcome of one test.
+//! Turns the results of one test's scenarios into its outcome for `cargo test`: passed, incomplete
+//! or failed.
+//!
+//! A test covers one guarantee (a Gherkin Rule) or one event (a built-in disruption). Variants are
+//! scenarios that test a guarantee in an additional way, and they form a separate test.
 
 use crate::{
     report::{Format, RunReport, Style},
@@ -10,7 +14,7 @@ use std::collections::BTreeSet;
 impl TestOutcome {
     /// Judges a run that holds only the scenarios of one test.
     pub(super) fn from_run(run: &RunReport, is_variant: bool) -> Self {
-        let ending = run.exit();
+        let run_exit = run.exit();
         let verdict = &run.verdict;
 
         // The guarantee has a test of its own, so the target need not support any of its variants.
@@ -19,7 +23,7 @@ impl TestOutcome {
             .iter()
             .all(|scenario| matches!(scenario.outcome, Outcome::Unsupported { .. }));
         let is_optional = is_variant && !run.strict && are_all_unsupported;
-        if ending.exit != Exit::Conformant && !is_optional {
+        if run_exit.exit != Exit::Conformant && !is_optional {
             let report = Format::named("text").map(|format| (format.render)(run, &Style::PLAIN));
             return Self::Failed { report: report.unwrap_or_default() };
         }
@@ -33,7 +37,7 @@ impl TestOutcome {
             .events()
             .any(|(_, survival)| survival.loses_earlier_writes() || survival.stays_down());
         if has_tolerated_damage {
-            notes.push(ending.reason);
+            notes.push(run_exit.reason);
         }
         notes.extend(caveats(verdict));
         Self::Passed { notes }
@@ -43,39 +47,40 @@ impl TestOutcome {
 /// Describes the scenarios that the target does not support. `None` if there are none.
 fn why_untested(verdict: &Verdict) -> Option<String> {
     let mut untested = 0_usize;
-    let mut limits = BTreeSet::new();
+    let mut target_limits = BTreeSet::new();
     for scenario in &verdict.scenarios {
         if let Outcome::Unsupported { capability, reason } = &scenario.outcome {
             untested += 1;
-            limits.insert(format!("{capability}: {}", reason.replace('\n', " ")));
+            target_limits.insert(format!("{capability}: {}", reason.replace('\n', " ")));
         }
     }
     if untested == 0 {
         return None;
     }
 
-    let limits = Vec::from_iter(limits).join("; ");
-    Some(format!("{untested} of {} scenarios not tested: {limits}", verdict.scenarios.len()))
+    let target_limits = Vec::from_iter(target_limits).join("; ");
+    Some(format!("{untested} of {} scenarios not tested: {target_limits}", verdict.scenarios.len()))
 }
 
 /// Describes the checks that the scenarios left out. `None` if there are none.
 fn why_partial(verdict: &Verdict) -> Option<String> {
-    let left_out: BTreeSet<&str> =
+    let skipped_checks: BTreeSet<&str> =
         verdict.scenarios.iter().flat_map(ScenarioResult::not_asked).collect();
-    if left_out.is_empty() {
+    if skipped_checks.is_empty() {
         return None;
     }
-    Some(format!("holds in part: {}", Vec::from_iter(left_out).join("; ").replace('\n', " ")))
+    Some(format!("holds in part: {}", Vec::from_iter(skipped_checks).join("; ").replace('\n', " ")))
 }
 
-/// Returns the notes for a passed test: qualifiers of its guarantees, findings and retries.
+/// Returns the notes for a passed test: the qualifiers that limit its guarantees (such as
+/// `without the container stats`), the findings, and the reasons for retries.
 fn caveats(verdict: &Verdict) -> Vec<String> {
     let qualifiers = verdict
         .guarantees()
         .into_iter()
         .flat_map(|guarantee| guarantee.qualifiers())
-        .map(|phrase| format!("holds {phrase}"));
-    let warnings = verdict
+        .map(|qualifier| format!("holds {qualifier}"));
+    let findings = verdict
         .findings()
         .into_iter()
         .map(|reported| format!("{}: {}", reported.finding.label(), reported.finding.text));
@@ -84,5 +89,5 @@ fn caveats(verdict: &Verdict) -> Vec<String> {
         .iter()
         .flat_map(|scenario| &scenario.retried)
         .map(|reason| format!("ran twice: {reason}"));
-    qualifiers.chain(warnings).chain(retries).collect()
+    qualifiers.chain(findings).chain(retries).collect()
 }

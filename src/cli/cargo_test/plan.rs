@@ -1,4 +1,8 @@
-//! Which test each scenario belongs to, and when a test is complete.
+//! Groups scenarios into the tests of `cargo test`, and sends a test's outcome to the test program
+//! once all its scenarios have finished.
+//!
+//! A [`Case`] is one scenario of one system under test. An [`Event`] is a built-in disruption, such
+//! as `pod-deleted`.
 
 use crate::{
     cli::target::TargetArgs,
@@ -17,27 +21,29 @@ use std::{
 /// One test of `cargo test`, such as `local::shop::SHOP-1`.
 pub(super) struct Test {
     pub(super) name: String,
+    /// Whether its scenarios test a guarantee in an additional way. Such a test is ignored by
+    /// default.
     pub(super) is_variant: bool,
 }
 
 impl Test {
-    fn for_case(case: &Case, place: &TargetArgs) -> Self {
+    fn for_case(case: &Case, target_args: &TargetArgs) -> Self {
         let is_variant = case.is_tagged(VARIANT);
         let id = case.test_id();
         let suffix = if is_variant { "::variants" } else { "" };
         Self {
-            name: format!("{}::{}::{id}{suffix}", place.target, case.subject.system.name),
+            name: format!("{}::{}::{id}{suffix}", target_args.target, case.subject.system.name),
             is_variant,
         }
     }
 }
 
-/// The tests on a target, in the order of the features.
-pub(super) fn tests(cases: &[Case], place: &TargetArgs) -> Vec<Test> {
+/// Returns the tests on one target, each once, in the order of the feature files.
+pub(super) fn tests(cases: &[Case], target_args: &TargetArgs) -> Vec<Test> {
     let mut seen = BTreeSet::new();
     cases
         .iter()
-        .map(|case| Test::for_case(case, place))
+        .map(|case| Test::for_case(case, target_args))
         .filter(|test| seen.insert(test.name.clone()))
         .collect()
 }
@@ -49,7 +55,7 @@ pub(in crate::cli) struct TestPlan {
     tests: Vec<Test>,
     /// The results by test name and index of the case. `None` until the case has finished.
     results: BTreeMap<String, BTreeMap<usize, Option<ScenarioResult>>>,
-    /// Events that a filter left out for some path.
+    /// The events that the test filter left out for at least one path of manifests.
     pub(in crate::cli) skipped_events: BTreeSet<Event>,
 }
 
@@ -57,30 +63,30 @@ impl TestPlan {
     /// Removes the cases of skipped tests, and plans the others.
     pub(in crate::cli) fn select(
         filter: Option<TestFilter>,
-        place: &TargetArgs,
+        target_args: &TargetArgs,
         cases: &mut Vec<Case>,
     ) -> Self {
         let mut plan = Self::default();
         let Some(filter) = filter else { return plan };
 
         let skipped =
-            cases.extract_if(.., |case| !filter.selects(&Test::for_case(case, place).name));
+            cases.extract_if(.., |case| !filter.selects(&Test::for_case(case, target_args).name));
         plan.skipped_events = skipped.filter_map(|case| case.tagged_event()).collect();
 
-        plan.tests = cases.iter().map(|case| Test::for_case(case, place)).collect();
+        plan.tests = cases.iter().map(|case| Test::for_case(case, target_args)).collect();
         for (index, test) in plan.tests.iter().enumerate() {
             plan.results.entry(test.name.clone()).or_default().insert(index, None);
         }
         plan
     }
 
-    /// Records the result of a case. If that completes its test, sends the outcome of the run that
-    /// `judge` makes of its scenarios.
+    /// Records the result of the case at `index`. If that completes its test, sends the test's
+    /// outcome to the test program. `build_report` makes a report from the results of that test.
     pub(in crate::cli) fn record(
         &mut self,
         index: usize,
         result: &ScenarioResult,
-        judge: impl FnOnce(Vec<ScenarioResult>) -> RunReport,
+        build_report: impl FnOnce(Vec<ScenarioResult>) -> RunReport,
     ) -> io::Result<()> {
         let Some(test) = self.tests.get(index) else { return Ok(()) };
         let results = self.results.entry(test.name.clone()).or_default();
@@ -90,7 +96,7 @@ impl TestPlan {
         }
 
         let scenarios = std::mem::take(results).into_values().flatten().collect();
-        let outcome = TestOutcome::from_run(&judge(scenarios), test.is_variant);
+        let outcome = TestOutcome::from_run(&build_report(scenarios), test.is_variant);
         RunMessage::Test { name: test.name.clone(), outcome }.send()
     }
 }

@@ -1,4 +1,5 @@
-//! Which commands work with what `doctor` found.
+//! Derives from the checks of `doctor` which commands work on this machine, and what the others
+//! lack. A target is where the pods run.
 
 use super::DoctorRow;
 use crate::{
@@ -12,6 +13,7 @@ use std::fmt::Write as _;
 
 /// The target that a command needs.
 enum TargetNeed {
+    /// The command needs no particular target.
     None,
     /// This machine on Linux, and Docker elsewhere.
     Default,
@@ -19,7 +21,8 @@ enum TargetNeed {
     Feature(&'static str),
 }
 
-/// A command or a kind of input, its target, and what else it needs.
+/// The lines of the output. Each has a command or a kind of input, the target that it needs, and
+/// the other checks that must pass for it.
 const COMMANDS: &[(&str, TargetNeed, &[&HostCheck])] = &[
     ("check, list, init, explain, steps", TargetNeed::None, &[]),
     ("verify, fix, demo, mutate, images", TargetNeed::Default, &[]),
@@ -63,6 +66,7 @@ const COMMANDS: &[(&str, TargetNeed, &[&HostCheck])] = &[
 pub(super) struct Commands<'r> {
     pub(super) rows: &'r [DoctorRow],
     pub(super) os: Os,
+    /// Whether this program was built with the given Cargo feature.
     pub(super) has_feature: fn(&str) -> bool,
 }
 
@@ -103,7 +107,7 @@ impl Commands<'_> {
         missing
     }
 
-    /// One line for each command.
+    /// Formats one line for each command: it works, or what it needs.
     pub(super) fn render(&self, style: &Style) -> String {
         let width = COMMANDS.iter().map(|(command, ..)| command.len()).max().unwrap_or(0);
         let mut out = String::new();

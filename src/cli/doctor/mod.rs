@@ -16,7 +16,7 @@ use crate::{
 };
 use std::fmt::Write as _;
 
-/// Checks for any system.
+/// The checks that run on every operating system.
 const EVERYWHERE: &[&HostCheck] = &[
     &programs::KUSTOMIZE,
     &programs::HELM,
@@ -42,6 +42,7 @@ const ON_LINUX: &[&HostCheck] = &[
 /// The result of one check.
 struct DoctorRow {
     name: &'static str,
+    /// What the checked thing is needed for. It is shown if the check fails.
     purpose: &'static str,
     /// Whether `verify` cannot run on its default target without it.
     is_required: bool,
@@ -56,7 +57,9 @@ impl DoctorRow {
 
 /// Prints the result of each check. The exit code says whether `verify` can run.
 pub(super) fn run(arguments: &CliArguments, style: &Style) -> Result<Exit, CommandError> {
-    let host = ThisHost { trial: node::trial() };
+    // A child process tries to enter the Linux namespaces that pods need.
+    let namespace_trial = node::trial();
+    let host = ThisHost { trial: namespace_trial };
     let mut rows = check(&host);
     rows.extend(resources::rows(&host, arguments));
     let commands = commands::Commands { rows: &rows, os: host.os(), has_feature };
@@ -64,6 +67,7 @@ pub(super) fn run(arguments: &CliArguments, style: &Style) -> Result<Exit, Comma
     Ok(if commands.verify_lacks().is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
+/// Runs the checks of programs and kernel features that apply to the host's operating system.
 fn check(host: &dyn Host) -> Vec<DoctorRow> {
     let (kernel_checks, required) = match host.os() {
         Os::Linux => (ON_LINUX, [pods::NFT.name, pods::NAMESPACES.name]),
@@ -111,8 +115,8 @@ fn render(commands: &commands::Commands<'_>, style: &Style) -> String {
         ),
         0 => style.paint(Paint::Good, "verify can run here"),
         1 => style.paint(Paint::Bad, "verify cannot run here: 1 requirement is missing"),
-        more => style
-            .paint(Paint::Bad, format!("verify cannot run here: {more} requirements are missing")),
+        count => style
+            .paint(Paint::Bad, format!("verify cannot run here: {count} requirements are missing")),
     };
     format!("{out}\n{}\n{verdict}\n", commands.render(style))
 }

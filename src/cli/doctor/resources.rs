@@ -1,5 +1,5 @@
-//! The checks of `doctor` for resources: images, the programs that stand in for them, cores, open
-//! files and disk space.
+//! The checks of `doctor` for resources: container images, the installed programs that can run in
+//! place of images, cores, open files and disk space.
 
 use super::{super::CliArguments, DoctorRow};
 use crate::{
@@ -21,9 +21,10 @@ use crate::{
 };
 use std::{collections::BTreeMap, path::Path, thread::available_parallelism};
 
+/// Runs the checks, and returns one row of output for each.
 pub(super) fn rows(host: &dyn Host, arguments: &CliArguments) -> Vec<DoctorRow> {
     let mut rows = Vec::new();
-    // Elsewhere the container has its own programs and images.
+    // On other systems, pods run inside a Docker container that has its own programs and images.
     if host.os() == Os::Linux {
         rows.push(optional(
             "images",
@@ -84,6 +85,7 @@ fn stand_ins(host: &dyn Host) -> [DoctorRow; 6] {
     ]
 }
 
+/// Returns a row that is required only if pulling images from registries is turned off.
 fn required_without_registries(
     name: &'static str,
     purpose: &'static str,
@@ -96,13 +98,18 @@ fn apt_command(package: &str) -> String {
     format!("`sudo apt-get install {package}`")
 }
 
+/// Checks that the program `name` is installed. `package` is the Debian package that provides it.
 fn program(host: &dyn Host, name: &str, package: &str) -> HostCheckStatus {
     installed(host, name, &["--version"], &apt_command(package))
 }
 
 /// Lists the installed Redis servers that are not older than `oldest`.
-fn redis_servers(programs: &Programs, oldest: ProgramVersion, install: &str) -> HostCheckStatus {
-    let remedy = format!("install it with {install}");
+fn redis_servers(
+    programs: &Programs,
+    oldest: ProgramVersion,
+    install_command: &str,
+) -> HostCheckStatus {
+    let remedy = format!("install it with {install_command}");
     let servers = match programs.redis_servers() {
         Ok(servers) => servers,
         Err(missing) => return HostCheckStatus::fails(missing.reason, remedy),
@@ -160,10 +167,12 @@ fn images(arguments: &CliArguments) -> HostCheckStatus {
         .iter()
         .map(|(registry, mirror)| format!(", {registry} from {mirror}"))
         .collect();
-    match cache().and_then(|folder| Ok((Store::open(&folder)?.list()?.len(), folder))) {
-        Ok((number, folder)) => {
-            HostCheckStatus::Works(format!("{source}{mirrors}; {number} in {}", folder.display()))
-        }
+    let cached = cache().and_then(|folder| Ok((Store::open(&folder)?.list()?.len(), folder)));
+    match cached {
+        Ok((image_count, folder)) => HostCheckStatus::Works(format!(
+            "{source}{mirrors}; {image_count} in {}",
+            folder.display()
+        )),
         Err(error) => HostCheckStatus::fails(
             format!("they cannot be kept: {error}"),
             "name a folder for images in XDG_CACHE_HOME",
@@ -191,6 +200,8 @@ fn open_files() -> HostCheckStatus {
     }
 }
 
+/// Checks the free space for the volumes of pods, and in the current folder for the evidence (the
+/// logs and other files that a run keeps).
 fn disk() -> HostCheckStatus {
     const MIN_VOLUMES_MIB: u64 = 512;
     const MIN_EVIDENCE_MIB: u64 = 64;
@@ -199,23 +210,23 @@ fn disk() -> HostCheckStatus {
 
     let free =
         |path: &Path| free_mebibytes(path).map_err(|error| format!("{}: {error}", path.display()));
-    let temporary = match node::folder_of_runs() {
+    let volumes_folder = match node::folder_of_runs() {
         Ok(folder) => folder,
         Err(reason) => return HostCheckStatus::fails(reason, REMEDY),
     };
-    match (free(&temporary), free(Path::new("."))) {
-        (Ok(volumes), Ok(evidence))
-            if volumes >= MIN_VOLUMES_MIB && evidence >= MIN_EVIDENCE_MIB =>
+    match (free(&volumes_folder), free(Path::new("."))) {
+        (Ok(volumes_mib), Ok(evidence_mib))
+            if volumes_mib >= MIN_VOLUMES_MIB && evidence_mib >= MIN_EVIDENCE_MIB =>
         {
             HostCheckStatus::Works(format!(
-                "{volumes} MiB in {}, {evidence} MiB here",
-                temporary.display()
+                "{volumes_mib} MiB in {}, {evidence_mib} MiB here",
+                volumes_folder.display()
             ))
         }
-        (Ok(volumes), Ok(evidence)) => HostCheckStatus::fails(
+        (Ok(volumes_mib), Ok(evidence_mib)) => HostCheckStatus::fails(
             format!(
-                "{volumes} MiB in {} (512 wanted), {evidence} MiB here (64 wanted)",
-                temporary.display()
+                "{volumes_mib} MiB in {} (512 wanted), {evidence_mib} MiB here (64 wanted)",
+                volumes_folder.display()
             ),
             REMEDY,
         ),

@@ -1,5 +1,8 @@
-//! Finds the documents of the built-in systems by their titles, and the manifests that they are
-//! about.
+//! Detects for `init` whether the repository holds one of the built-in systems.
+//!
+//! A built-in system is a deployment whose guarantees (Gherkin Rules) come with this program. Those
+//! guarantees cite sections of Markdown documents. This file finds such documents by their titles,
+//! and then the manifests that they describe.
 
 use super::{CommandError, DiscoveredRedis, links::ManifestLinks};
 use crate::{
@@ -44,55 +47,63 @@ impl DocumentedSystem<'_> {
         )
     }
 
+    /// Whether `redis` is this system's Redis: it has the same name and lies within the system's
+    /// manifests.
     pub(super) fn covers(&self, redis: &DiscoveredRedis<'_>) -> bool {
         let is_in_its_tree = redis.paths().iter().all(|path| is_below_any(path, &self.manifests));
         is_in_its_tree && redis.workload.name == self.redis.workload.name
     }
 }
 
+/// The inputs of the search for built-in systems.
 pub(super) struct SystemSearch<'f> {
     pub(super) built_ins: BuiltIns,
+    /// Each Redis that was discovered in the repository.
     pub(super) found: &'f [DiscoveredRedis<'f>],
     /// The paths on the command line.
     pub(super) paths: &'f [PathBuf],
 }
 
 impl<'f> SystemSearch<'f> {
-    /// Returns the systems that the `named` documents describe; without any, it reads all documents
-    /// below the current folder. Also returns a remark for each system that matches only by title.
+    /// Returns the systems that the `named_documents` describe. If there are none, it reads all
+    /// documents below the current folder.
+    ///
+    /// Also returns a hint for the user about each system that matches only by title.
     pub(super) fn run(
         &self,
-        named: &[Markdown],
+        named_documents: &[Markdown],
     ) -> Result<(Vec<DocumentedSystem<'f>>, Vec<String>), CommandError> {
-        // What cannot be read may lie outside the paths that the user gave, so it is no error.
-        let files = if named.is_empty() {
+        // An unreadable file may lie outside the paths that the user gave, so it is no error.
+        let files = if named_documents.is_empty() {
             markdown_files(Path::new(".")).unwrap_or_default()
         } else {
             Vec::new()
         };
-        let unnamed: Vec<Markdown> =
+        let other_documents: Vec<Markdown> =
             files.iter().filter_map(|file| Markdown::read(&normalize_path(file)).ok()).collect();
         let temporary = tempfile::tempdir().context("there is no temporary folder")?;
         let features = locate_built_ins(temporary.path(), BaseFolder::CURRENT)?.join("features");
 
         let mut systems = Vec::new();
-        let mut remarks = Vec::new();
+        let mut hints = Vec::new();
         for system in self.built_ins.systems() {
             let outlines = outlines(&features.join(system.name))?;
             let has_a_title =
                 |document: &&Markdown| outlines.keys().any(|title| document.has_title(title));
-            let titled: Vec<&Markdown> = named.iter().chain(&unnamed).filter(has_a_title).collect();
-            let Some(first) = titled.first() else { continue };
+            let with_title: Vec<&Markdown> =
+                named_documents.iter().chain(&other_documents).filter(has_a_title).collect();
+            let Some(first) = with_title.first() else { continue };
 
-            let documents = self.best_documents(system, &titled, &outlines);
-            match self.best_redis(system, &documents, !named.is_empty()) {
+            let documents = self.best_documents(system, &with_title, &outlines);
+            let user_named_documents = !named_documents.is_empty();
+            match self.best_redis(system, &documents, user_named_documents) {
                 Some(redis) => systems.push(DocumentedSystem {
                     name: system.name,
                     documents: documents.iter().map(|document| document.path.clone()).collect(),
                     manifests: self.tree(system, redis),
                     redis,
                 }),
-                None => remarks.push(format!(
+                None => hints.push(format!(
                     "{} may describe the built-in system {name}. If so, add `{name}: {{manifests: \
                      PATH}}` to `systems` in the config file.",
                     first.path.display(),
@@ -100,61 +111,70 @@ impl<'f> SystemSearch<'f> {
                 )),
             }
         }
-        Ok((systems, remarks))
+        Ok((systems, hints))
     }
 
-    /// The best document for each title: a second one would make every section ambiguous. A heading
-    /// that only contains the title also needs half of the cited sections, or manifests with the
-    /// system's name.
+    /// Returns the best document for each title. A second one would make every cited section
+    /// ambiguous.
+    ///
+    /// If a document's first heading only contains the title, the document must also have half of
+    /// the cited sections, or some manifests must bear the system's name.
     fn best_documents<'m>(
         &self,
         system: &BuiltIn,
-        titled: &[&'m Markdown],
+        with_title: &[&'m Markdown],
         outlines: &Outlines,
     ) -> Vec<&'m Markdown> {
         let is_deployed = self.found.iter().any(|redis| is_named_after(redis, system));
         let mut documents = Vec::new();
         for (title, headings) in outlines {
-            let sections = |document: &Markdown| count_sections(document, headings);
-            let is_exact = |document: &Markdown| document.find(title).contains(&0);
-            let candidates = titled.iter().copied().filter(|document| document.has_title(title));
-            let Some(best) =
-                candidates.min_by_key(|document| Reverse((sections(document), is_exact(document))))
-            else {
+            let section_count = |document: &Markdown| count_sections(document, headings);
+            // Section 0 is the document's first heading.
+            let has_exact_title = |document: &Markdown| document.find(title).contains(&0);
+            let candidates =
+                with_title.iter().copied().filter(|document| document.has_title(title));
+            let Some(best) = candidates.min_by_key(|document| {
+                Reverse((section_count(document), has_exact_title(document)))
+            }) else {
                 continue;
             };
-            if is_deployed || is_exact(best) || sections(best) * 2 >= headings.len() {
+            if is_deployed || has_exact_title(best) || section_count(best) * 2 >= headings.len() {
                 documents.push(best);
             }
         }
         documents
     }
 
-    /// The Redis with the system's name, or else the one that the documents link, or else the
-    /// nearest.
+    /// Chooses the Redis that the documents describe: the one with the system's name, or else the
+    /// one that the documents link, or else the one whose manifests are nearest to the first
+    /// document.
     fn best_redis(
         &self,
         system: &BuiltIn,
         documents: &[&Markdown],
-        are_named: bool,
+        user_named_documents: bool,
     ) -> Option<&'f DiscoveredRedis<'f>> {
-        let document = canonical_path(&documents.first()?.path);
+        let document_path = canonical_path(&documents.first()?.path);
         let links = ManifestLinks::in_documents(documents.iter().copied());
-        let is_asked_for = are_named || is_below_any(&document, self.paths);
+        let is_asked_for = user_named_documents || is_below_any(&document_path, self.paths);
 
         let mut ranked = Vec::new();
         for redis in self.found {
             let has_name = is_named_after(redis, system);
             let link_count = links.count(&redis.files());
-            let is_of_a_system = self.built_ins.systems().any(|other| is_named_after(redis, other));
-            let may_be_meant = !is_of_a_system && (is_asked_for || link_count > 0);
+            let is_named_after_any_system =
+                self.built_ins.systems().any(|other| is_named_after(redis, other));
+            let may_be_meant = !is_named_after_any_system && (is_asked_for || link_count > 0);
             if !has_name && !may_be_meant {
                 continue;
             }
 
-            let tree = canonical_path(&self.tree(system, redis)[0]);
-            let shared_folders =
-                tree.iter().zip(&document).take_while(|(left, right)| left == right).count();
+            let manifests_path = canonical_path(&self.tree(system, redis)[0]);
+            let shared_folders = manifests_path
+                .iter()
+                .zip(&document_path)
+                .take_while(|(left, right)| left == right)
+                .count();
             let rank = SystemRedisRank {
                 is_compose: redis.deployment.candidate.kind == CandidateKind::Compose,
                 has_name: Reverse(has_name),
@@ -168,16 +188,23 @@ impl<'f> SystemSearch<'f> {
         ranked.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, redis)| redis)
     }
 
-    /// For an overlay, the folder that also holds its base, if that folder has the kustomization
-    /// that the system applies.
+    /// Returns the paths to use as the system's manifests.
+    ///
+    /// For a Kustomize overlay, that is the folder that also holds its base, provided that this
+    /// folder has the kustomization that the system applies. Otherwise they are the paths of the
+    /// Redis.
     fn tree(&self, system: &BuiltIn, redis: &DiscoveredRedis<'_>) -> Vec<PathBuf> {
         let candidate = &redis.deployment.candidate;
         if candidate.kind == CandidateKind::Kustomization {
-            let tree = home_under(candidate.path(), BaseFolder::CURRENT);
-            if is_below_any(&tree, self.paths)
-                && kustomization_in(&tree.join(system.entry), BaseFolder::CURRENT).is_some()
+            let common_folder = home_under(candidate.path(), BaseFolder::CURRENT);
+            if is_below_any(&common_folder, self.paths)
+                && kustomization_in(&common_folder.join(system.entry), BaseFolder::CURRENT)
+                    .is_some()
             {
-                return vec![relative(&canonical_path(Path::new(".")), &canonical_path(&tree))];
+                return vec![relative(
+                    &canonical_path(Path::new(".")),
+                    &canonical_path(&common_folder),
+                )];
             }
         }
         redis.paths()
@@ -202,6 +229,7 @@ fn count_sections(document: &Markdown, headings: &BTreeSet<String>) -> usize {
     headings.iter().filter(|heading| !document.find(heading).is_empty()).count()
 }
 
+/// Reads the feature files in the folder `features`, and collects the headings that they cite.
 fn outlines(features: &Path) -> anyhow::Result<Outlines> {
     let mut outlines = Outlines::new();
     for guarantee in Document::read_all(features)?.iter().flat_map(|feature| &feature.guarantees) {
@@ -215,7 +243,7 @@ fn outlines(features: &Path) -> anyhow::Result<Outlines> {
     Ok(outlines)
 }
 
-/// Whether the system's name is a word of its namespace or its path.
+/// Whether the system's name is a word in the namespace or in the path of the Redis.
 fn is_named_after(redis: &DiscoveredRedis<'_>, system: &BuiltIn) -> bool {
     let text = format!("{} {}", redis.workload.namespace, redis.deployment.candidate.name());
     text.split(|letter: char| !letter.is_alphanumeric())

@@ -1,4 +1,10 @@
-//! Makes the Rules of a first feature from the sections of a document.
+//! Drafts the Gherkin Rules that `init --document` writes, from the sections of a Markdown
+//! document.
+//!
+//! A statement that matches a common guarantee gets a Rule with a scenario. Other statements that
+//! look like guarantees go into a draft, a Rule without a scenario.
+//!
+//! The constants are lists of phrases: `|` separates them, and `*` stands for the rest of a word.
 
 use super::{
     recognize::{ExampleTopology, RecognizedRule, RedisClaim},
@@ -7,7 +13,7 @@ use super::{
 };
 use crate::{base::products::mentions_redis, plan::spec::Markdown};
 
-/// Sections that promise nothing.
+/// Headings of sections that guarantee nothing.
 const IGNORED: &str = "troubleshoot*|common issues|prerequisite*|related|reference|references|see \
                        also|licen*|contribut*|contents|roadmap|todo|changelog|next \
                        steps|acknowledg*|project \
@@ -21,6 +27,7 @@ const HYPOTHETICAL: &str = "recommend*|best practice*|tuning|trade \
                             |limitation*|missing|known issues|unsupported|gaps";
 /// Words that only texts about Redis use.
 const REDIS_TERMS: &str = "sentinel*|maxmemory|appendonly|appendfsync|aof|rdb|bgsave|requirepass";
+/// The names of servers other than Redis.
 const OTHER_SERVERS: &str = "postgres*|mysql|mariadb|mongo*|kafka|rabbitmq|\
     elasticsearch|opensearch|minio|sqlite|etcd|\
     memcached|cassandra|\
@@ -32,17 +39,19 @@ const TOPICS: &str = "persist*|surviv*|lost|lose*|loss|durab*|restart*|failover|
                       |evict*|expir*|ttl|password*|auth|authenticat*|tls|ssl|encrypt*|expos*\
                       |reachable|backup*|snapshot*|restor*|alert*|unavailable|recover*\
                       |maxmemory|ephemeral|fallback|affinity";
-/// These make a promise only with a number or a firm word. "Redis holds the sessions" describes.
+/// Topics that make a guarantee only together with a number or a firm word such as "must". "Redis
+/// holds the sessions" is a mere description.
 const WEAK_TOPICS: &str = "master|internal|polic*|metric*|availab*|stor*|memory|limit*|database*\
                            |db|port|dns|cach*|queue*|session*|latency|load*|connect*|lock*|pub \
                            sub|stream*|key|keys|prefix*|scal*";
+/// Words that make a statement binding.
 const FIRM: &str =
     "must|never|always|only|every|each|guarantee*|ensur*|automatic*|within|at most|at least";
 
 /// A Rule of the feature that `init` writes.
 #[derive(Debug)]
 pub(super) struct DraftedRule {
-    /// The citations of its sections. The text before the first heading has none.
+    /// The headings by which the Rule cites its sections. Text before the first heading has none.
     pub(super) sections: Vec<String>,
     /// The statements that its scenario is made from.
     pub(super) sources: Vec<String>,
@@ -62,15 +71,16 @@ pub(super) fn rules(document: &Markdown, topology: ExampleTopology) -> Vec<Draft
     let mut rules: Vec<DraftedRule> = Vec::new();
     // `None` is the text before the first heading.
     let indices = std::iter::once(None).chain((0..document.sections.len()).map(Some));
-    for index in indices {
-        for mut rule in section_rules(document, index, topology) {
-            rule.sections.extend(index.map(|index| citation(document, index)));
+    for section_index in indices {
+        for mut rule in section_rules(document, section_index, topology) {
+            rule.sections.extend(section_index.map(|index| citation(document, index)));
             add_or_merge(&mut rules, rule);
         }
     }
     rules
 }
 
+/// Adds `rule`, or merges its sections and sources into an earlier Rule with the same scenario.
 fn add_or_merge(rules: &mut Vec<DraftedRule>, rule: DraftedRule) {
     let has_scenario = matches!(rule.body, RuleBody::Tested(_));
     let Some(existing) = rules.iter_mut().find(|other| has_scenario && other.body == rule.body)
@@ -88,19 +98,24 @@ fn add_or_merge(rules: &mut Vec<DraftedRule>, rule: DraftedRule) {
 }
 
 /// Returns the heading of a section, after as many parent headings as make it unique.
-fn citation(document: &Markdown, index: usize) -> String {
-    let mut cited = quotable_heading(document, index);
-    for parent in document.self_and_ancestors(Some(index)).skip(1) {
-        if document.find(&cited) == [index] {
+fn citation(document: &Markdown, section_index: usize) -> String {
+    let mut cited = quotable_heading(document, section_index);
+    for parent in document.self_and_ancestors(Some(section_index)).skip(1) {
+        if document.find(&cited) == [section_index] {
             break;
         }
         cited = format!("{} > {cited}", quotable_heading(document, parent));
     }
-    if document.find(&cited) == [index] { cited } else { quotable_heading(document, index) }
+    if document.find(&cited) == [section_index] {
+        cited
+    } else {
+        quotable_heading(document, section_index)
+    }
 }
 
-fn quotable_heading(document: &Markdown, index: usize) -> String {
-    single_spaced(&document.sections[index].heading.replace(['"', '“', '”'], "'"))
+/// Returns a section's heading in a form that can stand between double quotes.
+fn quotable_heading(document: &Markdown, section_index: usize) -> String {
+    single_spaced(&document.sections[section_index].heading.replace(['"', '“', '”'], "'"))
 }
 
 fn single_spaced(text: &str) -> String {
@@ -131,19 +146,20 @@ impl MentionedServer {
 
     /// Returns the server of the nearest heading that names one; `None` if it names Redis and
     /// another server. The default is Redis, because the user chose the document.
-    fn in_section(document: &Markdown, index: Option<usize>) -> Option<Self> {
-        for above in document.self_and_ancestors(index) {
-            match Self::in_text(&document.sections[above].heading) {
+    fn in_section(document: &Markdown, section_index: Option<usize>) -> Option<Self> {
+        for ancestor in document.self_and_ancestors(section_index) {
+            match Self::in_text(&document.sections[ancestor].heading) {
                 Some(Self::Both) => return None,
-                Some(server) if !document.is_title(above) => return Some(server),
+                Some(server) if !document.is_title(ancestor) => return Some(server),
                 Some(_) | None => {}
             }
         }
         Some(Self::Redis)
     }
 
-    /// Returns the server that the statement or its lead names. A sentence such as "It keeps them
-    /// for a day" is about the `previous` server.
+    /// Returns the server that is named in the statement, or in its lead (the sentence that
+    /// introduces its list or code). A sentence such as "It keeps them for a day" is about the
+    /// `previous` server.
     fn in_statement(statement: &DocumentStatement, previous: Option<Self>) -> Option<Self> {
         let named = Self::in_text(&statement.text)
             .or_else(|| Self::in_text(&statement.lead.all().join(" ")));
@@ -175,10 +191,10 @@ fn deserves_draft(statement: &DocumentStatement, is_hypothetical: bool) -> bool 
 
 /// Returns the words of a section's heading and its parent headings; `None` if the section is
 /// ignored.
-fn heading_path(document: &Markdown, index: Option<usize>) -> Option<Words> {
+fn heading_path(document: &Markdown, section_index: Option<usize>) -> Option<Words> {
     // The document's title names its subject, whatever other words it has.
     let headings: Vec<&str> = document
-        .self_and_ancestors(index)
+        .self_and_ancestors(section_index)
         .filter(|index| !document.is_title(*index))
         .map(|index| document.sections[index].heading.as_str())
         .collect();
@@ -190,24 +206,24 @@ fn heading_path(document: &Markdown, index: Option<usize>) -> Option<Words> {
 /// Returns the Rules of one section, or of the text before the first heading, without citations.
 fn section_rules(
     document: &Markdown,
-    index: Option<usize>,
+    section_index: Option<usize>,
     topology: ExampleTopology,
 ) -> Vec<DraftedRule> {
-    let Some(headings) = heading_path(document, index) else { return Vec::new() };
-    let is_hypothetical = headings.has(HYPOTHETICAL);
-    let is_factual = !is_hypothetical && !headings.has(NEGATIONS);
-    let section_server = MentionedServer::in_section(document, index);
+    let Some(path_words) = heading_path(document, section_index) else { return Vec::new() };
+    let is_hypothetical = path_words.has(HYPOTHETICAL);
+    let is_factual = !is_hypothetical && !path_words.has(NEGATIONS);
+    let section_server = MentionedServer::in_section(document, section_index);
 
-    let section = index.map(|index| &document.sections[index]);
-    let name = section.map(|section| single_spaced(&section.heading)).unwrap_or_default();
+    let section = section_index.map(|index| &document.sections[index]);
+    let heading_text = section.map(|section| single_spaced(&section.heading)).unwrap_or_default();
     let text = section.map_or(&document.preamble, |section| &section.body);
-    let heading = Words::new(&name);
+    let heading_words = Words::new(&heading_text);
 
     let mut section_statements = statements(text);
     let has_code = section_statements.iter().any(|statement| statement.is_code);
     // A heading such as `maxmemory-policy: allkeys-lru` states a setting.
     if !section_statements.is_empty() {
-        for statement in statements(&name) {
+        for statement in statements(&heading_text) {
             section_statements.push(DocumentStatement { is_code: true, ..statement });
         }
     }
@@ -223,7 +239,7 @@ fn section_rules(
             Some(MentionedServer::Other) | None => continue,
         };
         let scenarios = if is_factual && statement.is_claim && is_only_about_redis {
-            RedisClaim { statement, heading: &heading, topology }.recognized_rules()
+            RedisClaim { statement, heading: &heading_words, topology }.recognized_rules()
         } else {
             Vec::new()
         };
@@ -232,7 +248,7 @@ fn section_rules(
             untested.push(statement.text.clone());
         }
         for scenario in scenarios {
-            let sources = vec![source(statement, &name)];
+            let sources = vec![source(statement, &heading_text)];
             rules.push(DraftedRule {
                 sections: Vec::new(),
                 sources,
@@ -242,11 +258,12 @@ fn section_rules(
     }
 
     // Commands under such a heading promise that they work.
-    let is_procedure = heading.has("backup*|restor*|failover|scaling|recovery|tls") && has_code;
+    let is_procedure =
+        heading_words.has("backup*|restor*|failover|scaling|recovery|tls") && has_code;
     let concerns_redis = section_server == Some(MentionedServer::Redis) || is_about_redis(text);
     let has_rule = !rules.is_empty() || !untested.is_empty();
     if is_procedure && concerns_redis && !has_rule {
-        untested.push(format!("The commands of the section {name} work"));
+        untested.push(format!("The commands of the section {heading_text} work"));
     }
 
     if !untested.is_empty() {
@@ -259,10 +276,10 @@ fn section_rules(
     rules
 }
 
-/// Describes where a scenario comes from. `name` is the heading of the statement's section.
-fn source(statement: &DocumentStatement, name: &str) -> String {
+/// Describes where a scenario comes from. `heading` is that of the statement's section.
+fn source(statement: &DocumentStatement, heading: &str) -> String {
     if statement.is_code {
-        format!("code or the heading of the section {name}")
+        format!("code or the heading of the section {heading}")
     } else {
         statement.text.clone()
     }

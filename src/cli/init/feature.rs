@@ -1,4 +1,7 @@
-//! The text of the first feature: for the use of a Redis, or for the promises of documents.
+//! Writes the text of the Gherkin feature file that `init` creates.
+//!
+//! The Rules come from the user's documents. Without documents, they come from the use of the
+//! Redis: cache, queue or store.
 
 use super::{
     draft::{DraftedRule, RuleBody, rules},
@@ -20,32 +23,39 @@ const DRAFT_INSTRUCTIONS: &str =
 /// The maximum length of a quoted statement, in characters.
 const MAX_QUOTE_LENGTH: usize = 120;
 
-/// Returns a feature that fits the use of a Redis. `start` is the step that starts Redis.
-pub(super) fn for_use(start: &str, usage: &RedisUsage) -> String {
-    let start = format!("      {start}\n");
-    let recovers = format!(
-        "    Scenario: Redis is killed\n{start}      When Redis is killed\n      Then Redis \
+/// Returns a feature that fits the use of a Redis. `start_step` is the step that starts Redis.
+pub(super) fn for_use(start_step: &str, usage: &RedisUsage) -> String {
+    let start_step = format!("      {start_step}\n");
+    let recovery_scenario = format!(
+        "    Scenario: Redis is killed\n{start_step}      When Redis is killed\n      Then Redis \
          recovers within 2 minutes\n"
     );
 
-    let mut rules = vec![("Redis comes back by itself", recovers.clone())];
+    let mut rules = vec![("Redis comes back by itself", recovery_scenario.clone())];
     match usage.kind() {
         Some(Use::Queue) => {
-            rules
-                .push(("Jobs survive a kill and a restart", survival_scenarios(&start, "streams")));
+            rules.push((
+                "Jobs survive a kill and a restart",
+                survival_scenarios(&start_step, "streams"),
+            ));
         }
         Some(Use::Store) => {
-            rules.push(("Data survives a kill and a restart", survival_scenarios(&start, "keys")));
+            rules.push((
+                "Data survives a kill and a restart",
+                survival_scenarios(&start_step, "keys"),
+            ));
         }
         _ => {}
     }
 
-    let can_connect = usage.connections.iter().any(|connection| connection.dial.is_some());
-    let are_all_known = usage.connections.iter().all(|connection| connection.unknown.is_none());
-    if can_connect && are_all_known {
+    let has_testable_connection =
+        usage.connections.iter().any(|connection| connection.dial.is_some());
+    let are_all_connections_understood =
+        usage.connections.iter().all(|connection| connection.unknown.is_none());
+    if has_testable_connection && are_all_connections_understood {
         rules.push((
             "The applications reach Redis after a restart",
-            recovers + "      And every application reaches Redis\n",
+            recovery_scenario + "      And every application reaches Redis\n",
         ));
     }
 
@@ -57,11 +67,11 @@ pub(super) fn for_use(start: &str, usage: &RedisUsage) -> String {
 }
 
 /// Returns two scenarios: `data` survives when Redis is killed, and when it is deleted.
-fn survival_scenarios(start: &str, data: &str) -> String {
+fn survival_scenarios(start_step: &str, data: &str) -> String {
     let scenarios = ["killed", "deleted"].map(|fault| {
         format!(
-            "    Scenario: Redis is {fault}\n{start}      And clients have written {data}\n      \
-             When Redis is {fault}\n      Then no acknowledged writes are lost\n"
+            "    Scenario: Redis is {fault}\n{start_step}      And clients have written \
+             {data}\n      When Redis is {fault}\n      Then no acknowledged writes are lost\n"
         )
     });
     scenarios.join("\n")
@@ -71,22 +81,28 @@ fn survival_scenarios(start: &str, data: &str) -> String {
 /// documents guarantee nothing.
 pub(super) fn for_documents(
     documents: &[Markdown],
-    start: &str,
+    start_step: &str,
     topology: ExampleTopology,
     redactor: &Redactor,
 ) -> (Option<String>, String) {
     let mut text = format!("{HEAD}{DRAFT_INSTRUCTIONS}");
     let mut summary = String::new();
-    let mut number = 0;
+    let mut rule_number = 0;
     for document in documents {
         let rules = rules(document, topology);
         summarize(document, &rules, &mut summary);
         for rule in &rules {
-            number += 1;
-            text.push_str(&render_rule(rule, number, &title(document, documents), start, redactor));
+            rule_number += 1;
+            text.push_str(&render_rule(
+                rule,
+                rule_number,
+                &title(document, documents),
+                start_step,
+                redactor,
+            ));
         }
     }
-    ((number > 0).then_some(text), summary)
+    ((rule_number > 0).then_some(text), summary)
 }
 
 /// Appends the number of Rules to `summary`, and the headings that are too ambiguous to cite.
@@ -132,11 +148,13 @@ fn title(document: &Markdown, documents: &[Markdown]) -> String {
     title.replace(['"', '“', '”'], "'").replace(char::is_control, " ")
 }
 
+/// Formats a Rule with the tag `@REDIS-{number}`. `title` is the name by which it cites its
+/// document.
 fn render_rule(
     DraftedRule { sections, sources, body }: &DraftedRule,
     number: usize,
     title: &str,
-    start: &str,
+    start_step: &str,
     redactor: &Redactor,
 ) -> String {
     let citation = match sections.len() {
@@ -153,7 +171,7 @@ fn render_rule(
             let sources = comments("From", sources, redactor);
             format!(
                 "\n  @REDIS-{number}\n  Rule: {rule}\n    {citation}\n{sources}\n    Scenario: \
-                 {scenario}\n      {start}\n      {steps}\n"
+                 {scenario}\n      {start_step}\n      {steps}\n"
             )
         }
         RuleBody::Draft(statements) => {
@@ -166,8 +184,8 @@ fn render_rule(
     }
 }
 
-/// Quotes statements as comments. In a description, a line could be mistaken for a keyword or a
-/// citation.
+/// Quotes statements as Gherkin comments. In the description of a Rule, a line could be mistaken
+/// for a keyword or a citation.
 fn comments(label: &str, statements: &[String], redactor: &Redactor) -> String {
     let mut text = String::new();
     for statement in statements {

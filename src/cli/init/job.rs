@@ -1,4 +1,5 @@
-//! The CI job of the manual, pinned to the commit that this program was built from.
+//! Builds the CI job that `init` prints. The job is taken from the manual, and pinned to the commit
+//! that this program was built from.
 
 use crate::{
     base::build::{COMMIT, ORIGIN},
@@ -8,14 +9,19 @@ use anyhow::Context as _;
 use std::{fmt::Write as _, path::Path};
 
 const MANUAL: &str = include_str!("../../../docs/changes/ci.md");
+/// The command that the job runs.
 const GATE: &str = "redis-conformance gate";
 
-/// The job, below the instructions for it. `config` is the file of `--config`.
+/// Returns instructions for the user, followed by the job for GitLab or GitHub. `config` is the
+/// file of `--config`.
 pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
-    let here = canonical_path(Path::new("."));
-    let repository = here.ancestors().find(|folder| folder.join(".git").exists()).unwrap_or(&here);
+    let current_folder = canonical_path(Path::new("."));
+    let repository = current_folder
+        .ancestors()
+        .find(|folder| folder.join(".git").exists())
+        .unwrap_or(&current_folder);
     let uses_gitlab =
-        [repository, &here].iter().any(|folder| folder.join(".gitlab-ci.yml").exists());
+        [repository, &current_folder].iter().any(|folder| folder.join(".gitlab-ci.yml").exists());
     let (heading, instruction) = if uses_gitlab {
         ("## GitLab", "Add this to .gitlab-ci.yml")
     } else {
@@ -24,11 +30,11 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
     let mut job = job_in_manual(heading).context("the manual has no CI job")?.to_owned();
 
     let mut out = String::from("\n");
-    let pins = [
+    let placeholders = [
         ("<URL>", ORIGIN, "the address from which CI can clone redis-conformance"),
         ("<COMMIT>", COMMIT, "the full hash of a commit of redis-conformance"),
     ];
-    for (placeholder, value, meaning) in pins {
+    for (placeholder, value, meaning) in placeholders {
         match value {
             Some(value) => job = job.replace(placeholder, value),
             None => writeln!(out, "In the job below, replace {placeholder} with {meaning}.")?,
@@ -39,8 +45,10 @@ pub(super) fn text(config: Option<&Path>) -> anyhow::Result<String> {
     }
 
     if let Some(config) = config.map(canonical_path) {
-        let from_top = config.strip_prefix(repository).unwrap_or(&config).to_string_lossy();
-        job = job.replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&from_top)?));
+        let path_in_repository =
+            config.strip_prefix(repository).unwrap_or(&config).to_string_lossy();
+        job = job
+            .replace(GATE, &format!("{GATE} --config {}", shlex::try_quote(&path_in_repository)?));
     }
     write!(out, "{instruction}:\n{job}")?;
     Ok(out)

@@ -1,4 +1,5 @@
-//! Finds the manifests that a document links or names.
+//! Finds the manifests that a Markdown document links or names. `init` uses them to tell which
+//! deployment the document describes.
 
 use crate::{
     base::root::BaseFolder,
@@ -10,10 +11,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The existing folders and manifests that documents refer to, as real paths.
+/// The existing folders and manifests that documents refer to, as canonical paths.
 pub(super) struct ManifestLinks {
+    /// Every folder and manifest whose path occurs in the text.
     pub(super) named: BTreeSet<PathBuf>,
-    /// The manifests that commands of kubectl apply, in their order.
+    /// The manifests that the `kubectl` commands in the text apply, in the order of those commands.
     pub(super) applied: Vec<PathBuf>,
 }
 
@@ -39,15 +41,16 @@ impl ManifestLinks {
     /// Counts the named paths that are equal to, below or above one of `paths`. Being below the
     /// current folder does not count, because everything is.
     pub(super) fn count(&self, paths: &[PathBuf]) -> usize {
-        let here = canonical_path(Path::new("."));
+        let current_folder = canonical_path(Path::new("."));
         let paths: Vec<PathBuf> = paths.iter().map(|path| canonical_path(path)).collect();
-        let leads_to = |link: &Path, path: &Path| {
-            (link.starts_with(path) && path != here) || path.starts_with(link)
+        let overlaps = |link: &Path, path: &Path| {
+            (link.starts_with(path) && path != current_folder) || path.starts_with(link)
         };
-        self.named.iter().filter(|link| paths.iter().any(|path| leads_to(link, path))).count()
+        self.named.iter().filter(|link| paths.iter().any(|path| overlaps(link, path))).count()
     }
 }
 
+/// Whether the character cannot be part of a path in a text.
 fn ends_path(letter: char) -> bool {
     !letter.is_alphanumeric() && !"/._-".contains(letter)
 }
@@ -85,7 +88,8 @@ fn applied_paths(text: &str) -> Vec<String> {
     paths
 }
 
-/// The file, or the manifests directly in the folder.
+/// Resolves an argument of `kubectl apply -f`: returns the file, or the manifests directly in the
+/// folder. `path` is relative to the document, or else to the current folder.
 fn files_of(document: &Markdown, path: &str) -> Vec<PathBuf> {
     let candidates = [document.path.with_file_name(path), path.into()];
     let Some(path) = candidates.iter().find(|path| path.exists()).map(|path| canonical_path(path))

@@ -1,5 +1,9 @@
-//! Chooses the plain manifests of a new system: what its documents apply, with their applications,
-//! and no alternatives.
+//! Chooses the manifest files for the system that `init` adds to the config file. A system is a
+//! named deployment with its feature files.
+//!
+//! A folder of plain manifests may hold alternative setups of Redis. The choice keeps the files
+//! that the user's documents apply and those of their applications, and leaves out the
+//! alternatives.
 
 use super::{DiscoveredRedis, links::ManifestLinks};
 use crate::manifest::{
@@ -14,41 +18,44 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The keys `manifests` and `with` of a system.
+/// The values of the keys `manifests` and `with` of a system in the config file.
 pub(super) struct Manifests {
     pub(super) paths: Vec<PathBuf>,
+    /// Files outside `paths` that define objects which the Redis needs.
     pub(super) with: Vec<PathBuf>,
 }
 
 impl Manifests {
-    /// Returns the ways to name the manifests of `redis`, the best first.
+    /// Returns the ways to name the manifests of `redis`, the best first: as the whole deployment,
+    /// or as a list of chosen files.
     ///
-    /// A folder with a file that is no manifest cannot be read as a whole, so its
-    /// files are the last choice.
+    /// The whole deployment comes first if all its files are chosen. The list is still offered
+    /// then, because a folder with a file that is no manifest cannot be read as a whole.
     pub(super) fn choices(redis: &DiscoveredRedis<'_>, links: &ManifestLinks) -> Vec<Self> {
         let whole = Self { paths: redis.paths(), with: redis.deployment.candidate.with.clone() };
-        let Some(own_files) = plain_files(redis) else { return vec![whole] };
+        let Some(deployment_files) = plain_files(redis) else { return vec![whole] };
 
-        let chosen = choose(&redis.own_file(), &own_files, links);
-        let is_whole = own_files == chosen.iter().cloned().collect();
-        let here = canonical_path(Path::new("."));
-        let files = Self {
-            paths: chosen.iter().map(|file| relative(&here, file)).collect(),
+        let chosen = choose(&redis.own_file(), &deployment_files, links);
+        let are_all_chosen = deployment_files == chosen.iter().cloned().collect();
+        let current_folder = canonical_path(Path::new("."));
+        let file_list = Self {
+            paths: chosen.iter().map(|file| relative(&current_folder, file)).collect(),
             with: Vec::new(),
         };
-        if is_whole { vec![whole, files] } else { vec![files, whole] }
+        if are_all_chosen { vec![whole, file_list] } else { vec![file_list, whole] }
     }
 }
 
-/// The files that give the objects of a deployment; `None` if any is rendered.
+/// Returns the files that define the objects of the deployment. `None` unless all are plain
+/// manifests, which need no rendering.
 fn plain_files(redis: &DiscoveredRedis<'_>) -> Option<BTreeSet<PathBuf>> {
-    let (set, releases) = redis.deployment.loaded.as_ref().ok()?;
+    let (manifest_set, releases) = redis.deployment.loaded.as_ref().ok()?;
     if redis.deployment.candidate.kind != CandidateKind::Manifests || !releases.declared.is_empty()
     {
         return None;
     }
     let files: BTreeSet<PathBuf> =
-        set.objects.iter().map(|object| canonical_path(&object.place.file)).collect();
+        manifest_set.objects.iter().map(|object| canonical_path(&object.place.file)).collect();
     files.iter().all(|file| ManifestFile::read(file).is_some()).then_some(files)
 }
 
@@ -59,7 +66,7 @@ fn choose(
     deployment_files: &BTreeSet<PathBuf>,
     links: &ManifestLinks,
 ) -> Vec<PathBuf> {
-    let here = canonical_path(Path::new("."));
+    let current_folder = canonical_path(Path::new("."));
     let is_applied = |file: &Path| links.applied.iter().any(|applied| applied == file);
     let documents_apply_redis = is_applied(redis_file);
 
@@ -68,14 +75,14 @@ fn choose(
     if documents_apply_redis {
         candidates.extend(links.applied.iter().map(PathBuf::as_path));
     }
-    let named = links.named.iter().filter(|file| !is_example(&here, file));
+    let named = links.named.iter().filter(|file| !is_example(&current_folder, file));
     candidates.extend(named.chain(deployment_files).map(PathBuf::as_path));
-    candidates.retain(|file| file.starts_with(&here) || deployment_files.contains(*file));
+    candidates.retain(|file| file.starts_with(&current_folder) || deployment_files.contains(*file));
 
     let mut chosen: Vec<ManifestFile> = Vec::new();
     for file in candidates.into_iter().filter_map(ManifestFile::read) {
-        // Servers that the documents leave out are alternatives, unless the documents do not say
-        // what to apply.
+        // A Redis or Sentinel that the documents do not apply is an alternative setup, unless the
+        // documents do not say what to apply.
         let may_have_servers = if documents_apply_redis {
             is_applied(&file.path)
         } else {
@@ -97,7 +104,8 @@ struct ManifestFile {
 }
 
 impl ManifestFile {
-    /// `None` for anything but a file with objects of Kubernetes.
+    /// Parses the file. Returns `None` for a kustomization, and for anything but a file with
+    /// Kubernetes objects.
     fn read(path: &Path) -> Option<Self> {
         if !path.is_file() || is_kustomization_file(path) {
             return None;
@@ -113,7 +121,8 @@ impl ManifestFile {
         Some(Self { path: path.to_owned(), objects: set.objects, has_servers })
     }
 
-    /// Whether both are the same file, or define one object differently. Namespaces may differ.
+    /// Whether both are the same file, or define one object differently. Objects of the kind
+    /// `Namespace` may differ.
     fn conflicts_with(&self, other: &Self) -> bool {
         let differs = |own: &Object| {
             other.objects.iter().any(|theirs| theirs.key() == own.key() && theirs.json != own.json)

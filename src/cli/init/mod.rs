@@ -1,5 +1,9 @@
 //! `init`: writes a config file and a first feature for a repository, also from its documents, and
 //! prints its CI job.
+//!
+//! The config file states the use of each Redis (cache, queue or store) and lists systems. A system
+//! is a named deployment with its Gherkin feature files. A built-in system is one whose features
+//! come with this program. The new feature file is about one Redis, called the example here.
 
 mod built_in;
 mod draft;
@@ -54,6 +58,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The comment in the config file for a Helm `--set` value whose secret was redacted.
 const SECRET_OMITTED: &str =
     "    # A secret is left out of `set`. Pass it by --set, or name a file of values.\n";
 
@@ -94,6 +99,7 @@ struct DiscoveredRedis<'d> {
     deployment: &'d DiscoveredDeployment,
     workload: ObjectKey,
     is_replica: bool,
+    /// What the Redis is used for, and which applications connect to it.
     usage: RedisUsage,
 }
 
@@ -137,8 +143,8 @@ impl Init {
         let inventory =
             inventory(&self.paths, &self.values, &self.charts, &config, OnBuildError::Stop)?;
         let redactor = Redactor::default();
-        let found = discover_redis(&inventory.deployments, &config, &redactor);
-        if found.is_empty() {
+        let discovered = discover_redis(&inventory.deployments, &config, &redactor);
+        if discovered.is_empty() {
             print(
                 "Nothing was written: there is no Redis that can run here. `redis-conformance \
                  list` says why.\n",
@@ -147,39 +153,52 @@ impl Init {
         }
 
         // Built-in systems bring their own features, so their documents need no draft.
-        let search = SystemSearch { built_ins: BUILT_INS, found: &found, paths: &self.paths };
-        let (built_in, remarks) = search.run(&documents)?;
+        let search = SystemSearch { built_ins: BUILT_INS, found: &discovered, paths: &self.paths };
+        let (built_in_systems, hints) = search.run(&documents)?;
         documents.retain(|document| {
-            !built_in.iter().any(|system| system.documents.contains(&document.path))
+            !built_in_systems.iter().any(|system| system.documents.contains(&document.path))
         });
-        let candidates = self.needing_a_feature(&found, &built_in, &documents);
+        let candidates = self.needing_a_feature(&discovered, &built_in_systems, &documents);
         let example =
             self.example(candidates, &ManifestLinks::in_documents(&documents), &config)?;
 
-        let mut entries = self.built_in_entries(&built_in, &config);
-        let are_needed = !entries.is_empty() || (example.is_some() && !documents.is_empty());
+        let mut system_entries = self.built_in_entries(&built_in_systems, &config);
+        let are_entries_needed =
+            !system_entries.is_empty() || (example.is_some() && !documents.is_empty());
         if let Some(example) = &example {
-            entries += &self.entry(example, &names, &documents, &config);
+            system_entries += &self.entry(example, &names, &documents, &config);
         }
         let mut out = String::new();
-        let is_new =
-            write_config(config_file, &uses(&found, &redactor), &entries, are_needed, &mut out)?;
-        for line in built_in.iter().map(DocumentedSystem::summary).chain(remarks) {
+        let wrote_config = write_config(
+            config_file,
+            &uses(&discovered, &redactor),
+            &system_entries,
+            are_entries_needed,
+            &mut out,
+        )?;
+        for line in built_in_systems.iter().map(DocumentedSystem::summary).chain(hints) {
             let _ = writeln!(out, "{}", escape_ci_commands(&line));
         }
 
         if let Some(example) = &example {
-            let deployments = inventory.deployments.len();
-            example.write_feature(feature_file, &documents, deployments, &redactor, &mut out)?;
-        } else if built_in.is_empty() || !documents.is_empty() {
+            let deployment_count = inventory.deployments.len();
+            example.write_feature(
+                feature_file,
+                &documents,
+                deployment_count,
+                &redactor,
+                &mut out,
+            )?;
+        } else if built_in_systems.is_empty() || !documents.is_empty() {
             out.push_str(
                 "No feature was written: no Redis here can be read from one path. Name its path: \
                  `init PATH`.\n",
             );
         }
 
-        let mut systems: Vec<&str> = built_in.iter().map(|system| system.name).collect();
-        let has_entry = is_new || are_needed || config.systems.own.contains_key(&names.system);
+        let mut systems: Vec<&str> = built_in_systems.iter().map(|system| system.name).collect();
+        let has_entry =
+            wrote_config || are_entries_needed || config.systems.own.contains_key(&names.system);
         if example.is_some() && has_entry {
             systems.push(&names.system);
         }
@@ -206,29 +225,32 @@ impl Init {
         entries
     }
 
-    /// The Redis that a new feature may be about. A built-in system brings its own features.
+    /// Returns each Redis that a new feature may be about. A built-in system brings its own
+    /// features, so without `--document` its Redis is left out.
     fn needing_a_feature<'f>(
         &self,
-        found: &'f [DiscoveredRedis<'f>],
+        discovered: &'f [DiscoveredRedis<'f>],
         built_in: &[DocumentedSystem<'_>],
-        to_draft: &[Markdown],
+        documents_to_draft: &[Markdown],
     ) -> Vec<&'f DiscoveredRedis<'f>> {
         if self.documents.is_empty() {
-            return found
+            return discovered
                 .iter()
                 .filter(|redis| !built_in.iter().any(|system| system.covers(redis)))
                 .collect();
         }
-        if to_draft.is_empty() { Vec::new() } else { found.iter().collect() }
+        if documents_to_draft.is_empty() { Vec::new() } else { discovered.iter().collect() }
     }
 
+    /// Returns the text that tells the user which `verify` commands to run next.
     fn next_commands(&self, config_file: &Path, systems: &[&str]) -> String {
         let mut arguments = vec!["verify".to_owned()];
         arguments.extend(self.paths.iter().map(|path| path.display().to_string()));
         for file in &self.values {
             arguments.extend(["--values".to_owned(), file.display().to_string()]);
         }
-        arguments.extend(self.charts.charts().arguments(true));
+        let redact_secrets = true;
+        arguments.extend(self.charts.charts().arguments(redact_secrets));
 
         let mut out = format!(
             "\nCheck the uses in {}: a stated use turns warnings into errors. Then run:\n\n",
@@ -270,8 +292,11 @@ impl Init {
         Ok(documents)
     }
 
-    /// The best example is the Redis that the documents link, or else the one with the most
-    /// connections. It must be there when its paths are read as those of a system.
+    /// Chooses the Redis for the new feature: the one that the documents link, or else the one with
+    /// the most connections.
+    ///
+    /// A candidate counts only if it is still found when its manifests are loaded the way a
+    /// system's manifests are.
     fn example<'f>(
         &self,
         mut ranked: Vec<&'f DiscoveredRedis<'f>>,
@@ -288,8 +313,10 @@ impl Init {
                 let deployment = runtime.block_on(Box::pin(
                     DeploymentCandidate::from_paths(&manifests.paths, &options).load(&options),
                 ));
-                let Ok((set, _)) = &deployment.loaded else { continue };
-                if let Some(example) = Example::new(redis, manifests, set, &deployment.roles) {
+                let Ok((manifest_set, _)) = &deployment.loaded else { continue };
+                if let Some(example) =
+                    Example::new(redis, manifests, manifest_set, &deployment.roles)
+                {
                     return Ok(Some(example));
                 }
             }
@@ -315,33 +342,33 @@ impl Init {
         )
     }
 
-    /// The keys of a system that name its manifests and documents.
+    /// Returns the YAML lines of a system that name its manifests, Helm settings and documents.
     fn source_keys(
         &self,
         Manifests { paths, with }: &Manifests,
         documents: &[PathBuf],
         config: &Config,
     ) -> String {
-        let list = |paths: &[PathBuf]| {
+        let path_list = |paths: &[PathBuf]| {
             paths.iter().map(|path| from_config(path, config)).collect::<Value>()
         };
         let manifests = match paths.as_slice() {
             [path] => Value::from(from_config(path, config)),
-            _ => list(paths),
+            _ => path_list(paths),
         };
         let charts = self.charts.charts();
         let set: Vec<String> = charts.set.iter().map(|set| charts.secrets.redacted(set)).collect();
-        let remark = if set == charts.set { "" } else { SECRET_OMITTED };
+        let secret_comment = if set == charts.set { "" } else { SECRET_OMITTED };
         let keys = [
             ("manifests", manifests),
-            ("with", list(with)),
-            ("values", list(&self.values)),
+            ("with", path_list(with)),
+            ("values", path_list(&self.values)),
             ("set", set.into()),
             ("version", charts.chart_version.into()),
             ("release-name", charts.release_name.into()),
             ("release-namespace", charts.release_namespace.into()),
             ("release", charts.releases.into()),
-            ("documents", list(documents)),
+            ("documents", path_list(documents)),
         ];
 
         let mut lines = String::new();
@@ -351,12 +378,12 @@ impl Init {
                 let _ = writeln!(lines, "    {key}: {value}");
             }
         }
-        lines + remark
+        lines + secret_comment
     }
 }
 
-/// Returns each Redis of the deployments. Those named for development count only if there is no
-/// other.
+/// Returns each Redis of the deployments. A Redis whose file, folder or profile is named for
+/// development counts only if there is no other.
 fn discover_redis<'d>(
     deployments: &'d [DiscoveredDeployment],
     config: &Config,
@@ -377,7 +404,9 @@ fn discover_redis<'d>(
 struct ExampleRank {
     /// The position of its file among the files that the documents apply.
     apply_order: usize,
+    /// Whether the documents name the file of its workload.
     is_named: Reverse<bool>,
+    /// How many of the paths in the documents lead to its files.
     links: Reverse<usize>,
     needs_several_paths: bool,
     connections: Reverse<usize>,
@@ -401,7 +430,7 @@ impl ExampleRank {
 }
 
 impl<'d> DiscoveredRedis<'d> {
-    /// The file of its workload, as a real path.
+    /// Returns the canonical path of the file that defines its workload.
     fn own_file(&self) -> PathBuf {
         let server =
             self.deployment.roles.servers().find(|server| server.id.workload == self.workload);
@@ -424,12 +453,12 @@ impl<'d> DiscoveredRedis<'d> {
         config: &Config,
         redactor: &Redactor,
     ) -> Vec<Self> {
-        let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
-        let index = ObjectIndex::new(set);
+        let Ok((manifest_set, _)) = &deployment.loaded else { return Vec::new() };
+        let index = ObjectIndex::new(manifest_set);
         let roles = Roles::from_index(&index);
         let applications = ApplicationAnalysis::analyze(&index, &roles);
         applications.register_secrets(redactor);
-        set.teach_secrets(redactor);
+        manifest_set.teach_secrets(redactor);
 
         let discovered = roles.redis.iter().map(|redis| Self {
             deployment,
@@ -440,6 +469,7 @@ impl<'d> DiscoveredRedis<'d> {
         discovered.collect()
     }
 
+    /// Returns the paths of its deployment, as they are written into the config file.
     fn paths(&self) -> Vec<PathBuf> {
         let candidate = &self.deployment.candidate;
         if candidate.paths.len() == 1 {
@@ -487,26 +517,28 @@ impl<'f> Example<'f> {
         Some(Self { found, manifests, name, topology, start: start::key(set, roles) })
     }
 
+    /// Writes the feature file unless it exists, and appends the messages for the user to `out`.
     fn write_feature(
         &self,
         file: &Path,
         documents: &[Markdown],
-        deployments: usize,
+        deployment_count: usize,
         redactor: &Redactor,
         out: &mut String,
     ) -> Result<(), CommandError> {
-        let start = format!("Given Redis {} runs", Value::from(self.name.as_str()));
-        let (drafted, summary) = feature::for_documents(documents, &start, self.topology, redactor);
-        let text = drafted.unwrap_or_else(|| feature::for_use(&start, &self.found.usage));
+        let start_step = format!("Given Redis {} runs", Value::from(self.name.as_str()));
+        let (drafted, summary) =
+            feature::for_documents(documents, &start_step, self.topology, redactor);
+        let text = drafted.unwrap_or_else(|| feature::for_use(&start_step, &self.found.usage));
 
         if create(file, &text, out)? && !documents.is_empty() {
-            let choice =
-                if deployments > 1 { " For another deployment, run `init PATH`." } else { "" };
+            let hint =
+                if deployment_count > 1 { " For another deployment, run `init PATH`." } else { "" };
             let workload = self.found.workload.to_string();
             let workload =
                 if self.topology.is_compose { in_compose_words(&workload) } else { workload };
             let about = format!(
-                "It is about {workload} (manifests: {}).{choice}",
+                "It is about {workload} (manifests: {}).{hint}",
                 built_in::join_paths(&self.manifests.paths)
             );
             let _ = write!(out, "{}", escape_ci_commands(&format!("{about}\n{summary}")));
@@ -517,34 +549,40 @@ impl<'f> Example<'f> {
 
 /// Makes a path relative to the folder of the config file.
 fn from_config(path: &Path, config: &Config) -> String {
-    let here = relative(&canonical_path(&config.folder), &canonical_path(Path::new(".")));
-    if here == Path::new(".") {
+    let config_to_current =
+        relative(&canonical_path(&config.folder), &canonical_path(Path::new(".")));
+    if config_to_current == Path::new(".") {
         path.display().to_string()
     } else {
-        here.join(path).display().to_string()
+        config_to_current.join(path).display().to_string()
     }
 }
 
-/// Writes the config file, or says what an existing one lacks. Returns whether it wrote it.
+/// Writes the config file. If it exists, reports in `out` what it would hold: only the systems if
+/// `are_entries_needed`, or else everything. Returns whether it wrote the file.
 fn write_config(
     file: &Path,
     uses: &str,
-    entries: &str,
-    are_needed: bool,
+    system_entries: &str,
+    are_entries_needed: bool,
     out: &mut String,
 ) -> Result<bool, CommandError> {
-    let systems = if entries.is_empty() { String::new() } else { format!("systems:\n{entries}") };
+    let systems = if system_entries.is_empty() {
+        String::new()
+    } else {
+        format!("systems:\n{system_entries}")
+    };
     let settings = format!("{uses}{systems}");
     let is_new = create(file, &settings, out)?;
 
-    if entries.contains(SECRET_OMITTED) {
+    if system_entries.contains(SECRET_OMITTED) {
         let _ = writeln!(
             out,
             "A secret of --set is not written to the config file. Pass it to `verify` by --set \
              too."
         );
     }
-    if !is_new && are_needed {
+    if !is_new && are_entries_needed {
         let _ = writeln!(out, "It needs this system:\n\n{}", escape_ci_commands(&systems));
     } else if !is_new {
         let _ = writeln!(out, "It would hold:\n\n{}", escape_ci_commands(&settings));
@@ -568,9 +606,9 @@ fn create(path: &Path, text: &str, out: &mut String) -> Result<bool, CommandErro
 }
 
 /// Returns the key `uses` of the config file, with a line for each name of a Redis.
-fn uses(found: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
+fn uses(discovered: &[DiscoveredRedis<'_>], redactor: &Redactor) -> String {
     let mut by_name: BTreeMap<&str, Vec<&RedisUsage>> = BTreeMap::new();
-    for redis in found {
+    for redis in discovered {
         by_name.entry(&redis.workload.name).or_default().push(&redis.usage);
     }
 

@@ -1,8 +1,8 @@
-//! Turns the remote of a checkout into an address for a CI job. `build.rs` uses it, so that no
-//! login gets into the program.
+//! Turns the Git remote of a checkout into an address that a CI job can clone. `build.rs` uses it,
+//! so that no credentials are compiled into the program.
 
-/// The web address of the repository, without a login. `None` for a folder, and for a remote that
-/// is not understood.
+/// Returns the web address of the repository, without credentials. `None` if the remote is a local
+/// folder or is not understood.
 pub(super) fn public_url(remote: &str) -> Option<String> {
     let (scheme, (authority, path)) = match remote.split_once("://") {
         Some((scheme, rest)) => (scheme, rest.split_once('/')?),
@@ -19,9 +19,9 @@ pub(super) fn public_url(remote: &str) -> Option<String> {
         "ssh" if host.contains('.') => format!("https://{}/{path}", host.split(':').next()?),
         _ => return None,
     };
-    let is_plain =
+    let has_only_safe_characters =
         url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-~%".contains(letter));
-    is_plain.then_some(url)
+    has_only_safe_characters.then_some(url)
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! Recognizes common guarantees in a statement of a document, and writes a scenario for each.
+//! Recognizes common guarantees in a statement of a Markdown document, and writes a Gherkin Rule
+//! with a scenario for each. `init --document` uses it to draft a feature file.
 //!
 //! It matches English phrases, such as "survives a restart". An ambiguous statement gets no
-//! scenario. In a list of phrases, `|` separates them and `*` stands for the rest of a word.
+//! scenario. In a list of phrases, `|` separates them and `*` stands for the rest of a word. The
+//! lead of a statement is the sentence that introduces its list or its block of code.
 
 use super::{
     statements::DocumentStatement,
@@ -34,6 +36,7 @@ pub(super) struct RedisClaim<'c> {
     pub(super) topology: ExampleTopology,
 }
 
+/// Phrases that introduce an upper limit, as in "within 30 seconds".
 const LIMITS: &str = "within|under|at most|up to|less than|no more than|not more than|maximum|max";
 const RESTARTS: &str =
     "restart*|reboot*|crash*|kill*|reschedul*|recreat*|redeploy*|pod is deleted|pod deletion*";
@@ -64,7 +67,8 @@ impl RecognizedRule {
         Self { rule: rule.into(), scenario: scenario.into(), steps: steps.into() }
     }
 
-    /// A scenario in which clients write keys, Redis suffers `fault`, and `check` must hold.
+    /// Returns a Rule with a scenario in which clients write keys, Redis suffers `fault`, and
+    /// `check` must hold. `writes` is "have written" or "keep writing".
     fn after_writes(rule: String, writes: &str, fault: &str, check: &str) -> Self {
         let steps = format!("And clients {writes} keys\nWhen Redis is {fault}\nThen {check}");
         Self::new(rule, format!("Redis is {fault}"), steps)
@@ -99,12 +103,15 @@ impl RedisClaim<'_> {
         rules
     }
 
-    /// Whether the clauses with one of these phrases affirm or deny it. `None` if no clause has
-    /// one, the clauses disagree, or there is a double negation.
+    /// Looks at the clauses that have one of these phrases. Returns `Some(true)` if they affirm it,
+    /// and `Some(false)` if they deny it.
+    ///
+    /// Returns `None` if no clause has one, the clauses disagree, or there is a double negation.
     fn affirms(&self, phrases: &str) -> Option<bool> {
         let clauses = self.statement.clauses();
         let matching = clauses.iter().filter(|clause| clause.has(phrases));
-        match unanimous(matching.map(|clause| clause.count(NEGATIONS)))? {
+        let negation_count = unanimous(matching.map(|clause| clause.count(NEGATIONS)))?;
+        match negation_count {
             0 => Some(true),
             1 => Some(false),
             _ => None,
@@ -129,7 +136,8 @@ impl RedisClaim<'_> {
         RestartTarget::Nothing
     }
 
-    /// Returns the faults that the claim names, as steps word them. The default is a restart.
+    /// Returns the faults that the claim names, each as the word that completes the step
+    /// `When Redis is`. The default is a restart.
     fn faults(&self) -> Vec<&'static str> {
         let mut faults = Vec::new();
         let is_crash = self.has("crash*|kill*");
@@ -180,14 +188,14 @@ impl RedisClaim<'_> {
 
     /// Whether the claim says that data survives or that it is lost; `None` if that is unclear.
     fn says_data_survives(&self, redis_restarts: bool) -> Option<bool> {
-        let survival = if redis_restarts {
+        let survival_phrases = if redis_restarts {
             "persist*|surviv*|durable|kept|preserved|retained"
         } else {
             "persistence|persistent*"
         };
 
-        let survives = self.affirms(survival);
-        if self.has(survival) && survives.is_none() {
+        let survives = self.affirms(survival_phrases);
+        if self.has(survival_phrases) && survives.is_none() {
             return None;
         }
         let is_lost = if redis_restarts { self.affirms(LOSS) } else { None };
@@ -199,6 +207,7 @@ impl RedisClaim<'_> {
         unanimous(answers.into_iter().flatten())
     }
 
+    /// Returns the Rule that acknowledged writes survive `fault`, if the claim clearly says so.
     fn no_loss(&self, fault: &str, redis_restarts: bool) -> Option<RecognizedRule> {
         // A heading such as "Persistence" claims nothing.
         let is_stated = redis_restarts
@@ -217,6 +226,7 @@ impl RedisClaim<'_> {
         ))
     }
 
+    /// Returns the Rule that all data is lost in `fault`, unless some data may survive.
     fn total_loss(&self, fault: &str) -> Option<RecognizedRule> {
         // One kind of persistence may be off and the other on, and a replica keeps the data of its
         // master.
@@ -255,13 +265,14 @@ impl RedisClaim<'_> {
         let mentions = words.around("key|keys|changes|writes");
         let counts =
             mentions.iter().filter_map(|mention| mention.before.first()?.parse::<u32>().ok());
-        let keys = unanimous(counts)?;
+        let key_count = unanimous(counts)?;
 
         let rule = format!(
-            "Redis is set to take a snapshot after {seconds} seconds if {keys} keys changed"
+            "Redis is set to take a snapshot after {seconds} seconds if {key_count} keys changed"
         );
-        let check =
-            format!("Then Redis takes a snapshot after {seconds} seconds if {keys} keys changed");
+        let check = format!(
+            "Then Redis takes a snapshot after {seconds} seconds if {key_count} keys changed"
+        );
         Some(RecognizedRule::new(rule, "The save rules are read", check))
     }
 
@@ -298,7 +309,7 @@ impl RedisClaim<'_> {
     /// Returns a Rule for each setting to which the claim gives exactly one value.
     fn settings(&self) -> Vec<RecognizedRule> {
         let DocumentStatement { words, is_code, .. } = self.statement;
-        // `appendonly no` denies nothing.
+        // The "no" in `appendonly no` is a value, not a negation.
         let is_denied =
             !*is_code && words.count(NEGATIONS) > words.count("appendonly no|appendfsync no");
         if is_denied || words.has("config set|config get") {
@@ -333,10 +344,10 @@ impl RedisClaim<'_> {
             return None;
         }
 
-        let policy = "the setting \"maxmemory-policy\" of each Redis is";
+        let policy_step = "the setting \"maxmemory-policy\" of each Redis is";
         if self.affirms("evict*")? {
             let steps = format!(
-                "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy} not \
+                "Then the setting \"maxmemory\" of each Redis is not \"0\"\nAnd {policy_step} not \
                  \"noeviction\""
             );
             return Some(RecognizedRule::new(
@@ -356,7 +367,7 @@ impl RedisClaim<'_> {
         Some(RecognizedRule::new(
             "Redis runs with maxmemory-policy noeviction",
             "The setting is read",
-            format!("Then {policy} \"noeviction\""),
+            format!("Then {policy_step} \"noeviction\""),
         ))
     }
 
@@ -439,11 +450,11 @@ impl RedisClaim<'_> {
         }
 
         let cli = "kubectl exec -n $NAMESPACE $REDIS_POD -c $REDIS_CONTAINER -- $REDIS_CLI";
-        let saved = "And \"INFO persistence\" is sent to the master\nThen the field \
+        let wait_until_saved = "And \"INFO persistence\" is sent to the master\nThen the field \
                      \"rdb_changes_since_last_save\" of the answer is 0 within 20 seconds";
         let (method, steps) = if self.has("bgsave") {
             let save = procedure_step(&format!("{cli} BGSAVE"));
-            ("BGSAVE", format!("{save}\n{saved}\n{}", copy_step("$DUMP")))
+            ("BGSAVE", format!("{save}\n{wait_until_saved}\n{}", copy_step("$DUMP")))
         } else if self.statement.text.contains("--rdb") {
             let save = procedure_step(&format!("{cli} --rdb /tmp/dump.rdb"));
             ("redis-cli --rdb", format!("{save}\n{}", copy_step("/tmp/dump.rdb")))
@@ -466,6 +477,7 @@ impl RedisClaim<'_> {
 /// The thing that restarts, according to a claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RestartTarget {
+    /// The claim mentions no restart.
     Nothing,
     Redis,
     /// For example, an application.

@@ -1,5 +1,6 @@
-//! Writes the key `start` of a new system, which lists the workloads that run beside Redis. At
-//! first these are only the workloads that set Redis up.
+//! Writes the key `start` for the system (a named deployment) that `init` adds to the config file.
+//!
+//! The key lists the workloads that run beside Redis. `init` lists only those that set Redis up.
 
 use crate::manifest::{ManifestSet, Object, Roles};
 use serde_json::Value;
@@ -7,10 +8,10 @@ use serde_json::Value;
 /// The maximum number of other workloads that the comment suggests.
 const MAX_SUGGESTIONS: usize = 10;
 
-/// The lines of the key, with a comment that names what else could start.
-pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
-    let started: Vec<String> = set.redis_setup_jobs(roles).into_iter().map(name).collect();
-    let others: Vec<String> = set
+/// Returns the YAML lines of the key, with a comment that suggests other workloads to start.
+pub(super) fn key(manifest_set: &ManifestSet, roles: &Roles) -> String {
+    let started: Vec<String> = manifest_set.redis_setup_jobs(roles).into_iter().map(name).collect();
+    let others: Vec<String> = manifest_set
         .non_redis_workloads(roles)
         .into_iter()
         .map(name)
@@ -29,6 +30,7 @@ pub(super) fn key(set: &ManifestSet, roles: &Roles) -> String {
     )
 }
 
+/// Returns the name of a workload in `start`: its Compose service, or else `Kind/name`.
 fn name(object: &Object) -> String {
     if object.is_of_compose() {
         object.written_name().to_owned()

@@ -1,5 +1,7 @@
-//! Splits the text of a section into statements, and classifies each as a claim, an
-//! instruction or a plan.
+//! Splits a section of a Markdown document into statements, and classifies each as a claim, an
+//! instruction or a plan. `init --document` turns claims into scenarios.
+//!
+//! The constants are lists of phrases: `|` separates them, and `*` stands for the rest of a word.
 
 use super::words::{NEGATIONS, Words, matches_any};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
@@ -59,11 +61,13 @@ impl DocumentStatement {
 
 fn is_plan(words: &Words) -> bool {
     let conditions = words.around("once|after|until");
-    let awaits_authors = conditions.iter().any(|condition| condition.after.first() == Some(&"we"));
-    let awaits_change = words.has("once|until")
+    // For example: "once we have a replica".
+    let waits_for_authors =
+        conditions.iter().any(|condition| condition.after.first() == Some(&"we"));
+    let waits_for_change = words.has("once|until")
         && words.has("is set|is enabled|is added|is configured|is merged|is in place|lands");
     let is_called_plan = words.has(PLANS) || words.starts_with("plan|goal|idea");
-    awaits_authors || awaits_change || is_called_plan
+    waits_for_authors || waits_for_change || is_called_plan
 }
 
 /// Whether the words are a plan, are hypothetical, or have a condition other than a fault.
@@ -73,6 +77,7 @@ fn is_hedged(words: &Words) -> bool {
     is_plan(words) || words.has(HEDGES) || has_other_condition
 }
 
+/// Whether the words after an `if` name a fault or contain a number.
 fn names_fault(words: &[&str]) -> bool {
     words.iter().any(|word| matches_any(word, FAULTS) || word.parse::<u64>().is_ok())
 }
@@ -81,6 +86,13 @@ fn names_fault(words: &[&str]) -> bool {
 fn is_instruction(text: &str) -> bool {
     let is_imperative = |part: &str| Words::new(part).starts_with(INSTRUCTIONS);
     is_imperative(text) || text.split_once(": ").is_some_and(|(_, rest)| is_imperative(rest))
+}
+
+/// The kind of block that a statement comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TextKind {
+    Prose,
+    Code,
 }
 
 /// Collects statements from the events of the Markdown parser.
@@ -101,7 +113,8 @@ struct StatementReader {
 
 impl StatementReader {
     /// Adds a statement. With `is_uncertain`, its context rules out that it is a claim.
-    fn push(&mut self, text: String, is_code: bool, is_uncertain: bool) {
+    fn push(&mut self, text: String, kind: TextKind, is_uncertain: bool) {
+        let is_code = kind == TextKind::Code;
         let mut leads: Vec<&str> = self.leads.iter().map(String::as_str).collect();
         if is_code {
             leads.push(&self.last_sentence);
@@ -109,7 +122,7 @@ impl StatementReader {
         let words = Words::new(&text);
         let lead = Words::new(&leads.join(" "));
 
-        // Code is classified by its lead alone.
+        // Code is classified only by the sentences that introduce it.
         let is_prose = !is_code;
         let is_instruction =
             (is_prose && is_instruction(&text)) || leads.iter().any(|lead| is_instruction(lead));
@@ -129,12 +142,13 @@ impl StatementReader {
         });
     }
 
+    /// Adds each sentence of the current paragraph, list item or table row as a statement.
     fn end_prose(&mut self) {
-        // A row with several values compares things.
+        // A table row with a label and several values compares things.
         let is_comparison = std::mem::take(&mut self.cells) > 2;
         let mut is_uncertain = is_comparison || self.is_open_task;
         for sentence in sentences(&std::mem::take(&mut self.text)) {
-            self.push(sentence.clone(), false, is_uncertain);
+            self.push(sentence.clone(), TextKind::Prose, is_uncertain);
             // In a paragraph, a condition holds for the sentences after it too.
             is_uncertain |= is_hedged(&Words::new(&sentence));
             self.last_sentence = sentence;
@@ -146,7 +160,8 @@ impl StatementReader {
     fn end_code(&mut self) {
         let code = std::mem::take(&mut self.text);
         let lines = code.lines().map(|line| line.split('#').next().unwrap_or_default());
-        self.push(lines.collect::<Vec<_>>().join("\n"), true, false);
+        let is_uncertain = false;
+        self.push(lines.collect::<Vec<_>>().join("\n"), TextKind::Code, is_uncertain);
     }
 }
 

@@ -1,4 +1,7 @@
-//! Splits English text into lower-case words, and searches them for phrases and times.
+//! Splits English text into lower-case words, and searches them for phrases and durations. `init`
+//! uses it to recognize guarantees in the user's documents.
+//!
+//! In a list of phrases, `|` separates them and `*` stands for the rest of a word.
 
 use std::fmt;
 
@@ -16,7 +19,7 @@ pub(super) struct WordContext<'w> {
     pub(super) after: Vec<&'w str>,
 }
 
-/// A time, displayed as steps write it, such as `30 seconds`.
+/// A duration from the text. It is displayed as Gherkin steps write it, such as `30 seconds`.
 #[derive(Debug)]
 pub(super) struct StatedTime {
     number: String,
@@ -64,23 +67,23 @@ impl Words {
         let letters: Vec<char> = text.chars().collect();
 
         let mut words = String::from(" ");
-        let mut is_number = false;
+        let mut word_is_number = false;
         for (index, &letter) in letters.iter().enumerate() {
-            let is_in_number = is_number && is_between_digits(&letters, index);
+            let is_inside_number = word_is_number && is_between_digits(&letters, index);
             match letter {
-                ',' if is_in_number => {}
-                '.' if is_in_number => words.push('.'),
+                ',' if is_inside_number => {}
+                '.' if is_inside_number => words.push('.'),
                 _ if letter.is_alphanumeric() || "❌✗".contains(letter) => {
-                    if is_number && !letter.is_ascii_digit() {
+                    if word_is_number && !letter.is_ascii_digit() {
                         words.push(' ');
-                        is_number = false;
+                        word_is_number = false;
                     }
-                    is_number |= letter.is_ascii_digit() && words.ends_with(' ');
+                    word_is_number |= letter.is_ascii_digit() && words.ends_with(' ');
                     words.push(letter);
                 }
                 _ => {
                     end_word(&mut words);
-                    is_number = false;
+                    word_is_number = false;
                 }
             }
         }
@@ -98,6 +101,7 @@ impl Words {
         self.count(phrases) > 0
     }
 
+    /// Counts the occurrences of all these phrases.
     pub(super) fn count(&self, phrases: &str) -> usize {
         phrases.split('|').map(|phrase| self.0.matches(&needle(phrase)).count()).sum()
     }
@@ -125,6 +129,7 @@ impl Words {
     /// Returns the first time that follows one of these phrases. For a range, returns its end.
     pub(super) fn time_after(&self, phrases: &str) -> Option<StatedTime> {
         let contexts = self.around(phrases);
+        // A pair is a possible number and its unit. Up to two other words may come before it.
         let mut pairs = contexts.iter().flat_map(|context| context.after.windows(2).take(3));
         pairs.find_map(|pair| StatedTime::parse(pair[0], pair[1]))
     }
@@ -138,6 +143,7 @@ fn is_between_digits(letters: &[char], index: usize) -> bool {
     follows_digit && letters.get(index + 1).is_some_and(char::is_ascii_digit)
 }
 
+/// Appends the space that ends a word, unless it is there already.
 fn end_word(words: &mut String) {
     if !words.ends_with(' ') {
         words.push(' ');

@@ -1,4 +1,6 @@
-//! The handle on a running deployment.
+//! The public handle through which a user's Rust test works on a running deployment.
+//!
+//! Each method sends a request to the scenario that runs the deployment, and waits for its reply.
 
 use crate::{
     report::escape_ci_commands,
@@ -43,8 +45,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// }
 /// ```
 pub struct Deployment {
+    /// Sends requests to the running scenario.
     pub(super) asks: UnboundedSender<PendingRequest>,
-    /// The program of a fixture. It is dropped after `asks`.
+    /// The child process that runs the deployment for a plain test; `None` in a Rust step. It is
+    /// dropped after the sender above.
     pub(super) served: Option<FixtureServer>,
 }
 
@@ -168,14 +172,15 @@ impl Deployment {
         Ok(url.0)
     }
 
-    pub(super) async fn ask(&self, ask: ScenarioRequest) -> Result<ScenarioReply, Error> {
-        self.pass_on(ask).await.map_err(Error)
+    /// Sends a request to the running scenario, and converts a failure to the public [`Error`].
+    pub(super) async fn ask(&self, request: ScenarioRequest) -> Result<ScenarioReply, Error> {
+        self.pass_on(request).await.map_err(Error)
     }
 
     /// Sends a call to the running scenario, and waits for its reply.
-    pub(super) async fn pass_on(&self, ask: ScenarioRequest) -> ReplyResult {
+    pub(super) async fn pass_on(&self, request: ScenarioRequest) -> ReplyResult {
         let (reply_sender, reply) = oneshot::channel();
-        self.asks.send((ask, reply_sender)).map_err(|_| ended())?;
+        self.asks.send((request, reply_sender)).map_err(|_| ended())?;
         reply.await.map_err(|_| ended())?
     }
 }
@@ -189,6 +194,7 @@ pub(super) fn show_notes(reply: ScenarioReply) -> Result<(), Error> {
     Ok(())
 }
 
+/// Returns the error for a request to a deployment that no longer runs.
 pub(super) fn ended() -> ScenarioRequestError {
     ScenarioRequestError::no_verdict("the deployment has ended")
 }

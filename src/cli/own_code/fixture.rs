@@ -1,4 +1,5 @@
-//! Starts a deployment for a plain test, through the program in a child process.
+//! Starts a deployment as a fixture for a plain Rust test. The program `redis-conformance` runs the
+//! deployment in a child process, and the test sends requests to it.
 
 use super::{
     deployment::{Deployment, Error, ended, show_notes},
@@ -17,8 +18,8 @@ impl Deployment {
     /// `verify` takes, or the name of a system.
     ///
     /// Each call makes a cluster of its own, so tests can run in parallel. Dropping the deployment
-    /// ends its pods and waits for that. They also end if the test is killed. Remarks of the run,
-    /// such as a stand-in for an image or a Secret, go to standard error.
+    /// ends its pods and waits for that. They also end if the test is killed. Notes of the run,
+    /// such as that an image or a Secret was replaced, go to standard error.
     ///
     /// Your crate needs [`examples/redis-conformance.rs`](crate#a-fixture), unless the program is
     /// installed.
@@ -62,7 +63,7 @@ pub struct DeploymentBuilder {
     first_step: String,
 }
 
-/// The arguments and the step may hold a password.
+/// Leaves out the arguments and the first step, because they may hold a password.
 impl fmt::Debug for DeploymentBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DeploymentBuilder")
@@ -103,12 +104,12 @@ impl DeploymentBuilder {
         };
         arguments.extend(["--".into(), manifests.into()]);
 
-        let (asks, questions) = unbounded_channel();
+        let (request_sender, request_receiver) = unbounded_channel();
         let (reply_sender, first_reply) = oneshot::channel();
-        let first_question = (ScenarioRequest::Steps(first_step), reply_sender);
-        let served =
-            FixtureServer::start(&program, &arguments, first_question, questions).map_err(Error)?;
-        let deployment = Deployment { asks, served: Some(served) };
+        let first_request = (ScenarioRequest::Steps(first_step), reply_sender);
+        let server = FixtureServer::start(&program, &arguments, first_request, request_receiver)
+            .map_err(Error)?;
+        let deployment = Deployment { asks: request_sender, served: Some(server) };
 
         let reply = first_reply.await.unwrap_or_else(|_| Err(ended()));
         show_notes(reply.map_err(Error)?)?;

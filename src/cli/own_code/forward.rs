@@ -1,8 +1,8 @@
-//! Connects a test's fixture to its run in a container. Each port of the run is forwarded to a port
-//! on this machine's loopback.
+//! Connects a Rust test to the run of this program that serves its deployment from inside a Docker
+//! container. Each port of the run is forwarded to a port on this machine's loopback.
 //!
-//! The connections go through the streams of one `docker exec`. So Docker publishes no port, and
-//! may be on another machine.
+//! The connections go through the streams of one `docker exec`, which runs a relay (the agent) in
+//! the container. So Docker publishes no port, and may be on another machine.
 
 use super::serve::read_input;
 use crate::{
@@ -24,7 +24,8 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Passes the test's calls to the run and its replies back, until the run ends.
+/// Returns a handler that passes the test's calls to the run and its replies back, until the run
+/// ends.
 pub(in crate::cli) fn conversation() -> anyhow::Result<Conversation> {
     let calls = read_input()?;
     let converse =
@@ -32,6 +33,8 @@ pub(in crate::cli) fn conversation() -> anyhow::Result<Conversation> {
     Ok(Conversation { abandoned: interruption(), converse })
 }
 
+/// Serves the test until the run's output ends. `run` and `agent` are the standard streams of the
+/// two processes in the container.
 async fn converse(
     calls: UnboundedReceiver<String>,
     run: Attached,
@@ -50,6 +53,7 @@ async fn converse(
     pass_replies(run.stdout, ports).await
 }
 
+/// Writes each of the test's calls to the run's standard input, and closes that input at the end.
 async fn pass_calls(
     mut calls: UnboundedReceiver<String>,
     mut input: impl AsyncWrite + Unpin,
@@ -61,6 +65,7 @@ async fn pass_calls(
     input.shutdown().await
 }
 
+/// Copies the run's output to the test. Addresses in replies are replaced with forwarded ones.
 async fn pass_replies(
     output: impl AsyncRead + Unpin,
     mut ports: PortForwards,
@@ -83,10 +88,12 @@ async fn pass_replies(
     }
 }
 
+/// The ports on this machine that lead to ports in the container.
 struct PortForwards {
     agent: Client,
     /// The address on this machine for each port in the container.
     local_addresses: HashMap<u16, SocketAddr>,
+    /// One task for each local port. A task ends only with the error of its listener.
     listeners: JoinSet<io::Error>,
 }
 
@@ -137,10 +144,10 @@ async fn relay(socket: TcpStream, agent: Client, port: u16) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "replies may be delayed");
     }
-    // The run itself closes the connections to a former master.
-    let never_deposed = broadcast::Sender::new(1);
+    // The run itself closes the connections to a former master, so this channel stays empty.
+    let no_former_masters = broadcast::Sender::new(1);
     let endpoint = Endpoint::new(Ipv4Addr::LOCALHOST.to_string(), port);
-    if let Err(error) = agent.relay(socket, &endpoint, never_deposed.subscribe()).await {
+    if let Err(error) = agent.relay(socket, &endpoint, no_former_masters.subscribe()).await {
         tracing::debug!(%error, "the test sees a closed connection");
     }
 }

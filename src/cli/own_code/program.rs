@@ -1,8 +1,8 @@
-//! Finds the program that serves a fixture. The test program cannot be it: pods start the program
-//! again, and libtest owns that `main`.
+//! Finds the executable that runs a deployment for a plain Rust test.
 //!
-//! So a team's crate has the program as an example. Cargo links it against the library that it has
-//! built for the tests.
+//! The test program cannot do that job itself: pods start the executable again, and libtest owns
+//! the `main` of a test program. So the user's crate has the executable as a Cargo example. Cargo
+//! links it against the library that it has built for the tests.
 
 use crate::{
     base::build,
@@ -40,23 +40,25 @@ fn example() -> anyhow::Result<Option<PathBuf>> {
         return Ok(None);
     }
 
-    let test = env::current_exe().context("the path of the test program is unknown")?;
-    let Some(output) = OutputFolder::containing(&test) else { return Ok(None) };
+    let test_program = env::current_exe().context("the path of the test program is unknown")?;
+    let Some(output) = OutputFolder::containing(&test_program) else { return Ok(None) };
     let program = output.path.join("examples").join(PROGRAM);
     if is_this_build(&program) {
         return Ok(Some(program));
     }
 
     // With a filter or `--test`, Cargo has left out the examples.
-    let failed = format!(
+    let failure_message = format!(
         "{EXAMPLE} cannot be built for this test; run `cargo test --no-run` with the same \
          features first"
     );
-    let status = output.build_command().current_dir(package).status().context(failed.clone())?;
-    ensure!(status.success(), failed);
+    let status =
+        output.build_command().current_dir(package).status().context(failure_message.clone())?;
+    ensure!(status.success(), failure_message);
     Ok(Some(program))
 }
 
+/// Whether `program` reports the same build as this library.
 fn is_this_build(program: &Path) -> bool {
     Command::new(program)
         .arg(build::IDENTIFY)
@@ -69,12 +71,14 @@ struct OutputFolder<'a> {
     path: &'a Path,
     target_dir: &'a Path,
     profile: &'a OsStr,
+    /// Whether the path has a folder for the target triple, as after `cargo test --target`.
     has_triple: bool,
 }
 
 impl<'a> OutputFolder<'a> {
-    fn containing(test: &'a Path) -> Option<Self> {
-        let path = test
+    /// Derives the folder from the path of a test program. `None` if that is not in Cargo's output.
+    fn containing(test_program: &'a Path) -> Option<Self> {
+        let path = test_program
             .ancestors()
             .find(|folder| folder.ends_with("deps") || folder.ends_with("build"))?
             .parent()?;
@@ -102,7 +106,8 @@ impl<'a> OutputFolder<'a> {
         for feature in build::target_features() {
             cargo.arg(format!("--features={PROGRAM}/{feature}"));
         }
-        // Build scripts such as that of ring watch these, so Cargo would build everything again.
+        // Build scripts such as that of the crate `ring` watch these variables. If they stayed set,
+        // Cargo would build everything again.
         for (name, _) in env::vars_os().filter(|(name, _)| is_set_for_tests(name)) {
             cargo.env_remove(name);
         }
@@ -111,6 +116,7 @@ impl<'a> OutputFolder<'a> {
     }
 }
 
+/// Whether Cargo sets this environment variable when it runs a test.
 fn is_set_for_tests(variable: &OsStr) -> bool {
     let name = variable.to_string_lossy();
     name == "OUT_DIR" || name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")

@@ -1,7 +1,9 @@
-//! Serves a deployment to a test's fixture.
+//! Runs a deployment for a plain Rust test that has called `Deployment::start`. Such a deployment
+//! is called a fixture.
 //!
-//! The test starts this program and sends calls to its standard input. The program runs one
-//! scenario, whose last step answers those calls until the input ends.
+//! The test starts this program and sends calls to its standard input. The program runs one Gherkin
+//! scenario, whose last step answers those calls until the input ends. Replies go to standard
+//! output, together with remarks: notes on the run, such as that an image was replaced.
 
 use super::steps::{Scenario, Steps};
 use crate::{
@@ -31,14 +33,15 @@ use tokio::sync::{
     mpsc::{UnboundedReceiver, unbounded_channel},
 };
 
+/// The text of the last step, which answers the test's calls.
 const SERVING_STEP: &str = "the test runs";
 const UNREADABLE: &str =
     "a call of the test cannot be read; use one build for the library and the program";
 
 /// Tells the test that its request is understood, and refuses what cannot be served.
-pub(in crate::cli) fn accept(what: &SelectionArgs) -> Result<(), CommandError> {
+pub(in crate::cli) fn accept(args: &SelectionArgs) -> Result<(), CommandError> {
     RunMessage::Accepted.send().context("standard output cannot be written to")?;
-    if what.selection().reads_standard_input() {
+    if args.selection().reads_standard_input() {
         return Err(CommandError::usage(
             "a fixture cannot read manifests from standard input; write them to a file",
         ));
@@ -47,34 +50,37 @@ pub(in crate::cli) fn accept(what: &SelectionArgs) -> Result<(), CommandError> {
 }
 
 /// Serves the deployment until standard input ends.
-pub(in crate::cli) fn run(mut what: SelectionArgs, config: &Config) -> Result<Exit, CommandError> {
+pub(in crate::cli) fn run(mut args: SelectionArgs, config: &Config) -> Result<Exit, CommandError> {
     let mut lines = read_input()?;
-    let first = lines.blocking_recv().ok_or_else(CommandError::interrupted)?;
-    let Ok(ScenarioRequest::Steps(first_step)) = first.parse::<ScenarioRequest>() else {
+    let first_line = lines.blocking_recv().ok_or_else(CommandError::interrupted)?;
+    let Ok(ScenarioRequest::Steps(first_step)) = first_line.parse::<ScenarioRequest>() else {
         return Err(CommandError::usage(UNREADABLE));
     };
 
     let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
-    if what.evidence == Path::new(EVIDENCE) {
-        what.evidence = temporary.path().join("evidence");
+    if args.evidence == Path::new(EVIDENCE) {
+        args.evidence = temporary.path().join("evidence");
     }
-    // A test could not say that it passed on a repaired copy.
-    what.on_build_error = OnBuildError::Stop;
+    // Do not go on with a repaired copy of manifests that fail to build: a passing test could not
+    // report that it ran on such a copy.
+    args.on_build_error = OnBuildError::Stop;
 
+    let keep_running = false;
     let mut session = RunSession::open(
-        &what,
+        &args,
         config,
         |runtime, events| on_thread(runtime, ignore(events)),
-        false,
+        keep_running,
         ScenarioKeeper::default(),
     )?;
-    let served = fixture_case(&session, &first_step, what.place.is_local())
+    let result = fixture_case(&session, &first_step, args.place.is_local())
         .and_then(|case| serve(&session, case, lines));
     session.finish();
-    session.close().and(served).map(|()| Exit::Conformant)
+    session.close().and(result).map(|()| Exit::Conformant)
 }
 
-/// The lines of standard input. Its end interrupts the run, also while a cluster is being created.
+/// Reads the lines of standard input on a new thread. The end of the input interrupts the run, also
+/// while a cluster is being created.
 pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
     let (sender, lines) = unbounded_channel();
     let reader = thread::Builder::new().name("input".into()).spawn(move || {
@@ -86,6 +92,7 @@ pub(super) fn read_input() -> anyhow::Result<UnboundedReceiver<String>> {
     Ok(lines)
 }
 
+/// Discards the progress events until the run has finished.
 async fn ignore(mut events: UnboundedReceiver<Event>) {
     while events.recv().await.is_some_and(|event| !matches!(event, Event::RunFinished)) {}
 }
@@ -109,24 +116,28 @@ fn fixture_case(
         }
     };
 
-    let place = Place::of_file("the first step");
+    let location = Place::of_file("the first step");
     // The step may hold a password.
     session.redactor().learn_from_output(first_step.as_bytes());
-    let mut written = parse_steps(first_step)
+    let mut parsed_steps = parse_steps(first_step)
         .map_err(|_| CommandError::usage(format!("the first step is no step; {STEP_FORM}")))?;
-    written.extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(CommandError::usage)?);
-    let own = definitions::read_definitions(&subject.system.documents, BaseFolder::CURRENT)
-        .map_err(CommandError::usage)?;
-    let steps = expand(&written, &place.file, &own)
+    parsed_steps
+        .extend(parse_steps(&format!("Given {SERVING_STEP}")).map_err(CommandError::usage)?);
+    let custom_definitions =
+        definitions::read_definitions(&subject.system.documents, BaseFolder::CURRENT)
+            .map_err(CommandError::usage)?;
+    let steps = expand(&parsed_steps, &location.file, &custom_definitions)
         .map_err(|error| CommandError::usage(session.redactor().text(&error.to_string())))?;
 
-    // Any other scenario would run again without an exporter that crashes.
+    // With `DEPLOYS`, a crashing metrics exporter fails the scenario. Without the tag, the scenario
+    // would run again without that exporter.
     let mut tags = vec![DEPLOYS];
     if has_own_cluster {
         tags.push(DISRUPTIVE);
     }
     let tags = tags.into_iter().map(str::to_owned).collect();
-    let scenario = Arc::new(spec::Scenario { name: "fixture".into(), place, steps, tags });
+    let scenario =
+        Arc::new(spec::Scenario { name: "fixture".into(), place: location, steps, tags });
     Ok(Case {
         subject,
         feature: String::new(),
@@ -162,32 +173,36 @@ fn serve(
         }
         let is_violation = matches!(result.outcome, Outcome::Failed { .. });
         let (_, message) = step_and_message(&result.outcome);
-        let refusal = ScenarioRequestError::explained(message, &result.findings, is_violation);
-        send(Err(refusal), session.verdict(Vec::new()).remarks.into_iter().collect())
+        let error = ScenarioRequestError::explained(message, &result.findings, is_violation);
+        send(Err(error), session.verdict(Vec::new()).remarks.into_iter().collect())
             .context("standard output cannot be written to")?;
     }
     Ok(())
 }
 
-/// Answers each call of the test. It does not return at the end of the input, which interrupts
-/// the run, so nothing waits for a recovery.
+/// Answers each call of the test.
+///
+/// It does not return at the end of the input. That end interrupts the run, so the run does not
+/// wait for Redis to recover.
 async fn answer_calls(
     scenario: &Scenario,
     lines: &mut UnboundedReceiver<String>,
     remarks: &impl Fn() -> BTreeSet<String>,
 ) -> anyhow::Result<()> {
+    // The test's first call was the first step, which has already run. Reply to that call now.
     send(scenario.deployment.pass_on(ScenarioRequest::Earlier).await, remarks())?;
     while let Some(line) = lines.recv().await {
-        let replied = match line.parse::<ScenarioRequest>() {
-            Ok(ask) => scenario.deployment.pass_on(ask).await,
+        let reply = match line.parse::<ScenarioRequest>() {
+            Ok(request) => scenario.deployment.pass_on(request).await,
             Err(_) => Err(ScenarioRequestError::no_verdict(UNREADABLE)),
         };
-        send(replied, remarks())?;
+        send(reply, remarks())?;
     }
     std::future::pending().await
 }
 
-fn send(replied: ReplyResult, remarks: BTreeSet<String>) -> io::Result<()> {
+/// Writes the remarks so far and then the reply to standard output, which the test reads.
+fn send(reply: ReplyResult, remarks: BTreeSet<String>) -> io::Result<()> {
     RunMessage::Remarks(remarks).send()?;
-    RunMessage::Reply(replied).send()
+    RunMessage::Reply(reply).send()
 }

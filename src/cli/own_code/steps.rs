@@ -1,4 +1,5 @@
-//! Registers a team's functions as steps.
+//! The public API with which users register their async Rust functions as Gherkin steps, beside the
+//! built-in steps.
 
 use super::deployment::Deployment;
 use crate::{
@@ -131,6 +132,8 @@ impl<S: Default + 'static> Steps<S> {
         cargo_test(arguments)
     }
 
+    /// Makes the steps known to the scenario runner. Returns false, and changes nothing, if the
+    /// program has already registered steps.
     pub(super) fn register(self) -> bool {
         register(self.steps, self.timeout)
     }
@@ -181,13 +184,13 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
 
     fn invoke<'a>(
         &'a self,
-        stored: &'a mut Option<Box<dyn Any>>,
+        stored_scenario: &'a mut Option<Box<dyn Any>>,
         invocation: StepInvocation,
     ) -> LocalBoxFuture<'a, StepResult> {
-        let StepInvocation { asks, arguments, doc_string, table } = invocation;
-        let deployment = Deployment { asks, served: None };
+        let StepInvocation { asks: request_sender, arguments, doc_string, table } = invocation;
+        let deployment = Deployment { asks: request_sender, served: None };
         Box::pin(async move {
-            let stored = stored.get_or_insert_with(|| {
+            let stored_scenario = stored_scenario.get_or_insert_with(|| {
                 Box::new(Scenario {
                     deployment,
                     state: S::default(),
@@ -195,7 +198,7 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
                     table: Vec::new(),
                 })
             });
-            let scenario = stored
+            let scenario = stored_scenario
                 .downcast_mut::<Scenario<S>>()
                 .ok_or_else(|| Failure::broken("the steps have different states"))?;
             scenario.doc_string = doc_string;
@@ -208,6 +211,7 @@ impl<F: StepFn<S, P>, S: Default + 'static, P: 'static> RustStepFunction
 mod sealed {
     use super::{LocalBoxFuture, Scenario, StepResult};
 
+    /// The implementation of `StepFn`, which is private so that users cannot implement it.
     pub trait Sealed<S, P>: Send + Sync + 'static {
         const PARAMETERS: usize;
 
@@ -218,6 +222,7 @@ mod sealed {
         ) -> LocalBoxFuture<'a, StepResult>;
     }
 
+    /// A type that a step function may return.
     pub trait Returned: 'static {
         fn into_step_result(self) -> StepResult;
     }

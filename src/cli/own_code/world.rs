@@ -1,4 +1,4 @@
-//! Adds the built-in steps to a team's cucumber-rs suite.
+//! Adds this crate's built-in Gherkin steps to a user's own cucumber-rs suite.
 
 use super::deployment::{Deployment, show_notes};
 use crate::scenario::protocol::{ParsedStep, ScenarioRequest};
@@ -65,11 +65,11 @@ pub trait DeploymentWorld: World + WorldInventory + Debug {
     /// skipped.
     #[must_use]
     fn all_steps() -> Collection<Self> {
-        let any = Regex::new("^.*$").expect("the pattern is valid");
+        let any_step = Regex::new("^.*$").expect("the pattern is valid");
         Collection::new()
-            .given(None, any.clone(), dispatch)
-            .when(None, any.clone(), dispatch)
-            .then(None, any, dispatch)
+            .given(None, any_step.clone(), dispatch)
+            .when(None, any_step.clone(), dispatch)
+            .then(None, any_step, dispatch)
     }
 }
 
@@ -80,16 +80,18 @@ fn dispatch<W: DeploymentWorld>(
     Context { step, .. }: Context,
 ) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let own = W::collection();
-        match own.find(&step) {
+        let user_steps = W::collection();
+        match user_steps.find(&step) {
             Ok(Some((function, _, _, context))) => function(world, context).await,
-            Ok(None) => run_built_in(world, &own, &step).await,
+            Ok(None) => run_built_in(world, &user_steps, &step).await,
             Err(ambiguous) => panic!("this step is ambiguous. {ambiguous}"),
         }
     })
 }
 
-async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: &Step) {
+/// Sends `step` to the World's deployment, together with the later steps that it may have to
+/// prepare for. Panics if the step fails.
+async fn run_built_in<W: DeploymentWorld>(world: &W, user_steps: &Collection<W>, step: &Step) {
     let Some(deployment) = world.deployment() else {
         panic!(
             "none of your steps matches, and the World has no Deployment for a built-in step; \
@@ -97,8 +99,10 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: 
         );
     };
 
-    let later =
-        world.scenario().map(|scenario| later_steps(scenario, step, own)).unwrap_or_default();
+    let later = world
+        .scenario()
+        .map(|scenario| later_steps(scenario, step, user_steps))
+        .unwrap_or_default();
     let request = ScenarioRequest::StepBefore { step: to_parsed_step(step), later };
     if let Err(error) = deployment.ask(request).await.and_then(show_notes) {
         panic!("{error}");
@@ -109,7 +113,7 @@ async fn run_built_in<W: DeploymentWorld>(world: &W, own: &Collection<W>, step: 
 fn later_steps<W>(
     scenario: &Scenario,
     step: &Step,
-    own: &Collection<W>,
+    user_steps: &Collection<W>,
 ) -> Vec<Option<ParsedStep>> {
     let mut later = Vec::new();
     let remaining = if let Some(index) = scenario.steps.iter().position(|other| other == step) {
@@ -120,7 +124,7 @@ fn later_steps<W>(
         &scenario.steps[..]
     };
     for step in remaining {
-        let is_built_in = matches!(own.find(step), Ok(None));
+        let is_built_in = matches!(user_steps.find(step), Ok(None));
         later.push(is_built_in.then(|| to_parsed_step(step)));
     }
     later

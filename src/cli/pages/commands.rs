@@ -1,4 +1,5 @@
-//! The page of commands. An option that several commands share is explained once.
+//! A test that generates `docs/reference/commands.md` from the clap definitions, and checks that
+//! the file is current. An option that several commands share is explained once.
 
 use super::assert_current;
 use crate::cli::{CliArguments, headings::GLOBAL};
@@ -45,6 +46,7 @@ fn options(command: &Command) -> impl Iterator<Item = &Arg> {
     })
 }
 
+/// Whether one of `others` has the same id and the same row in the table as `option`.
 fn is_among(option: &Arg, others: &[&Arg]) -> bool {
     others.iter().any(|other| other.get_id() == option.get_id() && row(other) == row(option))
 }
@@ -73,11 +75,14 @@ fn section(level: &str, mut command: Command, shared: &[&Arg]) -> String {
         format!("\n{level} {name}\n\n{}.\n\n```text\n{usage}\n```\n", text(command.get_about()));
 
     let not_global = options(&command).filter(|option| option.get_help_heading() != Some(GLOBAL));
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
+    let (shared_here, own_options): (Vec<&Arg>, Vec<&Arg>) =
         not_global.partition(|option| is_among(option, shared));
-    section.push_str(&table(&own));
-    let names: Vec<String> =
-        common.into_iter().filter_map(Arg::get_long).map(|name| format!("`--{name}`")).collect();
+    section.push_str(&table(&own_options));
+    let names: Vec<String> = shared_here
+        .into_iter()
+        .filter_map(Arg::get_long)
+        .map(|name| format!("`--{name}`"))
+        .collect();
     if !names.is_empty() {
         let _ = writeln!(section, "\n[Shared options](#shared-options): {}.", names.join(", "));
     }
@@ -107,6 +112,7 @@ fn table(options: &[&Arg]) -> String {
     if rows.is_empty() { rows } else { format!("\n| option | meaning |\n|---|---|\n{rows}") }
 }
 
+/// Formats an option as a row of a Markdown table, with its possible values and its default.
 fn row(option: &Arg) -> String {
     let help = text(option.get_long_help().or(option.get_help()));
     // A cell cannot hold a list.

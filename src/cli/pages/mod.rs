@@ -9,6 +9,8 @@ mod support;
 use crate::{scenario::runbook::page_of_tools, verdicts::Exit};
 use std::fmt::Write as _;
 
+/// Asserts that `docs/reference/{name}.md` holds `page`. `source` tells readers of that file what
+/// it is generated from.
 fn assert_current(name: &str, source: &str, page: &str) {
     let origin = format!(
         "<!-- Generated from {source}; run UPDATE=1 cargo test --lib cli::pages to update it. -->"

@@ -1,4 +1,5 @@
-//! The pages of steps: the general ones, and all others by topic.
+//! A test that generates the reference pages of the built-in Gherkin steps, and checks that they
+//! are current. One page has the general steps, and the other has all other steps by topic.
 
 use super::assert_current;
 use crate::cli::steps::{self, ListedStep};
@@ -29,7 +30,8 @@ Your features can use each of these beside the [general steps](steps.md), with t
 
 ";
 
-/// The parameters that have no list of forms.
+/// The table rows for the parameters that take free text or numbers, and not one of a list of
+/// wordings.
 const FREE_PARAMETERS: &str = "\
 | `{value}` | a text in quotes, or a number such as `3`, `8gb`, `500m`, `2 minutes` or `7.2.4` |
 | `{duration}` | `500 ms`, `1.5 s`, `30 seconds`, `2 minutes`, `1 hour` |
@@ -59,6 +61,7 @@ fn by_topic(steps: &[ListedStep]) -> impl Iterator<Item = &[ListedStep]> {
     steps.chunk_by(|one, other| one.topic == other.topic)
 }
 
+/// Formats the table of contents, with a link for each topic.
 fn contents(steps: &[ListedStep]) -> String {
     let mut text = String::new();
     for topic in by_topic(steps).map(|steps| steps[0].topic) {
@@ -70,9 +73,9 @@ fn contents(steps: &[ListedStep]) -> String {
 
 fn sections(steps: &[ListedStep]) -> String {
     let mut text = String::new();
-    for of_topic in by_topic(steps) {
-        let _ = write!(text, "\n## {}\n\n", of_topic[0].topic);
-        for step in of_topic {
+    for topic_steps in by_topic(steps) {
+        let _ = write!(text, "\n## {}\n\n", topic_steps[0].topic);
+        for step in topic_steps {
             let _ = writeln!(
                 text,
                 "* `{} {}`<br>{}",
