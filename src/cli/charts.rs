@@ -34,6 +34,7 @@ pub(super) struct ChartFlags {
     #[arg(long = "release", value_name = "NAME", help_heading = headings::CHARTS)]
     releases: Vec<String>,
 
+    // Not a flag: records which values of `--set` are secrets, which is known only after rendering.
     #[arg(skip)]
     secrets: GivenSecrets,
 }

@@ -1,4 +1,8 @@
 //! `check` and `explain`: what the rules predict from the manifests, without starting anything.
+//!
+//! A deployment here is a set of manifests that are applied together and have a Redis. The rules
+//! report findings about it. A hint is a minor finding that the terminal only counts, and a remark
+//! is a note about the check itself, such as a skipped file.
 
 use super::{
     CliArguments, CommandError,
@@ -124,7 +128,8 @@ impl CheckArgs {
         for file in &self.values {
             words.extend(["--values".to_owned(), file.display().to_string()]);
         }
-        words.extend(self.charts.charts().arguments(true));
+        let redact_secrets = true;
+        words.extend(self.charts.charts().arguments(redact_secrets));
         command_line(words.iter().map(String::as_str))
     }
 }
@@ -166,10 +171,11 @@ impl Checker<'_> {
             self.check_deployment(deployment)?;
         }
 
-        for set in &inventory.others {
-            let may_use_other_redis = if is_compose(set) {
+        for set_without_redis in &inventory.others {
+            let may_use_other_redis = if is_compose(set_without_redis) {
                 // Compose files of one folder share their project and its network.
-                set.objects
+                set_without_redis
+                    .objects
                     .iter()
                     .any(|object| compose_folders.contains(&folder_of(&object.place.file)))
             } else {
@@ -177,7 +183,7 @@ impl Checker<'_> {
                 has_kubernetes_redis
             };
             if !may_use_other_redis {
-                self.check_clients(set, &inventory.paths);
+                self.check_clients(set_without_redis, &inventory.paths);
             }
         }
 
@@ -186,16 +192,16 @@ impl Checker<'_> {
 
     /// Tries the advised fixes, sorts the findings and sets the hints apart.
     fn finish(self) -> Predicted {
-        let Self { config, mut predicted, readers, .. } = self;
+        let Self { config, mut predicted, readers: trial_deployments, .. } = self;
         let findings = predicted
             .findings
             .iter_mut()
             .map(|reported| (reported.system.as_str(), &mut reported.finding));
-        rules::try_advice(&readers, config, findings);
+        rules::try_advice(&trial_deployments, config, findings);
 
         // The program is about to exit, which frees the manifests faster than dropping them.
-        for reader in readers {
-            std::mem::forget((reader.set, reader.roles, reader.applications));
+        for deployment in trial_deployments {
+            std::mem::forget((deployment.set, deployment.roles, deployment.applications));
         }
 
         predicted.findings.sort_by_key(|reported| rules::priority(&reported.finding));
@@ -207,10 +213,17 @@ impl Checker<'_> {
     fn check_deployment(&mut self, deployment: DiscoveredDeployment) -> Result<(), CommandError> {
         let mut listed = ListedDeployment::new(&deployment);
         let mut redactor = Redactor::default();
-        let DiscoveredDeployment { name: system, candidate, loaded, roles, same, .. } = deployment;
+        let DiscoveredDeployment {
+            name: system,
+            candidate,
+            loaded,
+            roles,
+            same: equivalent_overlays,
+            ..
+        } = deployment;
         let names = loaded.as_ref().map(|(set, _)| ComposeNames::for_set(set)).unwrap_or_default();
         let is_development_overlay = candidate.kind != CandidateKind::Compose
-            && same
+            && equivalent_overlays
                 .iter()
                 .chain([&candidate])
                 .all(|overlay| is_for_development(overlay.path(), BaseFolder::CURRENT));
@@ -295,12 +308,12 @@ impl Checker<'_> {
             .collect();
         listed.describe_applications(&index, &roles, &applications, config, redactor);
 
-        let unknowable = unanalyzable_servers(&index, &roles);
-        findings.extend(releases.untested.iter().chain(&unknowable).map(not_tested_finding));
+        let unanalyzable = unanalyzable_servers(&index, &roles);
+        findings.extend(releases.untested.iter().chain(&unanalyzable).map(not_tested_finding));
         let partly_unknown = describe_partly_unknown(&index, &roles);
         listed.unknown.splice(..0, partly_unknown.iter().map(|sentence| redactor.text(sentence)));
-        for (place, words) in &set.remarks {
-            self.predicted.remarks.push(redactor.text(&format!("{place}: {words}")));
+        for (place, remark) in &set.remarks {
+            self.predicted.remarks.push(redactor.text(&format!("{place}: {remark}")));
         }
 
         self.readers.push(rules::TrialDeployment {
@@ -346,8 +359,9 @@ impl Checker<'_> {
         self.add_findings(findings, &origin, &redactor);
     }
 
-    /// Drops the connections that may go to a Redis which an installer below `paths` creates, and
-    /// adds a remark for each installer.
+    /// Drops the connections that may go to a Redis which an installer creates, and adds a remark
+    /// for each installer. An installer is a command in a script, CI job or instruction below
+    /// `paths` that installs a Redis without manifests.
     fn allow_for_installers(&mut self, applications: &mut ApplicationAnalysis, paths: &[PathBuf]) {
         for installer in installers::find_below(paths) {
             applications.connections.retain(|connection| {
@@ -399,6 +413,7 @@ impl Checker<'_> {
 
 /// A deployment whose manifests could be loaded.
 struct LoadedDeployment {
+    /// The name of the deployment in reports.
     system: String,
     set: ManifestSet,
     releases: Releases,
@@ -409,9 +424,11 @@ struct LoadedDeployment {
 
 /// The set of manifests that a group of findings comes from.
 struct FindingsOrigin<'o> {
+    /// The name of the deployment in reports.
     system: &'o str,
     path: &'o Path,
     is_compose: bool,
+    /// For a Compose file, maps substituted names back to those that the user wrote.
     names: ComposeNames,
 }
 
@@ -439,9 +456,11 @@ fn redis_usage(
     is_development_overlay: bool,
 ) -> RedisUsage {
     let mut usage = config.usage(applications, redis);
+    // Only a use that the user states outweighs an overlay's name. A client's setting does not.
+    let is_written = false;
     if is_development_overlay
         && usage.hides_findings
-        && Development::Overlay.outweighs(usage.is_stated(), false)
+        && Development::Overlay.outweighs(usage.is_stated(), is_written)
     {
         usage.development = Some(Development::Overlay);
     }

@@ -61,11 +61,11 @@ fn repair_clusters() -> Result<Vec<CleanupLine>, CommandError> {
 
     let mut lines = Vec::new();
     for repair in runtime.block_on(repair_all())? {
-        let what = repair.what;
+        let description = repair.what;
         lines.push(match repair.problem {
-            None => CleanupLine { text: what, succeeded: true },
+            None => CleanupLine { text: description, succeeded: true },
             Some(problem) => CleanupLine {
-                text: format!("not done: {what}\n  because: {problem}"),
+                text: format!("not done: {description}\n  because: {problem}"),
                 succeeded: false,
             },
         });

@@ -1,4 +1,8 @@
 //! `demo`: shows guarantees being tested, one after the other, to people who do not read YAML.
+//!
+//! A guarantee is a claim about a system that Gherkin scenarios test. A `Case` is one run of such a
+//! scenario, and a scene is a case that the demo shows. `--tour` instead runs a fixed list of
+//! guarantees of the built-in systems at once.
 
 use super::{
     CliArguments, CommandError,
@@ -42,6 +46,8 @@ const TAG: &str = "demo";
 const MAX_UNTAGGED_SCENES: usize = 5;
 /// How long viewers see the healthy system before a fault is injected.
 const PAUSE_BEFORE_FAULT: Duration = Duration::from_secs(2);
+/// How often each scenario runs.
+const REPEAT: usize = 1;
 /// The time in which a guarantee can be read aloud.
 const READING_SECONDS: u16 = 5;
 
@@ -213,7 +219,8 @@ impl Demo {
         self.reports.iter().map(|report| report.path.clone()).chain(self.record.clone()).collect()
     }
 
-    /// Runs the demo. On the local target, this is called inside the node.
+    /// Runs the demo. On the local target, this is called inside the node, the sandbox in which
+    /// local pods run.
     pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let style = Style::of(&io::stdout(), arguments.color);
         let (recording_sender, recording_receiver) = channel();
@@ -226,27 +233,29 @@ impl Demo {
             })
         };
 
-        let what = self.selection_args();
+        let selection_args = self.selection_args();
         let mut config = arguments.config()?;
         // The tour shows the built-in systems, whatever the user's are called.
         if self.tour {
             config.systems = Systems::default();
         }
+        let keep = false;
         let mut session =
-            RunSession::open(&what, &config, display, false, ScenarioKeeper::default())?;
+            RunSession::open(&selection_args, &config, display, keep, ScenarioKeeper::default())?;
         let selection_remarks = session.remarks();
-        let origins = session.origins(&what);
+        let origins = session.origins(&selection_args);
 
         let scenarios = if self.tour {
             Self::run_tour(&mut session)?
         } else {
             self.run_scenes(&mut session, &style)
         };
-        let run = Self::summarize(&session, &what, arguments, scenarios);
+        let run = Self::summarize(&session, &selection_args, arguments, scenarios);
 
         let extras = Extras { origins: &origins, ..Extras::default() };
-        let page = self.write_reports(&run, extras, session.folder());
-        let closing = self.closing_remarks(&session, &run, selection_remarks, page.as_deref().ok());
+        let html_report = self.write_reports(&run, extras, session.folder());
+        let closing =
+            self.closing_remarks(&session, &run, selection_remarks, html_report.as_deref().ok());
         session.emit(Event::Remark(closing));
         if self.tour {
             session.emit(Event::Remark(self.next_commands(style.width)));
@@ -259,7 +268,7 @@ impl Demo {
             .map_err(CommandError::from)
             .and_then(|recording| self.save_recording(&recording));
         session.close()?;
-        page?;
+        html_report?;
         recorded?;
         Ok(run.exit().exit)
     }
@@ -267,13 +276,17 @@ impl Demo {
     /// Builds the data for the reports, limited to the guarantees that were shown.
     fn summarize(
         session: &RunSession,
-        what: &SelectionArgs,
+        selection_args: &SelectionArgs,
         arguments: &CliArguments,
         scenarios: Vec<ScenarioResult>,
     ) -> RunReport {
         let verdict = session.verdict(scenarios);
-        let mut run =
-            session.run(what, arguments.config.as_deref(), session.clock.elapsed(), verdict);
+        let mut run = session.run(
+            selection_args,
+            arguments.config.as_deref(),
+            session.clock.elapsed(),
+            verdict,
+        );
         run.unmeasured = session.wait_for(RunRequirements::default().why_unmeasured(
             &session.subjects,
             &[],
@@ -288,16 +301,17 @@ impl Demo {
         run
     }
 
-    /// Returns the text that ends the demo. `page` is the HTML report, if it could be written.
+    /// Returns the text that ends the demo. `html_report` is `None` if it could not be written.
     fn closing_remarks(
         &self,
         session: &RunSession,
         run: &RunReport,
         selection_remarks: BTreeSet<String>,
-        page: Option<&Path>,
+        html_report: Option<&Path>,
     ) -> String {
-        let page =
-            page.map(|page| format!("Report to share: {}", nearby(page))).unwrap_or_default();
+        let html_report = html_report
+            .map(|html_report| format!("Report to share: {}", nearby(html_report)))
+            .unwrap_or_default();
 
         let mut remarks = vec![format!("This was {}.", run.platform())];
         remarks.extend(
@@ -307,12 +321,12 @@ impl Demo {
         if !self.tour {
             remarks.extend(selection_remarks);
         }
-        remarks.push(format!("{}.\n{page}", capitalize(&run.exit().reason)));
+        remarks.push(format!("{}.\n{html_report}", capitalize(&run.exit().reason)));
         remarks.join("\n")
     }
 
-    /// Suggests two commands to try after the tour. The second needs nothing that the tour did not
-    /// need.
+    /// Suggests two commands to try after the tour. The second one works wherever the tour has
+    /// worked.
     fn next_commands(&self, width: Option<usize>) -> String {
         let program = program();
         let last_stop = tour().last().unwrap_or_default();
@@ -348,7 +362,8 @@ impl Demo {
     fn run_tour(session: &mut RunSession) -> Result<Vec<ScenarioResult>, CommandError> {
         let mut cases = Vec::new();
         for TourStop { system, guarantee: id, .. } in tour() {
-            let candidates = Case::of(&session.subjects.all, 1, |guarantee, _| guarantee == id);
+            let candidates =
+                Case::of(&session.subjects.all, REPEAT, |guarantee, _| guarantee == id);
             // `false` sorts first, so a tagged scenario wins.
             let Some(case) = candidates.into_iter().min_by_key(|case| !case.is_tagged(TAG)) else {
                 session.finish();
@@ -390,9 +405,10 @@ impl Demo {
 
     /// Returns the scenarios to show, in the order of the documents.
     fn scenes(&self, session: &RunSession) -> Vec<Case> {
-        let cases = Case::of(&session.subjects.all, 1, |guarantee, _| {
+        let cases = Case::of(&session.subjects.all, REPEAT, |guarantee, _| {
             self.selection_args.selection().includes_guarantee(guarantee)
         });
+        // Drops the cases of Compose files whose event does not exist in Docker Compose.
         let cases = session.wait_for(Case::known_to_compose(cases));
 
         let (tagged, untagged): (Vec<Case>, Vec<Case>) =
@@ -408,16 +424,17 @@ impl Demo {
         extras: Extras<'_>,
         folder: &Path,
     ) -> Result<PathBuf, CommandError> {
-        let page = ReportFile::new(&HTML, folder.join("report.html"));
-        for report in self.reports.iter().chain([&page]) {
+        let html_report = ReportFile::new(&HTML, folder.join("report.html"));
+        for report in self.reports.iter().chain([&html_report]) {
             report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
         }
-        Ok(page.path)
+        Ok(html_report.path)
     }
 
     fn save_recording(&self, recording: &Recording<io::Stdout>) -> Result<(), CommandError> {
         for path in &self.record {
             let is_picture = path.extension().is_some_and(|extension| extension == "svg");
+            // `moments` gives an asciinema cast.
             let text = if is_picture { recording.picture() } else { recording.moments() };
             fs::write(path, text)
                 .with_context(|| format!("the recording {} cannot be written", path.display()))?;

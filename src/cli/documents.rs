@@ -84,7 +84,8 @@ pub(super) fn coverage(session: &RunSession, mut documents: DocumentsBySystem) -
         .collect()
 }
 
-/// Removes the secrets that the run has met: a document may quote a password of the manifests.
+/// Removes the secrets that the run knows of, because a document may quote a password from the
+/// manifests.
 pub(super) fn redact(session: &RunSession, coverage: &mut [Coverage]) {
     for document in coverage.iter_mut().flat_map(|coverage| &mut coverage.documents) {
         for section in &mut document.sections {

@@ -1,4 +1,5 @@
-//! The events that a command line names.
+//! Parses the values of `--event` and `--require`. An event is something that a test does to a
+//! Redis, such as `pod-deleted`.
 
 use crate::{scenario::selection::EventChoice, verdicts::survival::Event};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
@@ -33,7 +34,7 @@ pub(super) fn long_help() -> String {
     lines.join("\n")
 }
 
-/// Returns the parser for the name of an event or of a group.
+/// Returns the parser for the name of an event, or of the groups `default` and `all`.
 pub(super) fn choice() -> impl TypedValueParser<Value = EventChoice> {
     PossibleValuesParser::new(names_and_groups()).try_map(|name| match name.as_str() {
         "default" => Ok(EventChoice::Default),

@@ -65,7 +65,7 @@ impl FixArgs {
         let cancel = cancelled_by_signals(&runtime, &events)?;
 
         let request = FixRequest {
-            // The systems of the config file are no default: fix needs a path.
+            // `fix` needs a path, so it does not default to the systems of the config file.
             selection: self.what.or_current_folder(&Config::default()).selection(),
             config: arguments.config()?,
             config_file: arguments.config.as_deref(),
@@ -80,11 +80,11 @@ impl FixArgs {
         for format in FIXED_FORMATS.iter().filter(|format| format.name == self.format) {
             print(&(format.render)(&fixed, &Style::of(&io::stdout(), arguments.color)))?;
         }
-        if let Some(whole) = WholeReport::for_fix(&fixed) {
-            whole_report::save_in_new_folder(&whole, &self.what);
+        if let Some(whole_report) = WholeReport::for_fix(&fixed) {
+            whole_report::save_in_new_folder(&whole_report, &self.what);
         }
 
-        let (_, ending_after_fix) = &fixed.results[1];
+        let [_before_fix, (_, ending_after_fix)] = &fixed.results;
         Ok(ending_after_fix.exit)
     }
 }

@@ -1,4 +1,5 @@
-//! The flags and reports of `gate`.
+//! The flags and reports of `gate`, which tests the manifests before and after a change in git. The
+//! comparison itself is in `compare::gate`.
 
 use super::{
     CliArguments, CommandError,
@@ -84,7 +85,7 @@ pub(super) struct Gate {
 
 impl Gate {
     pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
-        let here = env::current_dir().context("the current folder cannot be read")?;
+        let current_folder = env::current_dir().context("the current folder cannot be read")?;
         self.reports.iter().try_for_each(ReportFile::check)?;
 
         let mut compared = Compared {
@@ -93,10 +94,11 @@ impl Gate {
             strict: self.strict,
             ..Compared::default()
         };
-        let outcome = self.compare(arguments, &here, &mut compared);
+        let outcome = self.compare(arguments, &current_folder, &mut compared);
         // Only the rendered charts show which values of `--set` are secrets.
         compared.command = self.command(arguments);
-        // An error gets its reports too, or an older green comment would stay.
+        // Reports are written after an error too. Otherwise the merge request would keep the
+        // passing comment of an earlier run.
         compared.changes.error = outcome
             .as_ref()
             .err()
@@ -111,8 +113,8 @@ impl Gate {
         {
             print(&(format.render)(&compared, &Style::of(&io::stdout(), arguments.color)))?;
         }
-        if has_results && let Some(whole) = WholeReport::for_gate(&compared) {
-            whole_report::save_in_new_folder(&whole, &self.what);
+        if has_results && let Some(whole_report) = WholeReport::for_gate(&compared) {
+            whole_report::save_in_new_folder(&whole_report, &self.what);
         }
 
         // Every report is written, even after an error. The first error is returned.
@@ -124,7 +126,7 @@ impl Gate {
     fn compare(
         &self,
         arguments: &CliArguments,
-        here: &Path,
+        current_folder: &Path,
         compared: &mut Compared,
     ) -> Result<(), CommandError> {
         let runtime = Builder::new_multi_thread()
@@ -139,7 +141,7 @@ impl Gate {
             config: arguments.config.clone(),
             built_ins: BUILT_INS,
             events: &self.events,
-            current_folder: here,
+            current_folder,
             base: &self.base,
             staged: self.staged,
             fail_fast: self.fail_fast,
@@ -159,7 +161,8 @@ impl Gate {
     /// The command that makes the same comparison.
     fn command(&self, arguments: &CliArguments) -> String {
         let selection = self.selection();
-        let options = selection.verify_arguments_with(arguments.config.as_deref(), true);
+        let redact_secrets = true;
+        let options = selection.verify_arguments_with(arguments.config.as_deref(), redact_secrets);
         let events: Vec<String> = self.events.iter().map(ToString::to_string).collect();
         let switches = [
             ("--strict", self.strict),

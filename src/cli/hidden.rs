@@ -17,8 +17,9 @@ pub(super) fn run_internal_command() -> Option<ExitCode> {
     if agent::is_called() {
         return Some(agent::main());
     }
-    // This comes before `kubectl`: in a container, `valkey-cli` is the program of the image, not
-    // the stub that refuses the command in a runbook.
+    // `multicall` plays the program of an image. It comes before `kubectl`, because both answer to
+    // `valkey-cli`: in a container that name must be the image's program, not the stub that
+    // refuses the command in a runbook (a shell step).
     if let Some(code) = image::multicall() {
         return Some(code);
     }

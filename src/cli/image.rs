@@ -49,13 +49,13 @@ impl ImageArgs {
         let archived = archive::write(&image, &self.reference, self.tools.as_deref(), &self.output)
             .map_err(anyhow::Error::from)?;
 
-        let with =
+        let fixture_note =
             image.fixture.map(|fixture| format!(", with fixture {fixture}")).unwrap_or_default();
         let name = &archived.name;
         let file = self.output.display();
         let megabytes = archived.length.div_ceil(1_000_000);
         print(&format!(
-            "{name}{with}: {file}, {megabytes} MB\nload it: docker load --input {file} · kind \
+            "{name}{fixture_note}: {file}, {megabytes} MB\nload it: docker load --input {file} · kind \
              load image-archive {file} · k3d image import {file}\n"
         ))?;
         Ok(Exit::Conformant)

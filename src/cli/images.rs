@@ -86,7 +86,8 @@ pub(super) enum ImagesAction {
 }
 
 impl ImagesArgs {
-    /// Runs inside the node, because the image files belong to its users.
+    /// Runs inside the node (the sandbox for local pods), because the image files belong to the
+    /// users of that sandbox.
     pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         match &self.action {
             ImagesAction::Ls => list(arguments),
@@ -160,7 +161,7 @@ fn pull(names: &[String], arguments: &CliArguments) -> Result<Exit, CommandError
     if progress.join().is_err() {
         tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
-    // A pull that hangs must not keep the program.
+    // A pull that hangs must not keep the program from exiting.
     runtime.shutdown_background();
 
     match pulled {
@@ -175,21 +176,21 @@ type FetchOutcome = Option<Result<String, String>>;
 
 /// Prints the outcome for each image. Images that failed for the same reason share one error.
 fn report_pulls(outcomes: BTreeMap<String, FetchOutcome>) -> Result<Exit, CommandError> {
-    let mut missing: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut images_by_failure: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (image, outcome) in outcomes {
         match outcome {
             None => print(&format!(
                 "{image} is not pulled: a program of this machine runs in its place\n"
             ))?,
             Some(Ok(origin)) => print(&format!("{origin}\n"))?,
-            Some(Err(reason)) => missing.entry(reason).or_default().push(image),
+            Some(Err(reason)) => images_by_failure.entry(reason).or_default().push(image),
         }
     }
 
-    for (reason, images) in &missing {
+    for (reason, images) in &images_by_failure {
         print_error(&format!("error: {} cannot be pulled\n  because: {reason}", images.join(", ")));
     }
-    Ok(if missing.is_empty() { Exit::Conformant } else { Exit::Unusable })
+    Ok(if images_by_failure.is_empty() { Exit::Conformant } else { Exit::Unusable })
 }
 
 /// Pulls each image that the names stand for, and returns the outcomes by image.
@@ -246,15 +247,16 @@ fn load(archive: &Path) -> Result<Exit, CommandError> {
 /// Removes these images, or all.
 fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
     let store = open_store()?;
-    let unusable = "the folder for images cannot be changed";
+    let error_context = "the folder for images cannot be changed";
     let mut lines = Vec::new();
     let mut is_complete = true;
 
     if all {
-        for image in store.shrink(0).context(unusable)? {
+        // Shrinking the cache to 0 bytes removes every image, unless a run uses the cache.
+        for image in store.shrink(0).context(error_context)? {
             lines.push(format!("removed {image}"));
         }
-        for image in store.list().context(unusable)? {
+        for image in store.list().context(error_context)? {
             is_complete = false;
             lines.push(format!("{} stays: a run uses images now", image.reference));
         }
@@ -264,7 +266,7 @@ fn remove(images: &[String], all: bool) -> Result<Exit, CommandError> {
     }
 
     for image in images {
-        let removal = store.remove(image).context(unusable)?;
+        let removal = store.remove(image).context(error_context)?;
         is_complete &= removal == Removal::Removed;
         lines.push(match removal {
             Removal::Removed => format!("removed {image}"),

@@ -38,11 +38,11 @@ use tokio::{runtime::Builder, sync::mpsc::unbounded_channel};
 /// Runs the command of this process in Docker.
 pub(super) fn run(
     arguments: &CliArguments,
-    what: &SelectionArgs,
+    selection_args: &SelectionArgs,
 ) -> Result<ExitCode, CommandError> {
     check_docker_host()?;
     let config = arguments.config()?;
-    let selection = &what.selection();
+    let selection = &selection_args.selection();
     let verify = match &arguments.command {
         CliCommand::Verify(verify) => Some(verify),
         _ => None,
@@ -72,9 +72,10 @@ pub(super) fn run(
         container_command.input =
             manifest::standard_input().context("standard input cannot be read")?;
     }
+    // For a fixture, a Rust test has started this process and sends it requests on standard input.
     let is_fixture = verify.is_some_and(|verify| matches!(verify.request, Some(RunRequest::Serve)));
-    if !is_fixture || what.evidence != Path::new(EVIDENCE) {
-        fetch_evidence(&mut container_command, what)?;
+    if !is_fixture || selection_args.evidence != Path::new(EVIDENCE) {
+        fetch_evidence(&mut container_command, selection_args)?;
     }
     if let Some(verify) = verify {
         let documents = verify.documents(&config)?.into_values().flatten();
@@ -117,13 +118,14 @@ fn output_files(command: &CliCommand) -> Vec<PathBuf> {
     files
 }
 
-/// Lets the evidence come back from the container.
+/// Arranges that the evidence folder, which holds the logs of the run, is copied back from the
+/// container. Fails if the folder cannot be written.
 fn fetch_evidence(
     container_command: &mut ContainerCommand,
-    what: &SelectionArgs,
+    selection_args: &SelectionArgs,
 ) -> anyhow::Result<()> {
-    let evidence = &what.evidence_root()?;
-    if *evidence != what.evidence {
+    let evidence = &selection_args.evidence_root()?;
+    if *evidence != selection_args.evidence {
         let words = &mut container_command.arguments;
         let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
         words.splice(end_of_flags..end_of_flags, ["--evidence".into(), evidence.into()]);
@@ -140,8 +142,8 @@ fn fetch_evidence(
     Ok(())
 }
 
-/// Gets the images that the command needs, and shows the progress. The command itself says what is
-/// wrong with the manifests.
+/// Pulls the images that the command needs, and shows the progress. Manifests that cannot be read
+/// are no error here, because the command in the container reports them.
 fn get_images(
     config: &Config,
     selection: &Selection,
@@ -176,15 +178,17 @@ fn get_images(
         tracing::debug!("the progress thread panicked, which the panic hook has told");
     }
 
-    // These are not pulled ahead, and go along if Docker has them.
+    // Rarely needed images are not pulled ahead. The container gets them only if Docker has them.
     let mut delivery = delivery?;
-    delivery
-        .docker_images
-        .extend(needed.rarely_needed.into_iter().map(|image| as_in_docker(image, Pull::Never).0));
+    for image in needed.rarely_needed {
+        let (name, _policy) = as_in_docker(image, Pull::Never);
+        delivery.docker_images.push(name);
+    }
     Ok(delivery)
 }
 
-/// An image that Compose has built has another name in Docker, and no registry has it.
+/// Returns the name that Docker knows an image by, and its pull policy. An image that Compose has
+/// built has another name in Docker, and no registry has it.
 fn as_in_docker(image: String, policy: Pull) -> (String, Pull) {
     BuiltImage::from_reference(&image).map_or((image, policy), |built| (built.name(), Pull::Never))
 }
@@ -214,6 +218,7 @@ fn input_paths(config: &Config, config_flag: Option<&Path>, selection: &Selectio
     let root_markers = [".git", ".git/HEAD"].map(|name| root.join(name));
     paths.extend(root_markers.into_iter().filter(|path| path.is_file()));
 
+    // A program that replaces an image is an input only if it is given as a path, not a bare name.
     paths
         .extend(config.images.values().filter(|program| program.components().count() > 1).cloned());
     paths.extend(config.limits.keys().cloned());

@@ -19,16 +19,16 @@ pub(super) const MAX_KEPT_SCENARIOS: usize = 4;
 ///
 /// If the run was interrupted, everything is removed at once.
 pub(super) fn hold(session: &RunSession, style: &Style) {
-    let (mut kept, let_go) = session.kept();
+    let (mut kept, removed_count) = session.kept();
     if session.interrupted() {
         return session.wait_for(take_down(kept));
     }
 
     let nothing_is_kept = kept.is_empty();
-    let (scenarios, fronts) = session.wait_for(open_access(&mut kept, &session.options));
+    let (scenarios, kubectl_servers) = session.wait_for(open_access(&mut kept, &session.options));
     let staying = KeptScenarios {
         scenarios,
-        let_go,
+        let_go: removed_count,
         most: MAX_KEPT_SCENARIOS,
         process: node::started_by_user().or_else(|| i32::try_from(std::process::id()).ok()),
     };
@@ -44,52 +44,54 @@ pub(super) fn hold(session: &RunSession, style: &Style) {
         ));
     }
     session.wait_for(session.cancel.cancelled());
-    drop(fronts);
+    drop(kubectl_servers);
     print_error("removing the kept scenarios");
     session.wait_for(take_down(kept));
 }
 
-/// Returns the commands for inspecting each kept scenario, and the kubectl front ends that must
-/// stay open for these commands to work.
+/// Returns the commands for inspecting each kept scenario. Each [`Front`] serves the `kubectl` of
+/// one scenario, so these commands work only until it is dropped.
 async fn open_access(
     kept: &mut [KeptScenario],
     options: &LoadOptions,
 ) -> (Vec<InspectableScenario>, Vec<Front>) {
     let mut scenarios = Vec::new();
-    let mut fronts = Vec::new();
+    let mut kubectl_servers = Vec::new();
     for scenario in kept {
-        let ways = inspection_commands(scenario, options, &mut fronts).await;
-        scenarios.push(InspectableScenario { result: scenario.result.clone(), ways });
+        let commands = inspection_commands(scenario, options, &mut kubectl_servers).await;
+        scenarios.push(InspectableScenario { result: scenario.result.clone(), ways: commands });
     }
-    (scenarios, fronts)
+    (scenarios, kubectl_servers)
 }
 
-/// Returns the commands for one scenario, and adds its kubectl front end to `fronts`.
+/// Returns the commands for one scenario, and adds the server of its `kubectl` to
+/// `kubectl_servers`.
 async fn inspection_commands(
     scenario: &mut KeptScenario,
     options: &LoadOptions,
-    fronts: &mut Vec<Front>,
+    kubectl_servers: &mut Vec<Front>,
 ) -> Vec<InspectionCommand> {
     let Some((target, redis)) = scenario.look().await else {
+        // Nothing of the scenario is running.
         return Vec::new();
     };
 
-    let mut ways = Vec::new();
+    let mut commands = Vec::new();
     match Front::open_with(Arc::clone(&target), &env::temp_dir(), "kept", options.clone()).await {
-        Ok(front) => {
-            ways.extend(by_kubectl(&front.kubectl(), redis.as_ref()));
-            fronts.push(front);
+        Ok(server) => {
+            commands.extend(by_kubectl(&server.kubectl(), redis.as_ref()));
+            kubectl_servers.push(server);
         }
         Err(error) => {
-            ways.push(InspectionCommand { shows: "kubectl", command: Err(with_causes(error)) });
+            commands.push(InspectionCommand { shows: "kubectl", command: Err(with_causes(error)) });
         }
     }
 
     if let Some(redis) = &redis {
         let command = target.shell(redis).await.map_err(with_causes);
-        ways.push(InspectionCommand { shows: "a shell there, as root", command });
+        commands.push(InspectionCommand { shows: "a shell there, as root", command });
     }
-    ways
+    commands
 }
 
 fn with_causes(error: impl Into<anyhow::Error>) -> String {
@@ -99,23 +101,24 @@ fn with_causes(error: impl Into<anyhow::Error>) -> String {
 
 fn by_kubectl(kubectl: &Path, redis: Option<&ContainerRef>) -> Vec<InspectionCommand> {
     let kubectl = quoted(&kubectl.display().to_string());
-    let way = |shows, words: String| InspectionCommand {
-        shows,
-        command: Ok(format!("{kubectl} {words}")),
+    let kubectl_command = |label, arguments: String| InspectionCommand {
+        shows: label,
+        command: Ok(format!("{kubectl} {arguments}")),
     };
-    let mut ways = vec![way("all pods", "get pods -A".into())];
+    let mut commands = vec![kubectl_command("all pods", "get pods -A".into())];
     if let Some(ContainerRef { namespace, pod, container }) = redis {
-        ways.push(way(
+        commands.push(kubectl_command(
             "the Redis pod and its events",
             format!("describe pod {pod} -n {namespace}"),
         ));
-        ways.push(way("its log", format!("logs {pod} -c {container} -n {namespace}")));
-        ways.push(way(
+        commands
+            .push(kubectl_command("its log", format!("logs {pod} -c {container} -n {namespace}")));
+        commands.push(kubectl_command(
             "what Redis answers",
             format!("exec {pod} -c {container} -n {namespace} -- redis-cli INFO"),
         ));
     }
-    ways
+    commands
 }
 
 /// Quotes a path, if needed, so that a shell reads it as one word.
@@ -131,7 +134,7 @@ fn quoted(path: &str) -> String {
 async fn take_down(kept: Vec<KeptScenario>) {
     let results = join_all(kept.into_iter().map(KeptScenario::down)).await;
     for failure in results.into_iter().filter_map(Result::err) {
-        // The kernel removes what is left when the node ends.
+        // The kernel removes what is left when the node (the sandbox for local pods) ends.
         print_error(&format!("a kept scenario could not be removed: {failure}"));
     }
 }

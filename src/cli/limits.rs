@@ -1,4 +1,8 @@
 //! The limits of `verify`, from its flags and from the config file.
+//!
+//! A limit caps how long an event (such as a deleted pod) may block writes, or how many writes it
+//! may lose. The config file sets limits by path, and can also `require` that data survives an
+//! event.
 
 use super::{CommandError, headings, session::RunSession};
 use crate::{
@@ -29,9 +33,9 @@ pub(super) struct LimitFlags {
 pub(super) fn check(config: &Config) -> Result<(), CommandError> {
     for (path, limits) in &config.limits {
         for name in &limits.require {
-            if let Err(known) = name.parse::<Event>() {
+            if let Err(error) = name.parse::<Event>() {
                 return Err(CommandError::usage(format!(
-                    "config file: limits.{}.require: unknown event {name:?}; {known}",
+                    "config file: limits.{}.require: unknown event {name:?}; {error}",
                     path.display()
                 )));
             }
@@ -69,8 +73,9 @@ impl LimitFlags {
             .filter_map(|(flag, limit)| Some((flag, limit?)))
     }
 
-    /// Returns the limits for one Redis, including those of the workloads that it is tested for. A
-    /// flag overrides the config file, where the strictest entry wins.
+    /// Returns the limits for one Redis, including those of the workloads that it represents in the
+    /// test. A flag overrides the config file. Among the entries of the config file, the strictest
+    /// wins.
     pub(super) fn for_redis(
         &self,
         system: &str,
@@ -113,6 +118,7 @@ impl LimitFlags {
             .enforce(|system, redis| self.for_redis(system, redis, session, config, &selected));
 
         for (flag, limit) in self.given() {
+            // `chosen_by` holds the arguments for repeating the run.
             run.chosen_by.extend([flag.to_owned(), format!("{limit:?}")]);
         }
         if self.no_config_limits {
@@ -121,8 +127,8 @@ impl LimitFlags {
     }
 }
 
-/// Returns the `limits` of the config file whose path covers this Redis, or a workload that it is
-/// tested for.
+/// Returns the `limits` of the config file whose path covers this Redis, or another workload whose
+/// test this Redis represents.
 fn config_entries<'c>(
     system: &str,
     redis: &str,
@@ -130,8 +136,10 @@ fn config_entries<'c>(
     config: &'c Config,
 ) -> Vec<&'c PathLimits> {
     let subject = session.subjects.all.iter().find(|subject| subject.system.name == system);
-    let sets = subject.and_then(|subject| subject.sets.get());
-    let mut workloads = sets.map(|sets| sets.represented_workloads(redis)).unwrap_or_default();
+    let representatives = subject.and_then(|subject| subject.sets.get());
+    let mut workloads = representatives
+        .map(|representatives| representatives.represented_workloads(redis))
+        .unwrap_or_default();
     workloads.push(redis.to_owned());
 
     let mut entries = Vec::new();

@@ -57,7 +57,8 @@ impl List {
         for file in &self.values {
             chart_arguments.extend(["--values".to_owned(), file.display().to_string()]);
         }
-        chart_arguments.extend(self.charts.charts().arguments(true));
+        let redact_secrets = true;
+        chart_arguments.extend(self.charts.charts().arguments(redact_secrets));
 
         let listing = DeploymentList::new(&inventory, &chart_arguments);
         for format in LIST_FORMATS.iter().filter(|format| format.name == self.format) {

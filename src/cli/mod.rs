@@ -165,12 +165,12 @@ fn main_in_node(arguments: Vec<OsString>) -> ExitCode {
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CliArguments, Exit> {
     let arguments: Vec<OsString> = arguments.collect();
     CliArguments::try_parse_from(&arguments).map_err(|error| {
-        // The request to serve was understood, so the mistake is in another argument, and the
-        // fixture need not try another program.
+        // A test's fixture starts this program with the request `Serve`. Tell it that the request
+        // was understood and the error is in another argument, so that it tries no other program.
         if arguments.iter().any(|argument| RunRequest::Serve.is_written_as(argument)) {
             reply(&RunMessage::Accepted);
         }
-        // The caller may be another version of the program, which the reply lets it see.
+        // The caller may be another version of this program. The reply lets it find that out.
         if arguments.iter().any(|argument| RunRequest::is_argument(argument)) {
             reply_failed(error.to_string().trim_start_matches("error: ").trim_end());
         }
@@ -192,7 +192,7 @@ impl CliArguments {
         let outcome = match &self.command {
             CliCommand::Verify(verify) if verify.dry_run => verify.dry_run(self).map(Into::into),
             CliCommand::Verify(verify) => {
-                verify.check(self).and_then(|what| self.run_on_target(&what))
+                verify.check(self).and_then(|selection_args| self.run_on_target(&selection_args))
             }
             CliCommand::Mutate(mutate) => mutate
                 .check(self)
@@ -234,12 +234,12 @@ impl CliArguments {
 
     /// Executes the command where its target needs it: in Docker, in the node, or, for a cluster,
     /// in this process.
-    fn run_on_target(&self, what: &SelectionArgs) -> Result<ExitCode, CommandError> {
+    fn run_on_target(&self, selection_args: &SelectionArgs) -> Result<ExitCode, CommandError> {
         #[cfg(feature = "docker")]
-        if what.place.is_in_docker() {
-            return in_docker::run(self, what);
+        if selection_args.place.is_in_docker() {
+            return in_docker::run(self, selection_args);
         }
-        if !what.place.is_local() {
+        if !selection_args.place.is_local() {
             return Ok(self.execute().into());
         }
         enter_node()
@@ -284,6 +284,7 @@ fn reply_failed(error: &str) {
     reply(&RunMessage::Failed(crate::report::escape_ci_commands(error)));
 }
 
+/// Sends a message to the program that started this process, such as `gate` or a test program.
 fn reply(message: &RunMessage) {
     if let Err(error) = message.send() {
         tracing::debug!(%error, "the caller has gone");
@@ -309,13 +310,13 @@ fn logging() {
         );
     };
 
-    // The trace output of rmcp has whole messages, with the passwords of tenants.
-    let has_messages = filter_fn(|metadata| {
+    // rmcp, the MCP client library, traces whole messages, which contain the passwords of tenants.
+    let is_rmcp_trace = filter_fn(|metadata| {
         *metadata.level() == Level::TRACE && metadata.target().starts_with("rmcp")
     });
     let output = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
-        .with_filter(filter.and(has_messages.not()));
+        .with_filter(filter.and(is_rmcp_trace.not()));
     if tracing_subscriber::registry().with(output).try_init().is_err() {
         print_error("REDIS_CONFORMANCE_LOG is ignored: logging is set up already");
     }

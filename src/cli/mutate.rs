@@ -1,8 +1,10 @@
 //! `mutate`: breaks each guarantee on purpose and checks that its scenarios notice.
 //!
 //! A mutant is a deliberately broken variant of the manifests. The built-in systems come with their
-//! own mutants. A system from the config file gets general mistakes, and targeted mutants that are
-//! derived from its scenarios.
+//! own mutants, and a `Trial` is one of these with the scenarios that must notice it. A system from
+//! the config file (an "own" system) gets a `MistakeExperiment` instead. That tries the general
+//! mistakes, which are common errors in any manifests, and targeted mutants, which are derived from
+//! the system's scenarios. The baseline is the run on the unchanged manifests.
 
 use super::{
     CliArguments, CommandError, headings,
@@ -37,6 +39,9 @@ use crate::{
 };
 use clap::{Args, ValueEnum};
 use std::{io, sync::Arc, time::Duration};
+
+/// How often each scenario runs.
+const REPEAT: usize = 1;
 
 /// Test the tests: break the manifests on purpose and check that a scenario fails.
 #[derive(Debug, Args)]
@@ -92,26 +97,26 @@ impl Mutate {
         let selection = self.effective_selection(&config).selection();
         selection.check_applications()?;
 
-        let (own, others): (Vec<_>, Vec<_>) = selection
+        let (own_systems, other_systems): (Vec<_>, Vec<_>) = selection
             .names(&config)?
             .into_iter()
             .partition(|name| config.systems.own.contains_key(name));
-        let is_mixed = !own.is_empty() && !others.is_empty();
+        let is_mixed = !own_systems.is_empty() && !other_systems.is_empty();
         if is_mixed && !selection.names_given().is_empty() {
             return Err(CommandError::usage(format!(
                 "{} is your own system and {} is not; mutate them in separate runs",
-                own[0], others[0]
+                own_systems[0], other_systems[0]
             )));
         }
 
         let mut available: Vec<&str> = Vec::new();
-        if !own.is_empty() {
+        if !own_systems.is_empty() {
             available.extend(MISTAKES.iter().map(|mistake| mistake.mutant.name));
         }
-        if !others.is_empty() {
+        if !other_systems.is_empty() {
             available.extend(BUILT_INS.mutants().map(|mutant| mutant.name));
         }
-        if !own.is_empty() {
+        if !own_systems.is_empty() {
             // `check_targeted_names` checks these once the manifests are read.
             let wanted = self.mutants.iter().map(String::as_str);
             available.extend(wanted.filter(|name| TargetedMutant::may_be_called(name)));
@@ -126,18 +131,21 @@ impl Mutate {
         Ok(())
     }
 
-    /// Returns the selection flags with their defaults filled in. A team's systems run the
-    /// applications of the config file, as in `verify`.
+    /// Returns the selection flags with their defaults filled in. The user's own systems run the
+    /// applications that the config file names, as in `verify`.
     fn effective_selection(&self, config: &Config) -> SelectionArgs {
-        let mut what = self.what.or_everything(config);
-        let has_only_own_systems =
-            what.selection().names_given().iter().all(|name| config.systems.own.contains_key(name));
-        what.applications = if has_only_own_systems {
+        let mut selection_args = self.what.or_everything(config);
+        let has_only_own_systems = selection_args
+            .selection()
+            .names_given()
+            .iter()
+            .all(|name| config.systems.own.contains_key(name));
+        selection_args.applications = if has_only_own_systems {
             config.run_applications.clone()
         } else {
             Some(BUILT_INS.systems().filter_map(BuiltIn::worker).map(str::to_owned).collect())
         };
-        what
+        selection_args
     }
 
     /// Whether `--mutant` selects this mutant. Without the flag, all are selected.
@@ -148,26 +156,27 @@ impl Mutate {
     /// Tries the mutants. On the local target, this is called inside the node.
     pub(super) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
-        let what = self.effective_selection(&config);
+        let selection_args = self.effective_selection(&config);
+        let keep = false;
         let mut session = RunSession::open(
-            &what,
+            &selection_args,
             &config,
             |runtime, events| show_progress(runtime, events, arguments.color),
-            false,
+            keep,
             ScenarioKeeper::default(),
         )?;
         let notes = session.remarks();
         let evidence = nearby(session.folder());
 
         let trials = self.select_mutants(&session, &config);
-        let challenges = self.select_mistakes(&session, &config);
-        if let Err(problem) = self.check_targeted_names(&challenges) {
+        let mistake_experiments = self.select_mistakes(&session, &config);
+        if let Err(problem) = self.check_targeted_names(&mistake_experiments) {
             session.finish();
             session.close()?;
             return Err(problem);
         }
 
-        let mut run = self.run_experiments(&session, &trials, &challenges);
+        let mut run = self.run_experiments(&session, &trials, &mistake_experiments);
         run.mutation.baseline.exemptions =
             self.what.selection().exemptions(&session.subjects, &config);
 
@@ -182,20 +191,20 @@ impl Mutate {
         Ok(if panics::any() { Exit::Bug } else { run.exit().exit })
     }
 
-    /// The mutants of the built-in systems and of the generic features.
+    /// Returns the selected mutants of the built-in systems and of the generic features, which
+    /// apply to any manifests.
     fn select_mutants(&self, session: &RunSession, config: &Config) -> Vec<Trial> {
         let selection = self.what.selection();
         let mut trials = Trial::among(BUILT_INS, &session.subjects.all, |mutant| {
             selection.includes_guarantee(mutant.guarantee) && self.selects(mutant)
         });
         trials.retain(|trial| !is_exempt(config, &trial.system, trial.mutant.guarantee));
-        // A team's id may equal that of a built-in guarantee.
+        // A guarantee of the user's own system may have the same id as a built-in one.
         trials.retain(|trial| {
             !config.systems.own.contains_key(&trial.system) || !self.mutants.is_empty()
         });
-        trials.retain(|trial| {
-            fits_its_manifests(trial, session, !selection.names_given().is_empty())
-        });
+        let is_named = !selection.names_given().is_empty();
+        trials.retain(|trial| fits_its_manifests(trial, session, is_named));
         trials
     }
 
@@ -208,21 +217,21 @@ impl Mutate {
             self.mutants.iter().any(|name| TargetedMutant::may_be_called(name));
         let has_mutants = !mistakes.is_empty() || names_targeted_mutant;
 
-        let mut challenges = Vec::new();
+        let mut mistake_experiments = Vec::new();
         for subject in &session.subjects.all {
             if !config.systems.own.contains_key(&subject.system.name) {
                 continue;
             }
 
-            let mut cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
+            let mut cases = Case::of(std::slice::from_ref(subject), REPEAT, |guarantee, _| {
                 selection.includes_guarantee(guarantee)
             });
             cases.retain(|case| !is_exempt(config, &subject.system.name, &case.guarantee));
             if has_mutants && !cases.is_empty() {
-                challenges.push(self.challenge_for(session, subject, cases, &mistakes));
+                mistake_experiments.push(self.challenge_for(session, subject, cases, &mistakes));
             }
         }
-        challenges
+        mistake_experiments
     }
 
     /// Combines the selected cases of one system with the mistakes and its targeted mutants.
@@ -247,7 +256,7 @@ impl Mutate {
         };
 
         // Targeted mutants are numbered among all cases, so that a selection changes no name.
-        let all_cases = Case::of(std::slice::from_ref(subject), 1, |_, _| true);
+        let all_cases = Case::of(std::slice::from_ref(subject), REPEAT, |_, _| true);
         let all_cases = session.wait_for(Case::for_each_redis(all_cases));
         let mut targeted = TargetedMutant::for_cases(&all_cases, &set);
         targeted.retain(|targeted| {
@@ -257,9 +266,13 @@ impl Mutate {
         MistakeExperiment::new(set, cases, mistakes, targeted, is_target_in_use)
     }
 
-    /// The names of targeted mutants are known only once the manifests are read.
-    fn check_targeted_names(&self, challenges: &[MistakeExperiment]) -> Result<(), CommandError> {
-        let known: Vec<&str> = challenges
+    /// Rejects a `--mutant` that looks like the name of a targeted mutant but matches none. These
+    /// names are known only once the manifests are read.
+    fn check_targeted_names(
+        &self,
+        mistake_experiments: &[MistakeExperiment],
+    ) -> Result<(), CommandError> {
+        let known: Vec<&str> = mistake_experiments
             .iter()
             .flat_map(MistakeExperiment::mutant_names)
             .chain(BUILT_INS.mutants().map(|mutant| mutant.name))
@@ -277,25 +290,27 @@ impl Mutate {
         }
     }
 
+    /// Runs the baseline, then the mutants and the mistakes.
     fn run_experiments(
         &self,
         session: &RunSession,
         trials: &[Trial],
-        challenges: &[MistakeExperiment],
+        mistake_experiments: &[MistakeExperiment],
     ) -> MutationRun {
-        let mutant_experiments = trials.iter().map(|trial| trial as &dyn Experiment);
-        let mistake_experiments = challenges.iter().map(|challenge| challenge as &dyn Experiment);
-        let mut experiments =
-            Experiments::new(mutant_experiments.chain(mistake_experiments), session);
+        let of_mutants = trials.iter().map(|trial| trial as &dyn Experiment);
+        let of_mistakes =
+            mistake_experiments.iter().map(|experiment| experiment as &dyn Experiment);
+        let mut experiments = Experiments::new(of_mutants.chain(of_mistakes), session);
+
         let mut run = MutationRun::default();
         run.mistakes.scope = self.scope();
         run.mutation.baseline.scenarios = experiments.run_baseline(self.baseline == Baseline::Skip);
 
         let has_all_guarantees = self.what.selection().guarantees.is_empty();
-        for challenge in challenges {
+        for experiment in mistake_experiments {
             session.wait_for(add_other_findings(
                 &mut run.mutation.baseline,
-                challenge.subject(),
+                experiment.subject(),
                 session.redactor(),
                 has_all_guarantees,
             ));
@@ -373,12 +388,15 @@ fn fits_its_manifests(trial: &Trial, session: &RunSession, is_named: bool) -> bo
             ),
             _,
         ) => {
-            let mut limited = BUILT_INS
+            // These events apply to any Redis, and some built-in systems leave their mutants out.
+            let mut without_general_events = BUILT_INS
                 .systems()
                 .filter(|system| system.generic_mutants == GenericMutants::OfFailoverAndUses);
-            is_named || limited.all(|system| system.manifests_folder() != trial.system)
+            is_named
+                || without_general_events.all(|system| system.manifests_folder() != trial.system)
         }
-        // The mutants of failover and of uses fit only some manifests.
+        // The mutants for failover and for the uses of Redis fit only some manifests, so `change`
+        // is tried on a copy.
         (_, mutants::Change::Objects(change)) if case.is_generic() => session
             .wait_for(case.subject.manifests())
             .is_ok_and(|set| change(&mut set.as_ref().clone())),
@@ -386,6 +404,7 @@ fn fits_its_manifests(trial: &Trial, session: &RunSession, is_named: bool) -> bo
     }
 }
 
+/// Whether these are the manifests of a built-in system that comes with an example worker.
 fn has_example_worker(manifests: &str) -> bool {
     BUILT_INS
         .systems()

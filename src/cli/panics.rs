@@ -40,7 +40,8 @@ fn is_our_source(file: &str) -> bool {
     file!().strip_suffix("cli/panics.rs").is_some_and(|source| file.starts_with(source))
 }
 
-/// Whether a panic on this thread and in this file is ours, even in a program with a team's steps.
+/// Whether a panic on this thread and in this file is our bug, even in a test program that also has
+/// the user's own steps.
 fn is_ours(file: &str) -> bool {
     is_our_source(file) || IS_CLAIMED.get()
 }
@@ -65,20 +66,20 @@ pub(super) fn caught<T>(work: impl FnOnce() -> T) -> Option<T> {
 }
 
 fn report(panic: &PanicHookInfo<'_>) {
-    let at = panic.location().map(ToString::to_string).unwrap_or_default();
+    let location = panic.location().map(ToString::to_string).unwrap_or_default();
     let has_user_steps = rust_steps().iter().any(|step| !is_our_source(step.location.file()));
-    if has_user_steps && !is_ours(&at) {
-        // Its message may hold a password, so only the report has it.
+    if has_user_steps && !is_ours(&location) {
+        // The panic's message may hold a password, so it goes into the report and is not printed.
         record_panic(panic);
-        return print_error(&format!("your code panicked at {at}"));
+        return print_error(&format!("your code panicked at {location}"));
     }
 
     ANY.store(true, Ordering::Relaxed);
-    let words = panic.payload_as_str().unwrap_or("a panic without words");
+    let message = panic.payload_as_str().unwrap_or("a panic without words");
     let arguments =
         without_values(env::args_os().map(|argument| argument.to_string_lossy().into_owned()));
     let text = format!(
-        "redis-conformance {}\nat {at}\n{words}\narguments: {arguments:?}\n\n{}\n",
+        "redis-conformance {}\nat {location}\n{message}\narguments: {arguments:?}\n\n{}\n",
         crate::base::build::VERSION,
         Backtrace::force_capture()
     );
@@ -87,7 +88,7 @@ fn report(panic: &PanicHookInfo<'_>) {
         FOLDER.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(env::temp_dir);
     let path = folder.join(format!("redis-conformance-panic-{}.txt", process::id()));
 
-    print_error(&format!("bug: {words} (at {at})"));
+    print_error(&format!("bug: {message} (at {location})"));
     match fs::write(&path, &text) {
         Ok(()) => print_error(&format!(
             "this is a bug in redis-conformance; please report it and attach {}",

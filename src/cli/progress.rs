@@ -34,7 +34,8 @@ pub(super) fn show_progress(
     })
 }
 
-/// Shows nothing, and tells the caller what a long run waits for.
+/// Shows no progress. Instead it tells the program that started this process what a long run is
+/// waiting for.
 pub(super) fn send_waits_to_caller(
     runtime: &Runtime,
     events: UnboundedReceiver<Event>,
@@ -110,6 +111,7 @@ pub(super) fn cancelled_by_signals(
     Ok(cancel)
 }
 
+/// Sends an event to the progress display, if that is still running.
 pub(super) fn send(events: &UnboundedSender<Event>, event: Event) {
     if events.send(event).is_err() {
         tracing::debug!("nobody shows progress any more");

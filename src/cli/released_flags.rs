@@ -1,4 +1,6 @@
 //! The hidden flags by which earlier versions of `gate`, `fix` and test programs start `verify`.
+//! The current version passes a `RunRequest` instead, and this file converts the flags to its
+//! parts.
 
 use crate::{
     config_file::Use,

@@ -63,12 +63,15 @@ fn parse_report<T>(
     formats: &'static [Format<T>],
     example: &str,
 ) -> Result<ReportFile<T>, String> {
-    let known = || formats.iter().map(|format| format.name).collect::<Vec<_>>().join(", ");
+    let format_names = || formats.iter().map(|format| format.name).collect::<Vec<_>>().join(", ");
     let Some((name, path)) = text.split_once('=') else {
-        return Err(format!("write FORMAT=FILE, such as {example}; formats are {}", known()));
+        return Err(format!(
+            "write FORMAT=FILE, such as {example}; formats are {}",
+            format_names()
+        ));
     };
     let Some(format) = formats.iter().find(|format| format.name == name) else {
-        return Err(format!("there is no format {name}; formats are {}", known()));
+        return Err(format!("there is no format {name}; formats are {}", format_names()));
     };
     if path.is_empty() {
         return Err(format!("name a file: {name}=FILE"));

@@ -1,5 +1,8 @@
 //! The flags that `verify`, `gate`, `fix`, `demo` and `mutate` share: systems, manifests,
 //! guarantees, target, and where evidence goes.
+//!
+//! A system is a named set of manifests with its guarantees. The target is where the pods run.
+//! Evidence is the logs and reports that a run leaves behind.
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use crate::{
@@ -75,6 +78,7 @@ pub(super) struct SelectionArgs {
     #[arg(long, value_name = "DIR", default_value = EVIDENCE, overrides_with = "evidence", help_heading = headings::RUN)]
     pub(super) evidence: PathBuf,
 
+    // The remaining fields are not flags. Commands set them, and they are passed on to `Selection`.
     #[arg(skip)]
     is_configured: bool,
 
@@ -104,13 +108,13 @@ fn parse_path<T: for<'a> From<&'a str>>(text: &str) -> Result<T, Infallible> {
 }
 
 /// Returns the default of `--jobs` for a target.
-pub(super) fn jobs(place: &TargetArgs) -> u16 {
+pub(super) fn jobs(target_args: &TargetArgs) -> u16 {
     let cores =
         available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX));
-    match place.target.as_str() {
+    match target_args.target.as_str() {
         // Pods wait more than they work, but share one disk. The more there are, the likelier a
-        // Sentinel waits two seconds for the disk, and then takes part in no failover for thirty.
-        // With 16 pods per core that happened now and then.
+        // Sentinel waits two seconds for the disk, and then takes part in no failover for thirty
+        // seconds. With 16 pods per core that happened now and then.
         "local" | "docker" => cores.saturating_mul(JOBS_PER_CORE).clamp(4, 64),
         // The cluster has other users.
         "cluster" => cores.saturating_add(1).clamp(2, 8),
@@ -149,9 +153,9 @@ fn configured_paths(config: &Config) -> Vec<String> {
 }
 
 impl SelectionArgs {
-    /// Returns a copy that, if no system was named, selects all built-in systems, and manifests for
-    /// the generic features as well. If the config file gives manifests to some built-in systems,
-    /// it selects only those.
+    /// Returns a copy that selects all built-in systems if no system was named. In a checkout of
+    /// this project, it also selects the manifests on which the generic features are tested. If the
+    /// config file gives manifests to some built-in systems, it selects only those.
     pub(super) fn or_everything(&self, config: &Config) -> Self {
         if !self.names.is_empty() {
             return self.clone();
@@ -173,11 +177,11 @@ impl SelectionArgs {
         Self { names, ..self.clone() }
     }
 
-    /// The folder of `--evidence`, or another one with a warning if it holds evidence of another
-    /// user and cannot be written.
+    /// Returns the folder of `--evidence`. If that holds another user's evidence and cannot be
+    /// written, it prints a warning and returns another folder.
     pub(super) fn evidence_root(&self) -> anyhow::Result<PathBuf> {
-        let spare = cache().ok().map(|images| images.with_file_name("evidence"));
-        let Some(root) = replacement_for(&self.evidence, spare)? else {
+        let fallback = cache().ok().map(|images| images.with_file_name("evidence"));
+        let Some(root) = replacement_for(&self.evidence, fallback)? else {
             return Ok(self.evidence.clone());
         };
         print_error(&format!(
@@ -244,7 +248,7 @@ impl SelectionArgs {
             guarantees,
             values,
             charts,
-            place,
+            place: target_args,
             jobs,
             evidence,
             old,
@@ -255,8 +259,8 @@ impl SelectionArgs {
         } = self.clone();
 
         let mut charts = ChartSettings { rendered, ..charts.charts() };
-        if place.context.is_none() && charts.release_namespace.is_none() {
-            charts.release_namespace.clone_from(&place.namespace);
+        if target_args.context.is_none() && charts.release_namespace.is_none() {
+            charts.release_namespace.clone_from(&target_args.namespace);
         }
 
         Selection {
@@ -269,8 +273,8 @@ impl SelectionArgs {
             values,
             charts,
             trust,
-            target_arguments: place.to_arguments(),
-            is_local: place.is_local(),
+            target_arguments: target_args.to_arguments(),
+            is_local: target_args.is_local(),
             jobs,
             evidence,
             old,

@@ -3,6 +3,10 @@
 //!
 //! A command opens a [`RunSession`], runs cases with it, calls `finish` to end the progress
 //! display, and calls `close` to clean up the target.
+//!
+//! A subject is a system under test, and a case is one run of one of its scenarios. The target is
+//! where the pods run, and its provider creates and removes it. A remark is a note on the run for
+//! the report, for example that a stand-in (a program of this machine) ran in place of an image.
 
 use super::{
     CommandError, panics,
@@ -66,37 +70,38 @@ impl Executor for RunSession {
 }
 
 impl RunSession {
-    /// Prepares a run.
+    /// Prepares a run. `show` starts the thread that displays progress. `keep` is the flag
+    /// `--keep`, and `keeper` decides which failed scenarios stay up.
     ///
     /// # Errors
     /// When evidence cannot be written, a feature cannot be used, or a guarantee is not known.
     pub(super) fn open(
-        what: &SelectionArgs,
+        selection_args: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
         keep: bool,
-        keeping: ScenarioKeeper,
+        keeper: ScenarioKeeper,
     ) -> Result<Self, CommandError> {
-        Self::open_for(what, config, show, keep, keeping, |_| None)
+        Self::open_for(selection_args, config, show, keep, keeper, |_| None)
     }
 
     /// Like [`Self::open`], for a run whose cases are known, which gets no larger cluster than they
     /// need. `planned` returns these cases, and is called before the target starts.
     pub(super) fn open_for(
-        what: &SelectionArgs,
+        selection_args: &SelectionArgs,
         config: &Config,
         show: impl FnOnce(&Runtime, UnboundedReceiver<Event>) -> anyhow::Result<JoinHandle<()>>,
         keep: bool,
-        keeping: ScenarioKeeper,
+        keeper: ScenarioKeeper,
         planned: impl FnOnce(&Self) -> Option<Vec<Case>>,
     ) -> Result<Self, CommandError> {
-        let config = &Config { real_time: what.place.real_time, ..config.clone() };
-        let keeping = keeping.with_late_cleanup();
+        let config = &Config { real_time: selection_args.place.real_time, ..config.clone() };
+        let keeper = keeper.with_late_cleanup();
         let (events, receiver) = unbounded_channel();
-        let provider = target::provider(&what.place, config, keep, events.clone())?;
+        let provider = target::provider(&selection_args.place, config, keep, events.clone())?;
 
         let clock = Clock::start();
-        let (id, store) = what.open_evidence(EvidenceContents::Scenarios, clock)?;
+        let (id, store) = selection_args.open_evidence(EvidenceContents::Scenarios, clock)?;
         panics::keep_in(store.folder().to_path_buf());
 
         let runtime =
@@ -107,14 +112,14 @@ impl RunSession {
 
         let runner = Runner {
             provider,
-            jobs: what.jobs(),
+            jobs: selection_args.jobs(),
             store,
-            keeping,
+            keeping: keeper,
             events,
             cancel: cancel.clone(),
             calm: Duration::ZERO,
         };
-        let options = what.selection().load_options(config);
+        let options = selection_args.selection().load_options(config);
         options.charts.register_secrets(runner.store.redactor(), BaseFolder::CURRENT);
         let mut session = Self {
             id,
@@ -128,11 +133,11 @@ impl RunSession {
             cancel,
         };
 
-        let prepared = session.read_manifests(what, config).and_then(|()| {
+        let prepared = session.read_manifests(selection_args, config).and_then(|()| {
             if let Some(cases) = planned(&session) {
                 session.announce_demand(&session.demand(&cases));
             }
-            session.prepare(what)
+            session.prepare(selection_args)
         });
         if let Err(problem) = prepared {
             // The progress thread uses the runtime, which ends with the session.
@@ -153,10 +158,10 @@ impl RunSession {
     /// be tested.
     fn read_manifests(
         &mut self,
-        what: &SelectionArgs,
+        selection_args: &SelectionArgs,
         config: &Config,
     ) -> Result<(), CommandError> {
-        let selection = what.selection();
+        let selection = selection_args.selection();
         let sources_folder = self.folder().join("sources");
         let loading = Box::pin(selection.subjects(config, &sources_folder));
         let Some(subjects) = self.wait_for(self.cancel.run_until_cancelled(loading)) else {
@@ -189,22 +194,26 @@ impl RunSession {
 
     /// Prepares the part of the target that all cases share. If that fails, it is cleaned up here.
     /// After an interruption, [`Self::close`] cleans it up.
-    fn prepare(&mut self, what: &SelectionArgs) -> Result<(), CommandError> {
+    fn prepare(&mut self, selection_args: &SelectionArgs) -> Result<(), CommandError> {
         if self.subjects.all.is_empty() {
             return Ok(());
         }
 
         let provider = &self.runner.provider;
         let store = &self.runner.store;
-        let mut trees = what.selection().with;
-        trees.extend(what.selection().manifests());
+        let mut manifest_paths = selection_args.selection().with;
+        manifest_paths.extend(selection_args.selection().manifests());
         let prepare = Box::pin(async {
             provider.prepare(&self.id, store.folder()).await?;
-            if !what.place.is_local() {
+            if !selection_args.place.is_local() {
                 for subject in &mut self.subjects.all {
-                    *subject =
-                        operators::resolve(subject, provider.as_ref(), &trees, store.redactor())
-                            .await?;
+                    *subject = operators::resolve(
+                        subject,
+                        provider.as_ref(),
+                        &manifest_paths,
+                        store.redactor(),
+                    )
+                    .await?;
                 }
             }
             anyhow::Ok(())
@@ -216,7 +225,7 @@ impl RunSession {
         };
         match self.runtime.block_on(provider.finish()) {
             Ok(()) => Err(error.into()),
-            Err(left) => Err(error.context(format!("{left:#}")).into()),
+            Err(cleanup_error) => Err(error.context(format!("{cleanup_error:#}")).into()),
         }
     }
 
@@ -225,8 +234,8 @@ impl RunSession {
         self.wait_for(NodeDemand::for_cases(cases, self.runner.jobs))
     }
 
-    /// Tells the provider if a few nodes are enough from here on. The files do not show what an
-    /// operator or a step in Rust needs.
+    /// Tells the provider if a few nodes are enough from here on. It does not if an operator or a
+    /// step in Rust is involved, because the manifests do not show what these need.
     pub(super) fn announce_demand(&self, demand: &NodeDemand) {
         if demand.fits_few_nodes()
             && rust_steps().is_empty()
@@ -265,7 +274,8 @@ impl RunSession {
 
         let mut results = LocalSet::new()
             .block_on(&self.runtime, self.runner.run_reporting(cases, limits, finished));
-        // A side check can kill a mutant.
+        // A side check is a scenario that does less than its guarantee's main one. It is not enough
+        // to prove the guarantee, but it is enough to notice a mutant, so `mutate` marks nothing.
         if purpose == Purpose::Verify {
             mark_untried(cases, &mut results);
         }
@@ -323,7 +333,8 @@ impl RunSession {
         RunResults { scenarios, remarks, interrupted: verdict.interrupted }
     }
 
-    /// Released types carry remarks as text, so each source keeps those that it gave.
+    /// Classifies a remark. The public types carry remarks as plain text, so this looks the text up
+    /// in each source of remarks.
     fn kind_of(&self, remark: &str) -> RemarkKind {
         let redact = |text: &str| self.redactor().text(text);
 
@@ -353,21 +364,21 @@ impl RunSession {
     /// Builds the description of the finished run, from which reports are made.
     pub(super) fn run(
         &self,
-        what: &SelectionArgs,
+        selection_args: &SelectionArgs,
         config: Option<&Path>,
         took: Duration,
         verdict: Verdict,
     ) -> RunReport {
         RunReport {
             id: self.id.clone(),
-            target: what.place.target.clone(),
+            target: selection_args.place.target.clone(),
             version: crate::base::build::VERSION.into(),
             started: rfc3339(self.clock.began()),
             took,
             strict: false,
             required: Vec::new(),
-            chosen_by: what.selection().rerun_arguments(config),
-            limited_by: what.selection().guarantee_arguments(),
+            chosen_by: selection_args.selection().rerun_arguments(config),
+            limited_by: selection_args.selection().guarantee_arguments(),
             unmeasured: None,
             bug: panics::any(),
             verdict,
@@ -375,8 +386,8 @@ impl RunSession {
     }
 
     /// Where each system comes from. Call it before the scenarios run: files may change meanwhile.
-    pub(super) fn origins(&self, what: &SelectionArgs) -> Vec<SystemOrigin> {
-        let selection = what.selection();
+    pub(super) fn origins(&self, selection_args: &SelectionArgs) -> Vec<SystemOrigin> {
+        let selection = selection_args.selection();
         let mut origins = Vec::new();
         for subject in &self.subjects.all {
             let of_system = selection.for_system(&subject.system.name, &subject.config);
@@ -393,19 +404,20 @@ impl RunSession {
 
     /// Returns the redacted remarks on the systems, without duplicates.
     pub(super) fn remarks(&self) -> BTreeSet<String> {
-        let Subjects { all, equivalent_overlays: same, remarks, .. } = &self.subjects;
-        let same = same.iter().filter_map(|(name, same)| same_redis(name, same));
+        let Subjects { all, equivalent_overlays, remarks, .. } = &self.subjects;
+        let skipped_overlays =
+            equivalent_overlays.iter().filter_map(|(name, overlays)| same_redis(name, overlays));
         all.iter()
             .flat_map(|subject| subject.remarks())
-            .chain(same)
+            .chain(skipped_overlays)
             .chain(remarks.iter().cloned())
             .map(|remark| self.runner.store.redactor().text(&remark))
             .chain(self.failed_pulls())
             .collect()
     }
 
-    /// A remark for each stand-in that ran because a pull failed, also if a step started it beside
-    /// the manifests.
+    /// Returns a remark for each stand-in that ran because a pull failed. This includes images that
+    /// are not in the manifests and were started by a step.
     pub(super) fn failed_pulls(&self) -> Vec<String> {
         let replacements = self.provider().replacements();
         replacements

@@ -1,5 +1,8 @@
 //! `--shard K/N`: splits the guarantees and events between several runs. The split does not
 //! depend on the machine, so all runs agree on it.
+//!
+//! A case is one run of one scenario. Cases are grouped into units, and the units are spread over
+//! the shards by their expected load.
 
 use super::CommandError;
 use crate::{
@@ -15,8 +18,8 @@ use std::{
     str::FromStr,
 };
 
-/// Only test programs read it. `verify` must not: `gate`, `fix` and other tests start it with their
-/// environment.
+/// The environment variable that sets `--shard` for test programs. `verify` must not read it,
+/// because `gate`, `fix` and other tests pass their environment on to `verify`.
 const VARIABLE: &str = "REDIS_CONFORMANCE_SHARD";
 /// The number of pods that kind runs at once on two cores. It is fixed, because the jobs of a CI
 /// matrix may have different machines.
@@ -71,8 +74,8 @@ fn unit(case: &Case) -> ShardUnit {
     (case.subject.system.name.clone(), case.test_id().to_owned())
 }
 
-/// The load of the ordinary scenarios, and that of the variants. Each is balanced, because
-/// `cargo test` runs only one of the two.
+/// The load of the ordinary scenarios, then that of the scenarios tagged `@variant`. Each is
+/// balanced on its own, because `cargo test` runs only one of the two kinds.
 type ShardLoad = [u128; 2];
 
 /// The assignment of units to shards, from the view of one shard.
@@ -80,7 +83,8 @@ pub(super) struct ShardSplit {
     shard: ShardNumber,
     /// The number of each unit's shard.
     numbers: BTreeMap<ShardUnit, usize>,
-    /// A warning if this run could not read some manifests. A run that can splits differently.
+    /// A warning if this run could not read some manifests. A run that can read them splits
+    /// differently.
     pub(super) unread: Option<String>,
 }
 
@@ -109,7 +113,8 @@ impl ShardSplit {
         Some(Self { shard, numbers: assign(loads, shard.count), unread })
     }
 
-    /// For a run that has no case until an operator has made its objects.
+    /// Returns a split that gives everything to the first shard. It is for a run that has no case
+    /// until an operator has created its objects.
     pub(super) fn all_in_the_first(shard: ShardNumber) -> Self {
         Self { shard, numbers: BTreeMap::new(), unread: None }
     }
@@ -164,11 +169,13 @@ async fn redis_workload(case: &Case) -> Option<String> {
     Some(redis.server.id.workload.to_string())
 }
 
-/// The expected milliseconds, times the pods that the case takes of a small cluster. Never 0, so
-/// that every shard gets a unit if it can.
+/// Returns the expected milliseconds, multiplied by the pods that the case occupies in a small
+/// cluster. It is never 0, so that every shard gets a unit if there are enough.
 async fn load_of(case: &Case) -> u128 {
     let pods = match case.manner() {
+        // A disruptive scenario has the cluster to itself.
         Manner::Disturbs => PODS_AT_ONCE,
+        // `weight` counts the Redis and Sentinel pods. Scenarios that mostly wait add little load.
         Manner::Changes if !case.is_tagged(WAITS) => case.subject.weight().await.min(PODS_AT_ONCE),
         _ => 1,
     };

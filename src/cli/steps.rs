@@ -1,4 +1,7 @@
-//! `steps`: the steps that a feature may use, as a list or for other programs.
+//! `steps`: lists the Gherkin steps that a feature file may use, as text or for other programs.
+//!
+//! A step's expression has parameters, such as `{int}`. The forms of a parameter type are the
+//! wordings that it accepts.
 
 use super::{CliArguments, CommandError, output::print};
 use crate::{
@@ -19,7 +22,7 @@ use serde_json::{Value, json};
 use std::{collections::BTreeSet, fmt::Write as _};
 
 const INDENT: &str = "      ";
-/// The topic of a team's definitions.
+/// The topic under which the user's own steps are listed.
 const OWN: &str = "Your own steps";
 
 /// List the steps for writing your own features.
@@ -76,14 +79,14 @@ pub(super) struct ListedStep {
 /// The built-in steps in reading order.
 pub(super) fn built_in() -> Vec<ListedStep> {
     let mut steps: Vec<ListedStep> = Vec::new();
-    for phrase in documented_steps(BUILT_INS) {
-        if let Some(known) = steps.iter_mut().find(|known| known.expression == phrase.expression) {
-            known.keywords.push(phrase.keyword);
+    for step in documented_steps(BUILT_INS) {
+        if let Some(listed) = steps.iter_mut().find(|listed| listed.expression == step.expression) {
+            listed.keywords.push(step.keyword);
             continue;
         }
 
-        let is_general = phrase.is_general();
-        let DocumentedStep { keyword, expression, explanation, topic, place } = phrase;
+        let is_general = step.is_general();
+        let DocumentedStep { keyword, expression, explanation, topic, place } = step;
         steps.push(ListedStep {
             keywords: vec![keyword],
             expression,
@@ -144,20 +147,33 @@ pub(super) fn parameters(steps: &[ListedStep]) -> Vec<&'static ParameterType> {
     let mut unsearched: Vec<&str> = steps.iter().map(|step| step.expression.as_str()).collect();
     let mut names = BTreeSet::new();
     while let Some(text) = unsearched.pop() {
-        let used = GRAMMAR.0.iter().filter(|kind| text.contains(&format!("{{{}}}", kind.name)));
-        for kind in used {
-            if names.insert(kind.name) {
-                unsearched.extend(kind.forms);
+        let used = GRAMMAR
+            .0
+            .iter()
+            .filter(|parameter_type| text.contains(&format!("{{{}}}", parameter_type.name)));
+        for parameter_type in used {
+            if names.insert(parameter_type.name) {
+                unsearched.extend(parameter_type.forms);
             }
         }
     }
 
-    GRAMMAR.0.iter().filter(|kind| !kind.forms.is_empty() && names.contains(kind.name)).collect()
+    GRAMMAR
+        .0
+        .iter()
+        .filter(|parameter_type| {
+            !parameter_type.forms.is_empty() && names.contains(parameter_type.name)
+        })
+        .collect()
 }
 
 /// Returns the forms of a parameter for display. The empty form is shown as "nothing".
-pub(super) fn forms(kind: &ParameterType, quoted: impl Fn(&str) -> String) -> Vec<String> {
-    kind.forms
+pub(super) fn forms(
+    parameter_type: &ParameterType,
+    quoted: impl Fn(&str) -> String,
+) -> Vec<String> {
+    parameter_type
+        .forms
         .iter()
         .map(|form| if form.is_empty() { "nothing".into() } else { quoted(form.trim()) })
         .collect()
@@ -213,10 +229,10 @@ impl StepsArgs {
             }
         }
 
-        for (number, kind) in parameters(steps).into_iter().enumerate() {
+        for (number, parameter_type) in parameters(steps).into_iter().enumerate() {
             let title = if number == 0 { "\nParameters\n" } else { "" };
-            let choices = detail(&forms(kind, str::to_owned).join(" | "), style);
-            let _ = writeln!(text, "{title}  {{{}}}{choices}", kind.name);
+            let choices = detail(&forms(parameter_type, str::to_owned).join(" | "), style);
+            let _ = writeln!(text, "{title}  {{{}}}{choices}", parameter_type.name);
         }
 
         if !self.all && self.words.is_empty() {
@@ -244,9 +260,10 @@ fn detail(text: &str, style: &Style) -> String {
 
 fn as_json(steps: &[ListedStep]) -> Value {
     let steps: Value = steps.iter().map(step_as_json).collect();
-    let own_types = GRAMMAR.0.iter().filter(|kind| !CUCUMBER_TYPES.contains(&kind.name));
+    let own_types =
+        GRAMMAR.0.iter().filter(|parameter_type| !CUCUMBER_TYPES.contains(&parameter_type.name));
     let parameters: Value = own_types
-        .map(|kind| json!({ "name": kind.name, "regexp": GRAMMAR.pattern(kind), "forms": kind.forms }))
+        .map(|parameter_type| json!({ "name": parameter_type.name, "regexp": GRAMMAR.pattern(parameter_type), "forms": parameter_type.forms }))
         .collect();
     json!({ "schema": 1, "steps": steps, "parameters": parameters })
 }
@@ -283,11 +300,11 @@ fn as_typescript(steps: &[ListedStep]) -> String {
 /// of each parameter, so that an editor offers the form.
 fn spellings(expression: &str) -> BTreeSet<String> {
     let mut spellings = BTreeSet::from([expression.to_owned()]);
-    for (varied, forms) in GRAMMAR.choices(expression).iter().enumerate() {
+    for (varied_index, forms) in GRAMMAR.choices(expression).iter().enumerate() {
         for form in forms.iter().copied() {
             // All other parameters get their first form.
-            spellings.insert(GRAMMAR.expand_forms(expression, |parameter, its_forms| {
-                if parameter == varied { form } else { its_forms[0] }
+            spellings.insert(GRAMMAR.expand_forms(expression, |index, its_forms| {
+                if index == varied_index { form } else { its_forms[0] }
             }));
         }
     }
@@ -297,18 +314,18 @@ fn spellings(expression: &str) -> BTreeSet<String> {
 /// Wraps the text into indented lines no longer than `width`. Each line begins with a line break.
 fn below(text: &str, width: Option<usize>) -> String {
     let mut lines = String::new();
-    let mut free = 0;
+    let mut free_columns = 0;
     for word in text.split(' ') {
         let length = word.chars().count() + 1;
-        if length > free {
+        if length > free_columns {
             lines.push('\n');
             lines.push_str(INDENT);
-            free = width.unwrap_or(usize::MAX).saturating_sub(INDENT.len());
+            free_columns = width.unwrap_or(usize::MAX).saturating_sub(INDENT.len());
         } else {
             lines.push(' ');
         }
         lines.push_str(word);
-        free = free.saturating_sub(length);
+        free_columns = free_columns.saturating_sub(length);
     }
     lines
 }

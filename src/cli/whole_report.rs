@@ -1,5 +1,5 @@
-//! Saves the whole report of a run with a problem, and prints its paths. The verdict is out by
-//! then, so a failure is only a warning.
+//! Saves the whole, unshortened report of a run that found a problem, and prints its paths. The
+//! verdict has been printed by then, so a failure to save is only a warning.
 
 use super::{output::print_error, selection_args::SelectionArgs};
 use crate::report::{
@@ -22,13 +22,13 @@ pub(super) fn save(report: &WholeReport, folder: &Path) {
 }
 
 /// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
-pub(super) fn save_in_new_folder(report: &WholeReport, what: &SelectionArgs) {
+pub(super) fn save_in_new_folder(report: &WholeReport, selection_args: &SelectionArgs) {
     // A command that started nothing writes nothing into the repository.
-    if !what.evidence.exists() {
+    if !selection_args.evidence.exists() {
         return;
     }
 
-    match what.open_evidence(EvidenceContents::ReportOnly, Clock::start()) {
+    match selection_args.open_evidence(EvidenceContents::ReportOnly, Clock::start()) {
         Ok((_, store)) => save(report, store.folder()),
         Err(error) => warn(&error),
     }

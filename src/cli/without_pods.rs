@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// Points to `check` if a command failed because this machine cannot run pods. It prints to
 /// standard error, because standard output is for the report of a run.
 pub(super) fn explain(arguments: &CliArguments) {
-    let (what, may_predict) = match &arguments.command {
+    let (selection_args, may_predict) = match &arguments.command {
         CliCommand::Verify(verify) if verify.request.is_none() => (verify.what.clone(), true),
         CliCommand::Fix(fix) => (fix.what.or_current_folder(&Config::default()), true),
         // `check` trusts the files that it reads, which `gate` must not.
@@ -24,7 +24,7 @@ pub(super) fn explain(arguments: &CliArguments) {
         CliCommand::Demo(demo) => (demo.selection_args(), false),
         _ => return,
     };
-    if what.place.target != "local" || target::check(&what.place).is_ok() {
+    if selection_args.place.target != "local" || target::check(&selection_args.place).is_ok() {
         return;
     }
 
@@ -32,23 +32,27 @@ pub(super) fn explain(arguments: &CliArguments) {
         "\nNothing was tested. `redis-conformance check` needs no pods: it predicts problems from \
          the files.",
     );
-    if may_predict && let Err(problem) = print_predictions(arguments, &what) {
+    if may_predict && let Err(problem) = print_predictions(arguments, &selection_args) {
         print_error(&problem.describe());
     }
 }
 
-fn print_predictions(arguments: &CliArguments, what: &SelectionArgs) -> Result<(), CommandError> {
+fn print_predictions(
+    arguments: &CliArguments,
+    selection_args: &SelectionArgs,
+) -> Result<(), CommandError> {
     let config = arguments.config()?;
-    let requested = Selection { old: None, ..what.or_current_folder(&config).selection() };
-    let (systems, others): (Vec<_>, Vec<_>) = requested
+    let requested =
+        Selection { old: None, ..selection_args.or_current_folder(&config).selection() };
+    let (systems, other_names): (Vec<_>, Vec<_>) = requested
         .names(&config)?
         .into_iter()
         .partition(|name| config.systems.sources.contains_key(name));
     let without_names = Selection { names: Vec::new(), ..requested.clone() };
     let mut selections: Vec<_> =
         systems.iter().map(|name| without_names.for_system(name, &config)).collect();
-    if !others.is_empty() {
-        selections.push(Selection { names: others, ..requested });
+    if !other_names.is_empty() {
+        selections.push(Selection { names: other_names, ..requested });
     }
 
     for selection in selections {

@@ -1,4 +1,5 @@
-//! Runs `verify` for one target, and passes each outcome to the test that waits for it.
+//! Runs `verify` as a child process of a `cargo test` program, and passes each outcome to the test
+//! that waits for it. There is one such process for each target, the place where pods run.
 
 use crate::{
     base::trust::Trust,
@@ -68,7 +69,7 @@ impl TargetRun {
         let Self { target, arguments, skipped, trust, mut waiting } = self;
         let request =
             RunRequest::Tests(TestFilter::new(waiting.keys().cloned().collect(), skipped));
-        let call = VerifyCommand {
+        let command = VerifyCommand {
             request,
             arguments: &arguments,
             folder: Path::new("."),
@@ -77,7 +78,7 @@ impl TargetRun {
         };
 
         let mut tally = OutcomeTally::default();
-        let run = call.run(|test, outcome| {
+        let run = command.run(|test, outcome| {
             // An operator may add events that were not listed. The exit code covers them.
             let Some(sender) = waiting.remove(&test) else { return };
             tally.add(&test, &outcome);
@@ -87,15 +88,15 @@ impl TargetRun {
             .enable_all()
             .build()
             .context("the asynchronous runtime does not start");
-        let ended = runtime.and_then(|runtime| runtime.block_on(run));
+        let output = runtime.and_then(|runtime| runtime.block_on(run));
 
         for sender in waiting.values() {
             let report = format!("not tested: the run on {target} failed; its error is at the end");
             send(sender, TestOutcome::Failed { report });
         }
 
-        let failure = match ended {
-            Ok(ended) => unexplained_failure(&ended, &tally, !waiting.is_empty()),
+        let failure = match output {
+            Ok(output) => unexplained_failure(&output, &tally, !waiting.is_empty()),
             Err(error) => Some(format!("error: the test program cannot run itself: {error:#}")),
         };
         Summary {
@@ -107,28 +108,28 @@ impl TargetRun {
 
 /// Returns why the run failed. `None` if it succeeded, or if a failed test explains it.
 fn unexplained_failure(
-    ended: &VerifyOutput,
+    output: &VerifyOutput,
     tally: &OutcomeTally,
     lacks_outcomes: bool,
 ) -> Option<String> {
-    if let Some(error) = &ended.error {
+    if let Some(error) = &output.error {
         return Some(format!("error: {error}"));
     }
-    if ended.exit == Some(Exit::Bug) {
-        return Some(ended.failure());
+    if output.exit == Some(Exit::Bug) {
+        return Some(output.failure());
     }
 
     // A run that tested no guarantee exits with 4, and its ignored tests give the reasons.
     let are_all_ignored = !tally.has_passed_test && !tally.has_failed_test;
-    let succeeded = ended.exit == Some(Exit::Conformant)
-        || (are_all_ignored && ended.exit == Some(Exit::Undecided));
+    let succeeded = output.exit == Some(Exit::Conformant)
+        || (are_all_ignored && output.exit == Some(Exit::Undecided));
     if !lacks_outcomes && (succeeded || tally.has_failed_test) {
         return None;
     }
 
-    match &ended.report {
+    match &output.report {
         Some(report) => Some(report.trim_end_matches('\n').to_owned()),
-        None => Some(ended.failure()),
+        None => Some(output.failure()),
     }
 }
 
