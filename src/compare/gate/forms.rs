@@ -1,7 +1,12 @@
-//! Renders the manifests of a system in each of its forms, so that the events can run on them.
+//! Renders the manifests of a system in each of its forms, so that `gate` can run the events
+//! (disruptions such as a deleted pod) on them.
 //!
-//! A form is the system with its own values, or with the values of one of the variants that the
-//! config file declares for it.
+//! A system is a named deployment that has guarantees, written in Gherkin. A form is the system
+//! with its own values, or with the values of one of the variants that the config file declares for
+//! it.
+//!
+//! A side is one of the two compared versions: the base or the change. A set holds one form in both
+//! versions. A selection holds the paths and flags with which the manifests are read.
 
 use super::{
     gaps::CoverageGap,
@@ -9,6 +14,7 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     state::DeploymentState,
     systems::{SystemNames, label},
+    version::{BASE, CHANGE},
 };
 use crate::{
     manifest::inventory::DeploymentCandidate,
@@ -37,12 +43,12 @@ struct VariantNames<'n> {
 /// The change makes a form unreadable.
 pub(super) async fn sets_for_system(
     sides: &[ComparedSide<'_>; 2],
-    names: &SystemNames,
+    system_names: &SystemNames,
     sources: &BTreeSet<PathBuf>,
 ) -> Result<Vec<ComparedSet>, CommandError> {
-    let mut forms = vec![SystemForm { names, variant: None }];
-    for variant in paired_variants(sides, names) {
-        forms.push(SystemForm { names, variant: Some(variant) });
+    let mut forms = vec![SystemForm { names: system_names, variant: None }];
+    for variant in paired_variants(sides, system_names) {
+        forms.push(SystemForm { names: system_names, variant: Some(variant) });
     }
 
     let mut sets = Vec::new();
@@ -60,15 +66,15 @@ fn paired_variants<'s>(
     sides: &'s [ComparedSide<'_>; 2],
     names: &SystemNames,
 ) -> Vec<VariantNames<'s>> {
-    let old = declared_variants(&sides[0], names);
-    let new = declared_variants(&sides[1], names);
+    let old = declared_variants(&sides[BASE], names);
+    let new = declared_variants(&sides[CHANGE], names);
     let removed: Vec<&str> = old.difference(&new).copied().collect();
     let added: Vec<&str> = new.difference(&old).copied().collect();
 
     if let (&[before], &[after]) = (removed.as_slice(), added.as_slice()) {
         let renamed = VariantNames { before, after };
         let form = SystemForm { names, variant: Some(renamed) };
-        let old_files_are_gone = form.borrowed_selection(&sides[1], &sides[0]).is_none();
+        let old_files_are_gone = form.borrowed_selection(&sides[CHANGE], &sides[BASE]).is_none();
         if old_files_are_gone {
             let kept = old.intersection(&new).copied().map(VariantNames::unchanged);
             return kept.chain([renamed]).collect();
@@ -107,24 +113,24 @@ impl<'n> VariantNames<'n> {
     }
 
     fn in_version(self, side: &ComparedSide<'_>) -> &'n str {
-        if side.version.side == 0 { self.before } else { self.after }
+        if side.version.side == BASE { self.before } else { self.after }
     }
 }
 
 impl SystemForm<'_> {
-    /// Returns `None` if the change has dropped the form, or if it has an error that the guarantees
-    /// of the system report.
+    /// Renders this form in the base and in the change. Returns `None` if the change has dropped
+    /// the form, or if the form has an error that is reported with the guarantees of the system.
     ///
-    /// A version that does not declare the form renders it as the other version does, because a
-    /// declaration neither adds nor removes a Redis.
+    /// If the config file of one version does not declare the form, that version is rendered with
+    /// the other version's declaration, because a declaration neither adds nor removes a Redis.
     async fn render_both_versions(
         &self,
         sides: &[ComparedSide<'_>; 2],
     ) -> Result<Option<ComparedSet>, CommandError> {
         let mut set = ComparedSet { name: self.set_name(), ..ComparedSet::default() };
         for (index, side) in sides.iter().enumerate() {
-            let is_base = index == 0;
-            let other = &sides[1 - index];
+            let is_base = index == BASE;
+            let other = if is_base { &sides[CHANGE] } else { &sides[BASE] };
 
             let declared = self.selection(side, side);
             let is_declared = declared.is_some();
@@ -139,10 +145,11 @@ impl SystemForm<'_> {
                     set.set_state(index, form);
                 }
                 Err(problem) if is_base => {
-                    let gap = CoverageGap::for_unreadable(side, &set.name, &problem, true);
-                    set.gaps[0].push(gap);
+                    let shows_redis = true;
+                    let gap = CoverageGap::for_unreadable(side, &set.name, &problem, shows_redis);
+                    set.gaps[BASE].push(gap);
                 }
-                Err(problem) if is_declared && set.states[0].is_some() => {
+                Err(problem) if is_declared && set.states[BASE].is_some() => {
                     return Err(side.version.reworded(&problem));
                 }
                 // The guarantees of the system report this error.
@@ -150,7 +157,8 @@ impl SystemForm<'_> {
             }
         }
 
-        let is_dropped = set.states[1].is_none() && self.selection(&sides[1], &sides[1]).is_none();
+        let change = &sides[CHANGE];
+        let is_dropped = set.states[CHANGE].is_none() && self.selection(change, change).is_none();
         if is_dropped { Ok(None) } else { Ok(Some(set)) }
     }
 
@@ -163,7 +171,8 @@ impl SystemForm<'_> {
         }
     }
 
-    /// Returns the form as the `other` version declares it, if `side` has its files.
+    /// Returns the selection with which `side` renders the form that the `other` version declares.
+    /// Returns `None` if `other` does not declare the form, or if `side` lacks its files.
     fn borrowed_selection(
         &self,
         side: &ComparedSide<'_>,
@@ -173,7 +182,8 @@ impl SystemForm<'_> {
         if !has_declared_files(side, &selection) {
             return None;
         }
-        // Values of the change must not widen what the base may reach.
+        // Freeze the record of trusted paths and URLs: values of the change must not widen what the
+        // base may reach.
         Some(Selection { trust: selection.trust.frozen(), ..selection })
     }
 
@@ -186,14 +196,16 @@ impl SystemForm<'_> {
     ) -> Option<Selection> {
         let system = self.names[declaring.version.side].as_ref()?;
         let config = &declaring.config;
-        let given = side.version.selection(side.request);
+        let command_line = side.version.selection(side.request);
 
         let Some(variant) = self.variant else {
-            return Some(given.for_system(system, config).narrowed_to_applied_part(system, config));
+            return Some(
+                command_line.for_system(system, config).narrowed_to_applied_part(system, config),
+            );
         };
         let wanted = variant.in_version(declaring);
         let (_, selection) =
-            given.variants(system, config).find(|(name, _)| name.as_str() == wanted)?;
+            command_line.variants(system, config).find(|(name, _)| name.as_str() == wanted)?;
         Some(selection.narrowed_to_applied_part(system, config))
     }
 
@@ -241,10 +253,11 @@ async fn render(
 
 /// Returns the paths of a selection that come from the config file, and not from the command line.
 fn declared_files<'s>(side: &ComparedSide<'_>, selection: &'s Selection) -> Vec<&'s PathBuf> {
-    let given = side.version.selection(side.request);
-    let given_files: Vec<&PathBuf> = given.manifests.iter().chain(given.shared_files()).collect();
+    let command_line = side.version.selection(side.request);
+    let command_line_files: Vec<&PathBuf> =
+        command_line.manifests.iter().chain(command_line.shared_files()).collect();
     let files = selection.manifests.iter().chain(selection.shared_files());
-    files.filter(|path| !given_files.contains(path)).collect()
+    files.filter(|path| !command_line_files.contains(path)).collect()
 }
 
 fn has_declared_files(side: &ComparedSide<'_>, selection: &Selection) -> bool {

@@ -1,9 +1,16 @@
 //! Tracks the gaps of a comparison: releases, resources and files that cannot be rendered or run.
 //!
-//! A gap that is the same in both versions is only a remark. It affects the exit code only if the
-//! change alters it.
+//! `gate` compares two versions, or sides, of each deployment: the base and the change. A release
+//! is a chart or a folder that a tool such as Flux or Argo CD applies.
+//!
+//! A gap that is the same in both versions is only a remark, which is a note in the report. A gap
+//! affects the exit code only if the change alters it. The change may then be undecided: `gate`
+//! cannot say whether it makes anything worse.
 
-use super::side::{ComparedSide, RenderedDeployment};
+use super::{
+    side::{ComparedSide, RenderedDeployment},
+    version::BASE,
+};
 use crate::{
     config_file::{Acceptance, Config},
     manifest::{
@@ -26,7 +33,8 @@ use std::{
 /// A part of one version that cannot be tested.
 #[derive(Clone, Debug)]
 pub(super) struct CoverageGap {
-    /// `HelmRelease jobs`; empty for a whole deployment or file.
+    /// The kind and name of the part, such as `HelmRelease jobs`. Empty for a whole deployment or
+    /// file.
     pub(super) subject: String,
     /// Changes whenever one of the subject's inputs does, except for comments.
     pub(super) fingerprint: String,
@@ -41,26 +49,28 @@ impl CoverageGap {
     /// Returns the releases and resources of a deployment that cannot run on the target.
     pub(super) fn find_all(
         side: &mut ComparedSide<'_>,
-        RenderedDeployment { subject, set }: &RenderedDeployment,
+        RenderedDeployment { subject, set: manifests }: &RenderedDeployment,
     ) -> Vec<Self> {
         let Some(releases) = subject.releases() else { return Vec::new() };
 
-        // Loading does not list the charts of kustomizations.
+        // `releases.declared` lacks the charts of kustomizations, so take those from the input
+        // graph.
         let listed = side.graph.releases.iter();
-        let of_kustomizations: Vec<ReleaseSummary> =
+        let kustomization_charts: Vec<ReleaseSummary> =
             listed.filter(|release| is_kustomization_file(&release.file)).cloned().collect();
         let declared: Vec<&ReleaseSummary> =
-            releases.declared.iter().chain(&of_kustomizations).collect();
+            releases.declared.iter().chain(&kustomization_charts).collect();
 
         let mut gaps = Vec::new();
         for untested in &releases.untested {
             // The resource of an operator can run on a cluster.
             if side.request.selection.is_local || !untested.needs_operator {
-                gaps.push(Self::from_untested(side, set, &declared, untested));
+                gaps.push(Self::from_untested(side, manifests, &declared, untested));
             }
         }
+        // These releases cannot be rendered either, but they mention no Redis.
         for left_out in &releases.left_out {
-            let gap = Self::from_untested(side, set, &declared, left_out);
+            let gap = Self::from_untested(side, manifests, &declared, left_out);
             gaps.push(Self { shows_redis: false, ..gap });
         }
         gaps
@@ -68,7 +78,7 @@ impl CoverageGap {
 
     fn from_untested(
         side: &mut ComparedSide<'_>,
-        set: &ManifestSet,
+        manifests: &ManifestSet,
         declared: &[&ReleaseSummary],
         untested: &Untested,
     ) -> Self {
@@ -80,8 +90,8 @@ impl CoverageGap {
         }
 
         let mut fingerprint = untested.fingerprint.clone() + &digest_of_files(side, &files);
-        if let Some(resource) = untested.resource(set) {
-            fingerprint.extend(referenced_objects(resource, &set.objects).map(Object::hash));
+        if let Some(resource) = untested.resource(manifests) {
+            fingerprint.extend(referenced_objects(resource, &manifests.objects).map(Object::hash));
             fingerprint.push_str(&resource.key().to_string());
         }
 
@@ -102,7 +112,7 @@ impl CoverageGap {
         shows_redis: bool,
     ) -> Self {
         let label = name.trim_start_matches("./");
-        let is_base = side.version.side == 0;
+        let is_base = side.version.side == BASE;
         let failure = if is_base { "could not be read as it was before" } else { "cannot be read" };
         let reason = format!("{label} {failure}: {}", side.version.describe(problem));
 
@@ -163,15 +173,20 @@ impl CoverageGap {
     }
 
     /// Returns the reason of the `accept` entry for this gap, or `None` if there is no such entry.
-    fn accepted_reason(&self, id: &str, system: &str, [old, new]: [&Config; 2]) -> Option<String> {
-        for entry in &new.accept {
-            if entry.finding != id || !self.is_in_scope_of(entry, system) {
+    fn accepted_reason(
+        &self,
+        finding_id: &str,
+        system: &str,
+        [old_config, new_config]: [&Config; 2],
+    ) -> Option<String> {
+        for entry in &new_config.accept {
+            if entry.finding != finding_id || !self.is_in_scope_of(entry, system) {
                 continue;
             }
 
-            // An entry of the base must not hide a later loss. It still counts only if it is
-            // limited to a path, and the gap shows no Redis.
-            let is_new = !old.accept.contains(entry);
+            // An entry that the base already has must not hide a later loss. Such an entry counts
+            // only if it is limited to a path and the gap shows no Redis.
+            let is_new = !old_config.accept.contains(entry);
             let still_counts = entry.path.is_some() && !self.shows_redis;
             if is_new || still_counts {
                 return Some(entry.reason.clone());
@@ -198,14 +213,15 @@ fn digest_of_files(side: &ComparedSide<'_>, files: &BTreeSet<PathBuf>) -> String
     format!("{:x}", hasher.finalize())
 }
 
-/// Reports the gaps of a set that differ between the versions. The others become remarks.
+/// Reports the gaps of the deployment or system `set_name` that differ between the versions. The
+/// other gaps become remarks.
 pub(super) fn compare(
-    name: &str,
+    set_name: &str,
     [gaps_before, gaps_after]: &[Vec<CoverageGap>; 2],
     sides: &[ComparedSide<'_>; 2],
     changes: &mut Changes,
 ) {
-    let base = &sides[0];
+    let base = &sides[BASE];
     let configs = sides.each_ref().map(|side| &side.config);
 
     let mut only_before: Vec<&CoverageGap> = gaps_before.iter().collect();
@@ -217,7 +233,7 @@ pub(super) fn compare(
         };
         only_before.swap_remove(index);
 
-        let is_named_by_user = gap.subject.is_empty() && base.request.names_set(name);
+        let is_named_by_user = gap.subject.is_empty() && base.request.names_set(set_name);
         if is_named_by_user {
             to_report.push(gap);
         } else {
@@ -229,7 +245,7 @@ pub(super) fn compare(
         // A release that the change adds has no data yet.
         let may_have_existed =
             !only_before.is_empty() || gap.subject.is_empty() || declares(base, &gap.subject);
-        gap.report(name, gap.shows_redis || may_have_existed, configs, changes);
+        gap.report(set_name, gap.shows_redis || may_have_existed, configs, changes);
     }
 
     for gap in only_before {
@@ -238,7 +254,8 @@ pub(super) fn compare(
         }
         let when = if gap.subject.is_empty() { "" } else { "before the change, " };
         let former = CoverageGap { reason: format!("{when}{}", gap.reason), ..gap.clone() };
-        former.report(name, true, configs, changes);
+        let may_hide_data = true;
+        former.report(set_name, may_hide_data, configs, changes);
     }
 }
 

@@ -1,5 +1,9 @@
 //! Lists the files that the scenarios of a system can read. If a change edits one of these files,
-//! the scenarios must run.
+//! `gate` must run the scenarios.
+//!
+//! A system is a named deployment that has Gherkin scenarios; a [`Subject`] is such a system under
+//! test. Its tree is the folder of its manifests. A runbook is a `README.md` whose code blocks the
+//! steps can run. Built-in systems come with this program.
 
 use super::{digest::digest, runbook::ShellFiles, version::VersionCheckout};
 use crate::{
@@ -35,31 +39,33 @@ pub(super) fn file_digests(
     shell_files: &ShellFiles,
 ) -> FileDigests {
     let is_readable = |file: &Path| file.is_file() && subject.options.trust.admits_path(file);
-    let key = |file: &Path| version.portable(&normalize_path(file)).to_owned();
+    let portable_path = |file: &Path| version.portable(&normalize_path(file)).to_owned();
     let mut digests = FileDigests::new();
 
-    let mut implied = files_beside_manifests(subject, version);
-    implied.extend(shell_files.required.union(&shell_files.possible).cloned());
-    for file in implied {
+    let mut indirect_files = files_beside_manifests(subject, version);
+    indirect_files.extend(shell_files.required.union(&shell_files.possible).cloned());
+    for file in indirect_files {
         if version.trust.is_inside(&file) && is_readable(&file) {
-            // Comments are ignored only in manifests. In a runbook, a comment marks the block.
+            // Comments are ignored only in manifests. In a runbook, a comment marks the code block
+            // that a step runs.
             let content = if is_manifest_name(&file) {
                 significant_content(&file)
             } else {
                 fs::read(&file).ok()
             };
-            digests.insert(key(&file), digest((content, is_executable(&file))));
+            digests.insert(portable_path(&file), digest((content, is_executable(&file))));
         }
     }
 
     // In the file of a task runner, only the recipes that run count.
     for (file, running_recipes) in &shell_files.recipes {
-        digests.insert(key(file), digest(running_recipes));
+        digests.insert(portable_path(file), digest(running_recipes));
     }
 
     for file in files_named_by_steps(subject, version) {
         if is_readable(&file) {
-            digests.insert(key(&file), digest((fs::read(&file).ok(), is_executable(&file))));
+            digests
+                .insert(portable_path(&file), digest((fs::read(&file).ok(), is_executable(&file))));
         }
     }
     digests
@@ -72,12 +78,12 @@ fn is_executable(file: &Path) -> bool {
 /// Returns the files that these variants of a system are made from.
 pub(super) async fn variant_sources(
     subject: &Subject,
-    names: &[&String],
+    variant_names: &[&String],
     version: &VersionCheckout,
-    listing: &LoadOptions,
+    load_options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
     let mut roots = Vec::new();
-    for name in names {
+    for name in variant_names {
         let Variant::Overlay(folder, _) = subject.variant(name).await else { continue };
         let compose_files = if *name == "compose" {
             compose::files_of(&folder, version.root())
@@ -85,12 +91,12 @@ pub(super) async fn variant_sources(
             Vec::new()
         };
         let paths = if compose_files.is_empty() { vec![folder] } else { compose_files };
-        roots.extend(DeploymentCandidate::from_paths(&paths, listing).roots(listing));
+        roots.extend(DeploymentCandidate::from_paths(&paths, load_options).roots(load_options));
     }
-    InputGraph::within(&version.top, listing.clone()).inputs(&roots).files
+    InputGraph::within(&version.top, load_options.clone()).inputs(&roots).files
 }
 
-/// Returns the files that a team's own steps name, directly or by their folder.
+/// Returns the files that the custom steps of the config file name, directly or by their folder.
 fn files_named_by_steps(subject: &Subject, version: &VersionCheckout) -> Vec<PathBuf> {
     let system = &subject.system.name;
     let mut files = subject.config.named_files(system);
@@ -119,14 +125,15 @@ fn files_beside_manifests(subject: &Subject, version: &VersionCheckout) -> Vec<P
         }
     }
 
-    let files_of_tree = || files_below(&home_under(&tree, version.root()), version.root());
+    // The home of a kustomization is the folder that also holds those that it builds on.
+    let files_in_tree = || files_below(&home_under(&tree, version.root()), version.root());
     if has_step_with(subject, Property::RunsRunbook) {
         // A runbook may use any file of the tree.
         files.extend(nearby_folders.first().map(|folder| folder.join("README.md")));
-        files.extend(files_of_tree());
+        files.extend(files_in_tree());
     } else if built_in.is_some() {
         // Built-in steps also read kustomizations, and overlays that they do not name.
-        files.extend(files_of_tree().into_iter().filter(|file| !is_markdown(file)));
+        files.extend(files_in_tree().into_iter().filter(|file| !is_markdown(file)));
     }
     files
 }

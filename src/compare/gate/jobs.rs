@@ -1,5 +1,9 @@
-//! Splits the events or scenarios of a set into jobs, so that the cheap ones give their answer
-//! first.
+//! Splits the work of `gate` on one set into jobs, so that the cheap ones give their answer first.
+//!
+//! A set is one deployment or system before and after the change. It is tested either with events,
+//! which are disruptions such as a deleted pod, or with the Gherkin scenarios of a system's Rules.
+//! A scenario is identified by its fingerprint, a hash of its steps. A [`Case`] is a scenario that
+//! is ready to run.
 
 use super::{request::GateRequest, rules::RuleVersions, set::ComparedSet};
 use crate::{
@@ -95,28 +99,28 @@ fn event_jobs(set: &ComparedSet, request: &GateRequest<'_>) -> Vec<GateJob> {
     vec![job]
 }
 
-/// Returns one job for each kind of scenario that must run. If the set's content is unchanged, only
-/// the scenarios of edited Rules must.
+/// Returns one job for each kind of scenario that must run. If the content of the set is unchanged,
+/// only the scenarios of edited Rules must run.
 fn scenario_jobs(
     set: &ComparedSet,
     rules: &RuleVersions,
     request: &GateRequest<'_>,
 ) -> Vec<GateJob> {
-    let kinds = selected_scenarios(set, rules, request);
+    let kind_by_scenario = selected_scenarios(set, rules, request);
 
     // An edited Rule can be judged only with both versions of all its scenarios. So the edited
     // scenarios run together, in the last job that any of them belongs to.
-    let edited = rules.scenarios_of(&rules.changed_ids());
+    let edited_scenarios = rules.scenarios_of(&rules.changed_ids());
     let has_both_versions = set.states.iter().all(Option::is_some);
     let kind_of_edited = if has_both_versions {
-        edited.iter().filter_map(|scenario| kinds.get(scenario).copied()).max()
+        edited_scenarios.iter().filter_map(|scenario| kind_by_scenario.get(scenario).copied()).max()
     } else {
         None
     };
 
     let mut by_kind = BTreeMap::<JobKind, BTreeSet<String>>::new();
-    for (scenario, kind) in kinds {
-        if edited.contains(&scenario) {
+    for (scenario, kind) in kind_by_scenario {
+        if edited_scenarios.contains(&scenario) {
             by_kind.entry(kind_of_edited.unwrap_or(kind)).or_default().insert(scenario);
         } else if set.has_other_content() {
             by_kind.entry(kind).or_default().insert(scenario);
@@ -141,20 +145,20 @@ fn selected_scenarios(
     // The base may have a selected Rule under another id.
     let mut selected_ids: Vec<String> = cases.iter().map(|case| case.guarantee.clone()).collect();
     selected_ids.retain(|id| request.selection.includes_guarantee(id));
-    let of_selected_rules = rules.scenarios_of(&selected_ids);
+    let scenarios_of_selected_rules = rules.scenarios_of(&selected_ids);
 
     let is_split_by_kind = request.selection.is_local && request.events.is_empty();
-    let mut kinds = BTreeMap::new();
+    let mut kind_by_scenario = BTreeMap::new();
     for case in &cases {
         let fingerprint = case.scenario.fingerprint();
         if request.selection.includes_guarantee(&case.guarantee)
-            || of_selected_rules.contains(&fingerprint)
+            || scenarios_of_selected_rules.contains(&fingerprint)
         {
             let kind = if is_split_by_kind { kind_of(case) } else { JobKind::Scenarios };
-            kinds.insert(fingerprint, kind);
+            kind_by_scenario.insert(fingerprint, kind);
         }
     }
-    kinds
+    kind_by_scenario
 }
 
 fn kind_of(case: &Case) -> JobKind {
@@ -163,6 +167,7 @@ fn kind_of(case: &Case) -> JobKind {
     } else if case.reads_only_files() {
         JobKind::FileChecks
     } else if case.manner() == Manner::Looks {
+        // The scenario only reads from its deployment.
         JobKind::SharedScenarios
     } else {
         JobKind::Scenarios

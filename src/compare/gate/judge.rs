@@ -1,7 +1,12 @@
-//! Compares the results of both versions, and records what got better or worse.
+//! Compares the results of the base with those of the change, and records what got better or worse.
 //!
-//! It also applies the `accept` entries of the config file. An entry counts only in the change that
-//! adds it, so that it cannot hide a later regression.
+//! A set is one deployment or system in both versions. It is tested either with events, which are
+//! disruptions such as a deleted pod, or with a system's guarantees, which are Gherkin Rules.
+//! Besides the compared results, [`Changes`] collects remarks, which are notes for the reader, and
+//! the reasons why the change is undecided, that is, neither passed nor failed.
+//!
+//! This module also applies the `accept` entries of the config file. An entry counts only in the
+//! change that adds it, so that it cannot hide a later regression.
 
 use super::{
     loss::PredictedLoss,
@@ -12,6 +17,7 @@ use super::{
     state::DeploymentState,
     unguarded,
     uses::JudgedUses,
+    version::{BASE, CHANGE},
 };
 use crate::{
     config_file::Config,
@@ -65,30 +71,32 @@ impl<'j> ChangeJudge<'j> {
             .any(|loss| accepted_reason(self.configs, &loss.finding.id, Some(&set.name)).is_none())
     }
 
-    /// `--guarantee` selects Rules of a system, and so leaves out the sets for the system's events.
+    /// Whether `--guarantee` excludes the set. That flag selects Rules of a system, and so leaves
+    /// out the sets for the system's events.
     fn is_deselected(&self, set: &ComparedSet) -> bool {
         let is_for_events_of_system = set.states.iter().flatten().any(|state| state.form.is_some());
         is_for_events_of_system && !self.request.selection.guarantees.is_empty()
     }
 
     /// Judges these results by themselves, apart from those of other jobs and sets.
-    pub(super) fn judge_alone(&self, set: &ComparedSet, tried: &SetResults) -> Changes {
+    pub(super) fn judge_alone(&self, set: &ComparedSet, set_results: &SetResults) -> Changes {
         let mut changes = Changes::default();
-        self.add(set, tried, &mut changes);
+        self.add(set, set_results, &mut changes);
         changes.accept(|id, path| accepted_reason(self.configs, id, path));
         changes
     }
 
     /// Adds the results of some or all jobs of a set.
-    pub(super) fn add(&self, set: &ComparedSet, tried: &SetResults, changes: &mut Changes) {
-        add_remarks(set, &tried.results, changes);
-        self.compare(set, tried.clone(), changes);
+    pub(super) fn add(&self, set: &ComparedSet, set_results: &SetResults, changes: &mut Changes) {
+        add_remarks(set, &set_results.results, changes);
+        self.compare(set, set_results.clone(), changes);
         if set.rules.is_none() {
             add_uses(set, self.configs, changes);
         }
 
+        // Find the scenarios that could not run, although the change edits what they check.
         let [old_config, _] = self.configs;
-        let [_, after, _] = &tried.results;
+        let [_before, after, _upgrade] = &set_results.results;
         for result in unguarded::find_results(set, &after.scenarios) {
             if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
                 changes.add_unguarded(&set.name, result);
@@ -97,18 +105,19 @@ impl<'j> ChangeJudge<'j> {
     }
 
     /// Compares the events and the guarantees of both versions, and judges the upgrade.
-    fn compare(&self, set: &ComparedSet, tried: SetResults, changes: &mut Changes) {
-        let [mut before, mut after, mut upgrade] = tried.results.map(RunResults::into_verdict);
-        let mut replaced = tried.replaced.into_verdict();
+    fn compare(&self, set: &ComparedSet, set_results: SetResults, changes: &mut Changes) {
+        let [mut before, mut after, mut upgrade] =
+            set_results.results.map(RunResults::into_verdict);
+        let mut replaced = set_results.replaced.into_verdict();
 
         let pairs = redis_pairs(set);
         apply_new_names(&mut before, &pairs);
         for verdict in [&mut after, &mut upgrade] {
             verdict.accept(|id| accepted_reason(self.configs, id, Some(&set.name)));
         }
-        let ephemeral = ephemeral_services(set, self.configs, &pairs);
+        let ephemeral_names = ephemeral_services(set, self.configs, &pairs);
         for verdict in [&mut before, &mut after, &mut upgrade] {
-            excuse_data_loss(verdict, &ephemeral);
+            excuse_data_loss(verdict, &ephemeral_names);
         }
         changes.add_events(&set.name, &before, &after);
 
@@ -125,21 +134,26 @@ impl<'j> ChangeJudge<'j> {
         );
 
         changes.add_upgrade(&set.name, &before, &upgrade);
-        excuse_regressions(&set.name, &ephemeral, changes);
+        excuse_regressions(&set.name, &ephemeral_names, changes);
     }
 
-    /// The first Rules of a system may fail, unless the change may be the cause: it alters a Redis,
-    /// or the files of a built-in system.
+    /// Whether a Rule that the change adds must pass. The first Rules of a new system may fail,
+    /// unless the change may be the cause: it alters a Redis, or the files of a built-in system.
     fn new_rules_must_hold(&self, set: &ComparedSet) -> bool {
-        let existed_before = set.states[0].is_some();
+        let existed_before = set.states[BASE].is_some();
         let may_be_the_cause =
             self.sets.iter().any(ComparedSet::alters_redis) || set.edits_undeclared_built_in;
         set.rules.is_some() && (existed_before || may_be_the_cause)
     }
 
     /// Reports the parts of a set that are still untested after all its jobs have run.
-    pub(super) fn add_gaps(&self, set: &ComparedSet, tried: &SetResults, changes: &mut Changes) {
-        add_untested_rules(set, &tried.results, self.request, changes);
+    pub(super) fn add_gaps(
+        &self,
+        set: &ComparedSet,
+        set_results: &SetResults,
+        changes: &mut Changes,
+    ) {
+        add_untested_rules(set, &set_results.results, self.request, changes);
 
         let is_only_upgrade =
             set.rules.is_none() && self.request.events == [EventChoice::One(Event::Upgrade)];
@@ -167,10 +181,12 @@ impl<'j> ChangeJudge<'j> {
         }
 
         let [old, new] = self.configs;
-        let blocking: Vec<&str> = changes.to_accept(false).into_iter().map(|(id, _)| id).collect();
+        let is_strict = false;
+        let blocking_ids: Vec<&str> =
+            changes.to_accept(is_strict).into_iter().map(|(id, _path)| id).collect();
         let mut remarks = Vec::new();
         for entry in &new.accept {
-            if old.accept.contains(entry) && blocking.contains(&entry.finding.as_str()) {
+            if old.accept.contains(entry) && blocking_ids.contains(&entry.finding.as_str()) {
                 remarks.push(format!(
                     "{} was accepted for an earlier change; edit its reason to accept it again",
                     entry.finding
@@ -218,7 +234,7 @@ fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
 /// changed Redis.
 fn add_untested_rules(
     set: &ComparedSet,
-    [_, after, _]: &[RunResults; 3],
+    [_before, after, _upgrade]: &[RunResults; 3],
     request: &GateRequest<'_>,
     changes: &mut Changes,
 ) {
@@ -265,15 +281,16 @@ fn has_selected_guarantee(set: &ComparedSet, request: &GateRequest<'_>) -> bool 
 }
 
 /// Sorts the results of several jobs into the order of the features. Then marks the guarantees of
-/// which only side checks ran, which a single job cannot know.
+/// which only side checks ran, which a single job cannot know. A side check is a scenario that does
+/// less than the main one, such as reading the manifests instead of killing Redis.
 fn join_jobs(verdict: &mut Verdict, cases: impl Iterator<Item = Case>) {
     let mut results = Vec::new();
     let mut case_of_each_result = Vec::new();
     for case in cases {
-        let of_case = verdict
+        let results_of_case = verdict
             .scenarios
             .extract_if(.., |result| is_result_of(result, &case.guarantee, &case.scenario));
-        for mut result in of_case {
+        for mut result in results_of_case {
             if result.gap == Some(GuaranteeGap::OnlySideChecks) {
                 result.gap = None;
             }
@@ -326,8 +343,9 @@ fn is_about(survival: &Survival, redis: &Redis) -> bool {
     id.workload.to_string() == survival.redis && id.name == survival.container
 }
 
-/// Returns the Compose services that are not expected to keep their data. In both versions they
-/// have no stated use and at most an anonymous volume, so `down` loses their data.
+/// Returns the Compose services that are not expected to keep their data. In both versions, the
+/// config file states no use (cache, queue or store) for them, and they have at most an anonymous
+/// volume, so `docker compose down` loses their data.
 fn ephemeral_services(
     set: &ComparedSet,
     configs: &[Config; 2],
@@ -352,12 +370,14 @@ fn is_ephemeral(redis: &Redis, configs: &[Config; 2]) -> bool {
         && configs.iter().all(|config| config.stated_use(&redis.server.id.workload).is_none())
 }
 
-/// Passes each scenario of an `ephemeral` service whose errors only say that it loses data. These
+/// Passes each scenario of an ephemeral service whose errors only say that it loses data. These
 /// errors become warnings.
-fn excuse_data_loss(verdict: &mut Verdict, ephemeral: &[String]) {
+fn excuse_data_loss(verdict: &mut Verdict, ephemeral_names: &[String]) {
     for scenario in &mut verdict.scenarios {
         let Some(survival) = scenario.survival.as_deref_mut() else { continue };
-        if scenario.outcome.standing() == Standing::Broken || !ephemeral.contains(&survival.redis) {
+        if scenario.outcome.standing() == Standing::Broken
+            || !ephemeral_names.contains(&survival.redis)
+        {
             continue;
         }
 
@@ -380,11 +400,11 @@ fn is_about_persistence(finding: &Finding) -> bool {
     )
 }
 
-/// Lost writes of an `ephemeral` service are no regression, unless they come with an error or with
-/// a finding about a client.
-fn excuse_regressions(set_name: &str, ephemeral: &[String], changes: &mut Changes) {
+/// Withdraws each regression in which an ephemeral service loses writes, unless it comes with an
+/// error or with a finding about a client.
+fn excuse_regressions(set_name: &str, ephemeral_names: &[String], changes: &mut Changes) {
     for change in &mut changes.changes {
-        let is_excusable = change.system == set_name && ephemeral.contains(&change.subject);
+        let is_excusable = change.system == set_name && ephemeral_names.contains(&change.subject);
         let is_new_loss = change.turn == Turn::Worse && loses_writes(change);
         if !is_excusable || !is_new_loss {
             continue;
@@ -407,16 +427,16 @@ fn is_error_or_about_client(finding: &Finding) -> bool {
 
 /// Adds a finding for each thing that the change takes away, unless a run has reported the same.
 fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
-    let Some(state) = &set.states[1] else { return };
-    let from_runs = new_findings(set, changes);
+    let Some(state) = &set.states[CHANGE] else { return };
+    let run_findings = new_findings(set, changes);
     let has_one_redis = redis_pairs(set).len() == 1;
 
     for PredictedLoss { finding: loss, .. } in &set.losses {
-        if from_runs.iter().any(|from_run| reports_loss(from_run, loss, has_one_redis)) {
+        if run_findings.iter().any(|run_finding| reports_loss(run_finding, loss, has_one_redis)) {
             continue;
         }
 
-        // No run has tested the clients that used this way to Redis.
+        // The change closes a route to Redis, and no run has tested the clients that used it.
         if loss.id == WAY_CLOSED {
             changes.is_partial = true;
         }
@@ -443,24 +463,24 @@ fn new_findings(set: &ComparedSet, changes: &Changes) -> Vec<Finding> {
 }
 
 /// Whether the finding of a run already reports a predicted `loss`, by its cause or by its effect.
-fn reports_loss(from_run: &Finding, loss: &Finding, has_one_redis: bool) -> bool {
-    let is_as_severe = from_run.severity >= loss.severity || from_run.accepted.is_some();
-    if from_run.has_cause_of(loss) && is_as_severe {
+fn reports_loss(run_finding: &Finding, loss: &Finding, has_one_redis: bool) -> bool {
+    let is_as_severe = run_finding.severity >= loss.severity || run_finding.accepted.is_some();
+    if run_finding.has_cause_of(loss) && is_as_severe {
         return true;
     }
 
     // A client that fails in a run shows the effect of these losses, unless it may be the client of
     // another Redis.
     let is_effect = match loss.id.as_str() {
-        WAY_CLOSED => has_one_redis && category(&from_run.id) == Category::Client,
-        WORKLOAD_NOT_RESTARTED => from_run.id == loss.id,
+        WAY_CLOSED => has_one_redis && category(&run_finding.id) == Category::Client,
+        WORKLOAD_NOT_RESTARTED => run_finding.id == loss.id,
         _ => false,
     };
-    is_effect && from_run.severity == Severity::Error
+    is_effect && run_finding.severity == Severity::Error
 }
 
-/// Passes on the remarks of the runs. A refusal, or a new image that cannot be pulled, leaves the
-/// change undecided.
+/// Copies the remarks of the runs into `changes`. The change is undecided if a run refused
+/// something because the change is not trusted, or if a new image cannot be pulled.
 fn add_remarks(
     set: &ComparedSet,
     [before, after, upgrade]: &[RunResults; 3],
@@ -483,6 +503,7 @@ fn add_remarks(
     for remark in remarks {
         let is_shown = match remark.kind {
             RemarkKind::Note => !before.remarks.contains(remark),
+            // A substitute ran in place of an image or a container runtime.
             RemarkKind::StandIn | RemarkKind::FailedPull { .. } => true,
             RemarkKind::Refusal => false,
         };
@@ -496,18 +517,18 @@ fn is_failed_pull_of(remark: &Remark, image: &str) -> bool {
     matches!(&remark.kind, RemarkKind::FailedPull { image: failed } if failed == image)
 }
 
-/// Explains each loss of writes that passes, and lists each use of a Redis that the change states
-/// differently.
+/// Explains each loss of writes that passes. Also lists each Redis for which the change states
+/// another use (cache, queue or store) in the config file.
 fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
     let uses = JudgedUses::for_set(set, configs);
-    let ephemeral = ephemeral_services(set, configs, &redis_pairs(set));
+    let ephemeral_names = ephemeral_services(set, configs, &redis_pairs(set));
 
     let mut remarks = Vec::new();
     for change in changes.turned(&[Turn::Same]) {
         if change.system != set.name || !loses_writes(change) {
             continue;
         }
-        let why = if ephemeral.contains(&change.subject) {
+        let why = if ephemeral_names.contains(&change.subject) {
             "it had no named volume before either"
         } else {
             "it is a stated cache, or all its clients use it as one"

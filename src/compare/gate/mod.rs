@@ -3,6 +3,10 @@
 //!
 //! The version before the change is called the base. [`compare`] copies both versions out of git,
 //! renders the deployments that the change may touch, and runs `verify` on those that differ.
+//!
+//! A system is a named deployment with guarantees, which are Gherkin Rules. A set is one deployment
+//! or system in both versions. The results go into [`Changes`], together with remarks (notes for
+//! the reader) and the reasons why the change is undecided (neither passed nor failed).
 
 mod applications;
 mod applied_objects;
@@ -77,12 +81,12 @@ struct ComparedCommits {
     head: String,
 }
 
-/// Compares the base with the change, and writes the result into `compared`.
+/// Compares the base with the change, and writes the result into `report`.
 pub(crate) fn compare(
     mut request: GateRequest<'_>,
     runtime: &Runtime,
     cancel: &CancellationToken,
-    compared: &mut Compared,
+    report: &mut Compared,
 ) -> Result<(), CommandError> {
     if request.selection.reads_standard_input() {
         return Err(CommandError::usage(
@@ -90,45 +94,50 @@ pub(crate) fn compare(
         ));
     }
 
-    let here = request.current_folder;
-    let repository = Repository::of(here).map_err(anyhow::Error::from)?;
-    let commits = resolve_commits(&request, &repository, compared).map_err(anyhow::Error::from)?;
-    let changed = repository.changed(&commits.base, &commits.head).map_err(anyhow::Error::from)?;
+    let current_folder = request.current_folder;
+    let repository = Repository::of(current_folder).map_err(anyhow::Error::from)?;
+    let commits = resolve_commits(&request, &repository, report).map_err(anyhow::Error::from)?;
+    let changed_files =
+        repository.changed(&commits.base, &commits.head).map_err(anyhow::Error::from)?;
 
-    // Without a name the whole repository is compared, whatever the current folder is.
+    // Paths are relative to the current folder (`repository.below`) only if the user names a path,
+    // a system or a config file. Otherwise the whole repository is compared, from its top.
     if !request.selection.names_given().is_empty() || request.config.is_some() {
-        compared.folder.clone_from(&repository.below);
+        report.folder.clone_from(&repository.below);
     }
-    let in_version = |path: &Path| path_in_version(path, here, &repository, &compared.folder);
+    let in_version =
+        |path: &Path| path_in_version(path, current_folder, &repository, &report.folder);
     request.selection = request.selection.with_paths(in_version);
     request.config = request.config.as_deref().map(in_version);
-    if changed.is_empty() {
+    if changed_files.is_empty() {
         return Ok(());
     }
 
     let scratch = Scratch::create().context("there is no temporary folder")?;
-    let folder = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let versions = write_versions(&request, &repository, &commits, &folder, &compared.folder)
+    let scratch_folder =
+        scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+    let versions = write_versions(&request, &repository, &commits, &scratch_folder, &report.folder)
         .map_err(anyhow::Error::from)?;
 
-    let changes = &mut compared.changes;
+    let changes = &mut report.changes;
     let config_files = repository.files_named(config_file::FILE).map_err(anyhow::Error::from)?;
-    let unused = configs::choose(&mut request, &versions, &config_files, &changed, changes);
-    test_versions(&mut request, runtime, cancel, versions, &changed, &unused, changes)
+    let unused_configs =
+        configs::choose(&mut request, &versions, &config_files, &changed_files, changes);
+    test_versions(&mut request, runtime, cancel, versions, &changed_files, &unused_configs, changes)
 }
 
 /// Finds the commits to compare, and writes their readable names into the report.
 fn resolve_commits(
     request: &GateRequest<'_>,
     repository: &Repository,
-    compared: &mut Compared,
+    report: &mut Compared,
 ) -> Result<ComparedCommits, VersionError> {
     if request.staged && request.base == "HEAD" && repository.is_new() {
-        compared.base = "nothing: this is the first commit".into();
-        compared.head = "what is staged".into();
-        let base = repository.nothing();
-        let head = repository.staged();
-        return Ok(ComparedCommits { base: base?, head: head? });
+        report.base = "nothing: this is the first commit".into();
+        report.head = "what is staged".into();
+        let empty_tree = repository.nothing();
+        let staged_tree = repository.staged();
+        return Ok(ComparedCommits { base: empty_tree?, head: staged_tree? });
     }
 
     let named_base = repository.commit(request.base)?;
@@ -139,24 +148,24 @@ fn resolve_commits(
     if fork_point.is_none() {
         let remedy =
             "get the whole history: `git fetch --unshallow`, or `fetch-depth: 0` in GitHub Actions";
-        compared.changes.undecided.push(format!(
+        report.changes.undecided.push(format!(
             "this clone does not show where the change left {}; {remedy}",
             request.base
         ));
     }
     let base = fork_point.unwrap_or(named_base);
-    compared.base = format!("{} ({})", request.base, short_id(&base));
+    report.base = format!("{} ({})", request.base, short_id(&base));
 
     if request.staged {
-        compared.head = "what is staged".into();
+        report.head = "what is staged".into();
         return Ok(ComparedCommits { base, head: repository.staged()? });
     }
 
     let uncommitted = repository.uncommitted()?;
     if uncommitted > 0 {
-        compared.changes.remarks.push(uncommitted_remark(uncommitted));
+        report.changes.remarks.push(uncommitted_remark(uncommitted));
     }
-    compared.head = format!("HEAD ({})", short_id(&head));
+    report.head = format!("HEAD ({})", short_id(&head));
     Ok(ComparedCommits { base, head })
 }
 
@@ -172,14 +181,19 @@ fn uncommitted_remark(count: usize) -> String {
 /// Rewrites a path of the command line so that each version finds its own copy of the file,
 /// however the user named it.
 ///
-/// `here` is the user's current folder. `subfolder` is the folder of the repository from which the
-/// versions resolve their paths.
-fn path_in_version(path: &Path, here: &Path, repository: &Repository, subfolder: &Path) -> PathBuf {
-    let absolute = normalize_path(&here.join(path));
+/// `subfolder` is the folder of the repository from which the versions resolve their paths.
+fn path_in_version(
+    path: &Path,
+    current_folder: &Path,
+    repository: &Repository,
+    subfolder: &Path,
+) -> PathBuf {
+    let absolute = normalize_path(&current_folder.join(path));
     let Ok(from_top) = absolute.strip_prefix(&repository.top) else {
         return if absolute.exists() { absolute } else { path.to_owned() };
     };
-    if path.is_relative() && (subfolder == repository.below || !absolute.exists()) {
+    let resolves_from_current_folder = subfolder == repository.below;
+    if path.is_relative() && (resolves_from_current_folder || !absolute.exists()) {
         return path.to_owned();
     }
 
@@ -213,11 +227,11 @@ fn test_versions(
     runtime: &Runtime,
     cancel: &CancellationToken,
     mut versions: [VersionCheckout; 2],
-    changed: &[PathBuf],
-    unused: &configs::UnusedConfigs,
+    changed_files: &[PathBuf],
+    unused_configs: &configs::UnusedConfigs,
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
-    let mut configs = configs::read(request, &versions, unused, changes)?;
+    let mut configs = configs::read(request, &versions, unused_configs, changes)?;
     configs::declare_built_ins_in_base(request, &versions, &mut configs)?;
     applications::choose(request, &configs, changes)?;
     select_systems_by_guarantee(request, &configs, &versions)?;
@@ -228,25 +242,25 @@ fn test_versions(
         untrusted::confine(&mut versions, request, &configs[BASE], request.variables, changes)?;
     }
 
-    let rendering = Box::pin(sets::build_sets(request, &mut versions, changed, changes));
+    let rendering = Box::pin(sets::build_sets(request, &mut versions, changed_files, changes));
     let rendered = runtime.block_on(cancel.run_until_cancelled(rendering));
     let Some(rendered) = rendered else { return Err(CommandError::interrupted()) };
     let mut sets = rendered?;
 
-    // So far, only a broken base makes the comparison partial.
+    // At this stage, `is_partial` can only mean that the base is broken.
     if changes.is_partial {
-        repaired::check_features(&versions, changed, &sets, changes);
+        repaired::check_features(&versions, changed_files, &sets, changes);
     }
-    untrusted::hold_back_programs(&mut versions, changed, &mut sets, changes)?;
+    untrusted::hold_back_programs(&mut versions, changed_files, &mut sets, changes)?;
     sets.retain(ComparedSet::differs);
-    unused.report(&versions, changed, &sets, changes);
+    unused_configs.report(&versions, changed_files, &sets, changes);
 
     let runs = runs::GateRuns::new(&versions, &configs, request);
     let outcome = runtime.block_on(Box::pin(schedule::run_sets(&runs, &sets, cancel, changes)));
     runs.cache.save();
 
     for set in &sets {
-        values::point_at_edits(set, &versions, changed, changes);
+        values::point_at_edits(set, &versions, changed_files, changes);
     }
     changes.remarks.sort();
     changes.remarks.dedup();

@@ -1,5 +1,9 @@
 //! Pairs the sets that a change removes with those that it adds.
 //!
+//! A set is one deployment in the two versions that `gate` compares, the base and the change. Its
+//! states are the rendered manifests of each version, and its gaps are the parts that cannot be
+//! rendered or run.
+//!
 //! A deployment whose files only moved still has its data, so it must be tested as an upgrade and
 //! not as a removal and a new installation.
 
@@ -32,7 +36,8 @@ impl PossibleMove {
         self.from == other.from || self.to == other.to
     }
 
-    /// Whether the `other` move is just as likely, excludes this one, and compares other content.
+    /// Whether the `other` move makes this one a guess: it is just as likely, it involves one of
+    /// the same sets, and choosing it would compare different content.
     fn is_rivalled_by(self, other: Self, sets: &[ComparedSet]) -> bool {
         if self.likeness != other.likeness || !self.shares_a_set_with(other) {
             return false;
@@ -117,14 +122,14 @@ fn likeness_of(
 
 /// Returns the digests of a set's content in one version, including the parts that cannot run.
 fn fingerprints(set: &ComparedSet, side: usize) -> Vec<&String> {
-    let of_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
-    set.contents()[side].into_iter().chain(of_gaps).collect()
+    let from_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
+    set.contents()[side].into_iter().chain(from_gaps).collect()
 }
 
 /// Returns the Redis workloads of a set in one version, and the names of the parts that cannot run.
 fn redis_names(set: &ComparedSet, side: usize) -> Vec<&String> {
-    let of_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
-    set.states[side].iter().flat_map(|state| &state.redis).chain(of_gaps).collect()
+    let from_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
+    set.states[side].iter().flat_map(|state| &state.redis).chain(from_gaps).collect()
 }
 
 /// A new kustomization that builds on an old one, on which nothing was built before.
@@ -136,15 +141,16 @@ pub(super) struct FirstOverlay {
 
 /// Finds the kustomizations that get their first overlay in this change.
 pub(super) fn first_overlays([before, after]: &[ComparedSide<'_>; 2]) -> Vec<FirstOverlay> {
-    let old = kustomizations(before);
+    let old_kustomizations = kustomizations(before);
     let mut overlays = Vec::new();
     for overlay in kustomizations(after) {
         if before.inputs.contains_key(overlay) {
             continue;
         }
 
-        for &base in &old {
-            let had_overlay = || old.iter().any(|other| builds_on(before, other, base));
+        for &base in &old_kustomizations {
+            let had_overlay =
+                || old_kustomizations.iter().any(|other| builds_on(before, other, base));
             if builds_on(after, overlay, base) && !had_overlay() {
                 overlays.push(FirstOverlay { overlay: overlay.to_owned(), base: base.to_owned() });
             }
@@ -165,24 +171,25 @@ fn kustomizations<'s>(side: &'s ComparedSide<'_>) -> Vec<&'s str> {
         .collect()
 }
 
-/// Whether the `overlay` reads all files of the `base`.
+/// Whether the kustomization `overlay` reads all files of the kustomization `base`.
 fn builds_on(side: &ComparedSide<'_>, overlay: &str, base: &str) -> bool {
     let Some(base_inputs) = side.inputs.get(base) else { return false };
     overlay != base && base_inputs.files.is_subset(&side.inputs[overlay].files)
 }
 
-/// Treats each first overlay as an upgrade of its base, if both have a Redis of the same namespace
-/// and name. Such an overlay is applied over the data of the base.
+/// Treats each first overlay as an upgrade of the kustomization that it builds on, if both have a
+/// Redis of the same namespace and name. Such an overlay is applied over the data of that
+/// kustomization.
 pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
     for names in first_overlays(sides) {
-        let Some(overlay) = position_of(sets, &names.overlay) else { continue };
-        let Some(base) = position_of(sets, &names.base) else { continue };
-        let [None, Some(new)] = &sets[overlay].states else { continue };
-        let Some(old) = &sets[base].states[BASE] else { continue };
+        let Some(overlay_index) = position_of(sets, &names.overlay) else { continue };
+        let Some(base_index) = position_of(sets, &names.base) else { continue };
+        let [None, Some(overlay_state)] = &sets[overlay_index].states else { continue };
+        let Some(base_state) = &sets[base_index].states[BASE] else { continue };
 
-        if !old.redis.is_disjoint(&new.redis) {
-            let old = old.clone();
-            sets[overlay].set_state(BASE, Some(old));
+        if !base_state.redis.is_disjoint(&overlay_state.redis) {
+            let base_state = base_state.clone();
+            sets[overlay_index].set_state(BASE, Some(base_state));
         }
     }
 }

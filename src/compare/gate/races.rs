@@ -1,6 +1,11 @@
 //! Repeats the regressions that a race may have caused, and withdraws those that do not recur.
 //!
-//! This happens only if no other regression blocks the change. Each repeat runs both versions.
+//! `gate` does this only if no other regression blocks the change. Each repeat runs both versions:
+//! the base and the change.
+//!
+//! A set is one deployment or system in both versions. A regression belongs either to an event,
+//! which is a disruption such as a deleted pod, or to a guarantee, which is a Gherkin Rule with
+//! scenarios. A job is a group of events or scenarios that run together.
 
 use super::{
     jobs::{GateJob, JobKind},
@@ -56,7 +61,8 @@ pub(super) async fn repeat(
     changes: &mut Changes,
 ) -> Result<(), CommandError> {
     let suspects = find_suspects(results, changes);
-    if suspects.len() < changes.turned(&[Turn::Worse]).count() {
+    let has_certain_regression = suspects.len() < changes.turned(&[Turn::Worse]).count();
+    if has_certain_regression {
         return Ok(());
     }
 
@@ -69,17 +75,18 @@ pub(super) async fn repeat(
             set.name
         ));
 
-        let mut not_worse = Changes::default();
+        let mut repeats_not_worse = Changes::default();
         for TimedJob { job, .. } in &jobs {
             let mut repeats = run_again(runs, judge, set, job, cancel).await?;
             repeats.retain(|repeat| repeat.turn_of(change) != Some(Turn::Worse));
-            if repeats.is_empty() {
+            let was_worse_each_time = repeats.is_empty();
+            if was_worse_each_time {
                 changes.add_unrepeated(suspects.map(|suspect| suspect.index));
                 return Ok(());
             }
-            not_worse.changes.extend(repeats.into_iter().flat_map(|repeat| repeat.changes));
+            repeats_not_worse.changes.extend(repeats.into_iter().flat_map(|repeat| repeat.changes));
         }
-        changes.confirm(index, &not_worse);
+        changes.confirm(index, &repeats_not_worse);
     }
     Ok(())
 }
@@ -127,8 +134,8 @@ fn find_suspects<'s>(
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
 fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes) -> Vec<usize> {
     let after = set.states[CHANGE].as_ref();
-    let is_single = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
-    let mut races = changes.possible_races(&set.name, is_single);
+    let has_single_pod = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
+    let mut races = changes.possible_races(&set.name, has_single_pod);
 
     // The guarantees and the events of a system are two sets with the same name.
     races.retain(|index| {
@@ -156,6 +163,7 @@ fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) 
 
 /// Returns the job that repeats an event, or `None` if the regression is not that of an event.
 fn job_of_event(set_results: &SetResults, change: &Change) -> Option<TimedJob> {
+    // For an event, `what` is its description, such as `pod deleted`.
     let event = Event::from_words(&change.what)?;
     let mut events = vec![EventChoice::One(event)];
     // An upgrade is compared with a rollout of the base.
@@ -163,11 +171,11 @@ fn job_of_event(set_results: &SetResults, change: &Change) -> Option<TimedJob> {
         events.push(EventChoice::One(Event::Rollout));
     }
 
-    // These are the results of the change and of the upgrade.
-    let results = set_results.results[CHANGE..].iter().flat_map(|results| &results.scenarios);
-    let of_event = results
+    let [_before, after, upgrade] = &set_results.results;
+    let results = after.scenarios.iter().chain(&upgrade.scenarios);
+    let results_of_event = results
         .filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
-    let took = of_event.map(|result| result.took).max().unwrap_or_default();
+    let took = results_of_event.map(|result| result.took).max().unwrap_or_default();
     Some(TimedJob { job: GateJob { kind: JobKind::Events, events, scenarios: None }, took })
 }
 
@@ -178,14 +186,14 @@ fn jobs_of_guarantee(
     set_results: &SetResults,
     guarantee: &str,
 ) -> Vec<TimedJob> {
-    let of_guarantee = rules.scenarios_of(&[guarantee.to_owned()]);
+    let guarantee_scenarios = rules.scenarios_of(&[guarantee.to_owned()]);
     let mut suspects = scenarios_where(set, set_results, CHANGE, |_, result| may_be_worse(result));
-    suspects.retain(|scenario, _| of_guarantee.contains(scenario));
+    suspects.retain(|scenario, _| guarantee_scenarios.contains(scenario));
 
     // An edited Rule can be judged only with both versions of all its scenarios.
     if rules.changed_ids().iter().any(|id| id == guarantee) {
         let longest = suspects.into_values().max().unwrap_or_default();
-        return vec![job_of_scenarios(of_guarantee, longest)];
+        return vec![job_of_scenarios(guarantee_scenarios, longest)];
     }
 
     let passed = passed_in_base(set, set_results);
@@ -199,7 +207,8 @@ fn jobs_of_guarantee(
 
 fn may_be_worse(result: &ScenarioResult) -> bool {
     match result.outcome {
-        // A scenario with a cause passed only without a crashing container.
+        // A passed scenario has a `cause` if it passed only after a crashing container was left
+        // out.
         Outcome::Passed => result.cause.is_some(),
         // A scenario that the target cannot run shows nothing.
         Outcome::Unsupported { .. } => false,

@@ -1,7 +1,8 @@
-//! Splits the file of a task runner, such as a `Makefile`, into the parts that its targets run.
+//! Splits the file of a task runner, such as a `Makefile`, into recipes: the parts that its targets
+//! run.
 //!
-//! This shows which files a shell step such as `make restore` may use. The parsing is rough, and
-//! serves `make`, `just`, Task and `package.json` alike.
+//! From these, `gate` learns which files a scenario's shell step such as `make restore` may use.
+//! The parsing is rough, and serves `make`, `just`, Task and `package.json` alike.
 
 use super::shell_words;
 use crate::base::glob::Glob;
@@ -10,7 +11,7 @@ use std::{collections::BTreeSet, path::Path, sync::LazyLock};
 
 /// The target that runs if a command names none.
 const DEFAULT: &str = "default";
-/// The keys of a Taskfile that count for each task.
+/// The top-level keys of a Taskfile that apply to every task.
 const SHARED_KEYS: [&str; 4] = ["vars", "env", "dotenv", "includes"];
 
 /// The programs of each task runner, and the lower-case names of the files that they read.
@@ -36,7 +37,8 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?:\$[({]?|\{\{ *|export +)(\w+)").expect("a constant expression")
 });
 
-/// A target, or a variable under the name `=NAME`.
+/// The text of one target or variable. A variable is treated as a target with the name `=NAME`, so
+/// that a recipe can list it among its prerequisites.
 #[derive(Default)]
 pub(super) struct Recipe {
     /// The names of the recipe. Empty if it runs for any target.
@@ -60,8 +62,8 @@ fn is_requested(target: &str, requested: &BTreeSet<String>) -> bool {
     }
 
     // npm also runs `prerestore` and `postrestore`.
-    let hooked = target.strip_prefix("pre").or(target.strip_prefix("post"));
-    if hooked.is_some_and(|hooked| requested.contains(hooked)) {
+    let hooked_script = target.strip_prefix("pre").or(target.strip_prefix("post"));
+    if hooked_script.is_some_and(|hooked_script| requested.contains(hooked_script)) {
         return true;
     }
 
@@ -108,7 +110,8 @@ pub(super) fn targets_of_command(words: &[&str]) -> Vec<String> {
         let word = pair[1];
         let is_value = previous.ends_with('=') || OPTIONS_WITH_VALUE.contains(&previous);
         let is_option = word.starts_with('-') || word.ends_with('=');
-        // A `*` stands for a variable. After a target, that is more often an argument.
+        // A `*` stands for a shell variable. After a target, a variable is more often an argument
+        // than another target. The `run` of `npm run` does not count as a target here.
         let is_argument = word == "*" && targets.iter().any(|target| target != "run");
         if !is_value && !is_option && !is_argument {
             targets.push(word.to_owned());
@@ -130,16 +133,17 @@ pub(super) fn split_file(file: &Path, text: &str) -> Vec<Recipe> {
     }
 
     // In JSON and YAML, a target may begin at any indentation.
-    let is_nested = file
+    let is_json_or_yaml = file
         .extension()
         .is_some_and(|extension| extension == "json" || extension == "yml" || extension == "yaml");
-    let has_default = is_nested || text.contains(".DEFAULT_GOAL");
+    let has_default = is_json_or_yaml || text.contains(".DEFAULT_GOAL");
     let lines: Vec<&str> = text
         .lines()
         .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
         .collect();
-    let mut recipes = parse_recipes(&lines, is_nested, has_default);
+    let mut recipes = parse_recipes(&lines, is_json_or_yaml, has_default);
 
+    // The shared recipe then depends on every variable.
     if lines.iter().any(|line| exports_all_variables(line)) {
         recipes[0].prerequisites.push("=*".to_owned());
     }
@@ -153,10 +157,10 @@ pub(super) fn split_file(file: &Path, text: &str) -> Vec<Recipe> {
 
 /// Returns the shared recipe, and then one for each variable and target. Unless the file
 /// `has_default` already, its first target becomes the default one.
-fn parse_recipes(lines: &[&str], is_nested: bool, mut has_default: bool) -> Vec<Recipe> {
+fn parse_recipes(lines: &[&str], is_json_or_yaml: bool, mut has_default: bool) -> Vec<Recipe> {
     let mut recipes = vec![Recipe::default()];
     for (index, line) in lines.iter().enumerate() {
-        if !is_nested && indent(line) > 0 {
+        if !is_json_or_yaml && indent(line) > 0 {
             continue;
         }
 
@@ -171,14 +175,15 @@ fn parse_recipes(lines: &[&str], is_nested: bool, mut has_default: bool) -> Vec<
             // Special targets of `make`, such as `.PHONY`, run nothing.
             Some((targets, _)) if targets.starts_with('.') => {}
             Some((targets, rest)) if !SHARED_KEYS.contains(&targets) => {
-                let mut recipe = parse_target(targets, rest, &body, is_nested);
+                let mut recipe = parse_target(targets, rest, &body, is_json_or_yaml);
                 if !has_default {
                     recipe.targets.push(DEFAULT.to_owned());
                     has_default = true;
                 }
                 recipes.push(recipe);
             }
-            None if is_nested => {}
+            None if is_json_or_yaml => {}
+            // Any other line belongs to the shared recipe.
             _ => recipes[0].text.extend([*line, "\n", body.as_str()]),
         }
     }
@@ -189,8 +194,8 @@ fn exports_all_variables(line: &str) -> bool {
     line.trim() == "export" || line.starts_with(".EXPORT_ALL") || line.starts_with("set export")
 }
 
-/// Parses an assignment. Returns `None` if the line is none, or if the variable affects every
-/// target.
+/// Parses an assignment. Returns `None` if the line is not an assignment, or if the variable
+/// affects every target.
 fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
     let assignment = ASSIGNMENT.captures(line)?;
     let name = &assignment[2];
@@ -212,10 +217,11 @@ fn parse_variable(line: &str, body: &str) -> Option<Recipe> {
 }
 
 /// Parses a target from the two parts of its header and the indented lines below it.
-fn parse_target(targets: &str, rest: &str, body: &str, is_nested: bool) -> Recipe {
+fn parse_target(targets: &str, rest: &str, body: &str, is_json_or_yaml: bool) -> Recipe {
     let text = format!("{rest}\n{body}");
-    let mut prerequisites = shell_words::commands(if is_nested { &text } else { rest }).concat();
-    if is_nested {
+    let mut prerequisites =
+        shell_words::commands(if is_json_or_yaml { &text } else { rest }).concat();
+    if is_json_or_yaml {
         prerequisites.retain(|word| word != "*");
     }
     Recipe { targets: target_names(targets), prerequisites, text }

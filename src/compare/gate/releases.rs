@@ -1,8 +1,9 @@
-//! Renders both versions with only the releases that the change can affect.
+//! Renders the two sides of `gate`, the base and the change, with only the releases that the change
+//! can affect.
 //!
-//! A release is a chart or a folder that a tool such as Flux or Argo CD applies. One whose
-//! declaration and files are equal in both versions is not pulled, unless a changed object needs
-//! it.
+//! A release is a chart or a folder that a tool such as Flux or Argo CD applies. A release whose
+//! declaration and files are equal in both versions is not pulled, unless it is a neighbour: an
+//! unchanged release that is needed to see the effect of a changed object.
 
 use super::{
     applied_objects::AppliedObjects,
@@ -44,7 +45,7 @@ struct ChangedObject {
     object: Object,
     /// The object as JSON. Empty if it is only deleted by its tool.
     text: String,
-    /// Whether a Redis that is rendered already needs the object.
+    /// Whether the object is needed by a Redis that has been rendered already.
     is_beside_redis: bool,
 }
 
@@ -88,6 +89,7 @@ async fn render_both(
     releases: &NameSet,
 ) {
     before.render(candidates, releases).await;
+    // The change may use the paths and URLs outside the repository that the base has used.
     after.version.trust.admit_as(&before.version.trust);
     after.render(candidates, releases).await;
 }
@@ -121,11 +123,11 @@ fn list_releases(side: &ComparedSide<'_>) -> BTreeSet<ListedRelease> {
 
 /// Returns each release that is written in the files, once for each release that applies it.
 fn nested_releases(side: &mut ComparedSide<'_>) -> BTreeSet<NestedRelease> {
-    let written: Vec<ReleaseSummary> = side.graph.releases.iter().cloned().collect();
+    let declared_in_files: Vec<ReleaseSummary> = side.graph.releases.iter().cloned().collect();
     let mut nested = BTreeSet::new();
-    for parent in written.iter().filter(|release| release.is_folder) {
+    for parent in declared_in_files.iter().filter(|release| release.is_folder) {
         let files = side.graph.release_inputs(parent).files;
-        for release in written.iter().filter(|release| files.contains(&*release.file)) {
+        for release in declared_in_files.iter().filter(|release| files.contains(&*release.file)) {
             nested.insert(NestedRelease {
                 name: release.name.clone(),
                 parent: parent.owner.key.clone(),
@@ -151,6 +153,7 @@ fn touched_releases(sides: &mut [ComparedSide<'_>; 2], diff: &Diff) -> NameSet {
     for (side, releases) in [(before, old), (after, new)] {
         for ListedRelease { release, .. } in releases {
             let inputs = side.inputs_of(&release);
+            // If only rendering would show all inputs, assume that one of them has changed.
             if inputs.may_be_more || inputs.files.iter().any(|file| diff.changes(file)) {
                 names.insert(release.name);
             }
@@ -238,17 +241,17 @@ impl<'r> ReleaseTexts<'r> {
         object.kind() == "Namespace" && self.any_file_contains(object.name())
     }
 
-    fn any_file_contains(&self, word: &str) -> bool {
+    fn any_file_contains(&self, needle: &str) -> bool {
         self.inputs
             .files
             .iter()
             .filter_map(|file| fs::read_to_string(file.under(self.root)).ok())
-            .any(|text| text.contains(word))
+            .any(|text| text.contains(needle))
     }
 }
 
-/// Returns the claims and namespaces that their deployment tool deletes. They may be equal in both
-/// versions.
+/// Returns the volume claims and namespaces that a tool such as Flux deletes because of the change.
+/// Their manifests may be equal in both versions.
 fn deleted_data_holders(sides: &mut [ComparedSide<'_>; 2]) -> Vec<ChangedObject> {
     let deployments: Vec<String> = sides[BASE]
         .releases()
@@ -287,13 +290,13 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
         let Some(Ok(old)) = before.rendered.get(name) else { continue };
         let Some(Ok(new)) = after.rendered.get(name) else { continue };
 
-        let mut needed = keys_needed_by_redis(&old.set);
-        needed.extend(keys_needed_by_redis(&new.set));
+        let mut needed_keys = keys_needed_by_redis(&old.set);
+        needed_keys.extend(keys_needed_by_redis(&new.set));
 
         let mut objects: Vec<&Object> = differing(&old.set.objects, &new.set.objects).collect();
         // A folder that does not mention Redis is not rendered until a Redis needs it, so the
         // objects in its files count too.
-        if needed.is_empty() {
+        if needed_keys.is_empty() {
             let rendered = old.set.objects.iter().chain(&new.set.objects);
             let rendered_files: BTreeSet<_> = rendered.map(|object| &object.place.file).collect();
             for object in &diff.objects {
@@ -310,7 +313,7 @@ fn changed_objects(sides: &[ComparedSide<'_>; 2], diff: &Diff) -> Vec<ChangedObj
             changed.push(ChangedObject {
                 object: object.clone(),
                 text: object.json.to_string(),
-                is_beside_redis: needed.contains(&object.key()),
+                is_beside_redis: needed_keys.contains(&object.key()),
             });
         }
     }

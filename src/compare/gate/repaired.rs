@@ -1,7 +1,10 @@
 //! Recognises a change that only makes unreadable manifests or features readable again.
 //!
-//! A broken base cannot be tested, so the change would stay undecided. A small repair is tested as
-//! a new deployment instead.
+//! `gate` compares the change with the base, the version before it. A broken base cannot be tested,
+//! so `gate` could never decide on the change that fixes it. A small repair is tested as a new
+//! deployment instead.
+//!
+//! A set is one deployment in both versions. Its gaps are the parts that cannot be rendered or run.
 
 use super::{
     diff::Diff,
@@ -25,9 +28,11 @@ use std::{
 /// nothing shows what that does to the data.
 const MAX_REPAIR_LINES: usize = 3;
 
+/// The advice for a change that repairs the base and also does something else.
 const REPAIR_ALONE: &str = "repair the base in a change of its own";
 
-/// Lets each repaired set count as a new one.
+/// Lets each repaired set count as a new deployment, and notes in the report that no upgrade was
+/// tested for it.
 pub(super) fn treat_as_new(
     sets: &mut Vec<ComparedSet>,
     sides: &[ComparedSide<'_>; 2],
@@ -57,12 +62,13 @@ fn is_part_of_repaired(set: &ComparedSet, repaired_sources: &BTreeSet<PathBuf>) 
 /// Compares the changed feature files as text, because the scenarios of a broken base are unknown.
 pub(super) fn check_features(
     versions: &[VersionCheckout; 2],
-    changed: &[PathBuf],
+    changed_files: &[PathBuf],
     sets: &[ComparedSet],
     changes: &mut Changes,
 ) {
-    let files: Vec<&PathBuf> = changed.iter().filter(|file| is_feature(file)).collect();
-    if !files.is_empty() && sets.iter().any(ComparedSet::alters_redis) {
+    let changed_features: Vec<&PathBuf> =
+        changed_files.iter().filter(|file| is_feature(file)).collect();
+    if !changed_features.is_empty() && sets.iter().any(ComparedSet::alters_redis) {
         changes.undecided.push(format!(
             "the scenarios of the base cannot run on the changed Redis; {REPAIR_ALONE}"
         ));
@@ -70,24 +76,24 @@ pub(super) fn check_features(
 
     // The features that the base could read are compared scenario by scenario.
     let [base, change] = versions;
-    let readable: BTreeSet<PathBuf> = sets
+    let readable_in_base: BTreeSet<PathBuf> = sets
         .iter()
         .flat_map(|set| &set.states[BASE])
         .flat_map(|state| &state.rendered.subject.system.documents)
         .filter_map(|document| base.in_repository(&document.path))
         .collect();
 
-    let mut unmatched: Vec<Heading> =
-        files.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
-    for file in files.into_iter().filter(|file| !readable.contains(*file)) {
-        for old in Heading::all_in(&base.top.join(file)) {
-            if let Some(index) = old.position_in(&unmatched) {
-                unmatched.remove(index);
+    let mut unmatched_new_rules: Vec<Heading> =
+        changed_features.iter().flat_map(|file| Heading::all_in(&change.top.join(file))).collect();
+    for file in changed_features.into_iter().filter(|file| !readable_in_base.contains(*file)) {
+        for old_rule in Heading::all_in(&base.top.join(file)) {
+            if let Some(index) = old_rule.position_in(&unmatched_new_rules) {
+                unmatched_new_rules.remove(index);
             } else {
                 changes.undecided.push(format!(
                     "{} loses the Rule {}; {REPAIR_ALONE}",
                     file.display(),
-                    old.tags
+                    old_rule.tags
                 ));
             }
             changes.remarks.push(format!(
@@ -143,10 +149,12 @@ fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) ->
     let [None, Some(state)] = &set.states else { return false };
     let [gap] = set.gaps[BASE].as_slice() else { return false };
 
-    // A release or a remote part that cannot be pulled here may well be deployed.
+    // A release or a remote part that cannot be pulled here may still be deployed, so the base may
+    // not be broken at all.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
     let listing = &sides[BASE].listing;
-    if !gap.subject.is_empty()
+    let is_gap_of_release = !gap.subject.is_empty();
+    if is_gap_of_release
         || DeploymentCandidate::from_paths(&paths, listing).has_remote_part(listing)
     {
         return false;

@@ -1,4 +1,7 @@
 //! The options of one `gate` command, and the config file that they lead to.
+//!
+//! `gate` tests a git change by running the manifests before and after it. A system is a named
+//! deployment with guarantees, written in Gherkin.
 
 use crate::{
     base::root::BaseFolder,
@@ -18,7 +21,9 @@ pub(crate) struct GateRequest<'a> {
     pub(crate) selection: Selection,
     /// The config file, if it is not the default one.
     pub(crate) config: Option<PathBuf>,
+    /// The systems whose guarantees come with this program.
     pub(crate) built_ins: BuiltIns,
+    /// The values of `--event`: the disruptions to run. An empty list selects the default ones.
     pub(crate) events: &'a [EventChoice],
     /// The user's current folder.
     pub(crate) current_folder: &'a Path,
@@ -41,9 +46,9 @@ pub(crate) struct GateRequest<'a> {
 }
 
 impl GateRequest<'_> {
-    /// Whether the command line names this set.
-    pub(super) fn names_set(&self, set: &str) -> bool {
-        self.selection.names_given().iter().any(|name| name.trim_start_matches("./") == set)
+    /// Whether the command line names this deployment or system.
+    pub(super) fn names_set(&self, set_name: &str) -> bool {
+        self.selection.names_given().iter().any(|name| name.trim_start_matches("./") == set_name)
     }
 
     /// Returns the path of the config file, which may not exist.
@@ -71,6 +76,7 @@ impl GateRequest<'_> {
             let manifests = if !self.selection.manifests.is_empty() {
                 self.selection.manifests.clone()
             } else if is_checkout(root) {
+                // The repository is that of this program, which has the built-in manifests.
                 vec![system.manifests_folder().into()]
             } else {
                 continue;

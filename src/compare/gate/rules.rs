@@ -1,6 +1,8 @@
-//! Follows each scenario of a system from the base to the change.
+//! Follows each scenario of a system from the base, the version before a change, to the version
+//! after it. `gate` uses this to pair their results and to list the edited Rules.
 //!
-//! A guarantee is a Gherkin Rule with an id. A scenario is recognised by the fingerprint of its
+//! A system is a named deployment with guarantees, and a guarantee is a Gherkin Rule with an id. A
+//! draft is a Rule that has no steps yet. A scenario is recognised by the fingerprint of its
 //! expanded steps, so it stays the same scenario if it moves or if its Rule is renamed.
 
 use super::version::{BASE, CHANGE};
@@ -108,9 +110,9 @@ impl RuleVersions {
     /// Finds the same scenario after the change: in its Rule, or else in a Rule that did not have
     /// it before.
     fn successor(&self, old: &RuleScenario) -> Option<&RuleScenario> {
-        let equal = || self.new.iter().filter(|new| new.fingerprint == old.fingerprint);
-        let in_same_rule = equal().find(|new| new.id == old.id);
-        in_same_rule.or_else(|| equal().find(|new| !new.is_in(&self.old)))
+        let with_same_steps = || self.new.iter().filter(|new| new.fingerprint == old.fingerprint);
+        let in_same_rule = with_same_steps().find(|new| new.id == old.id);
+        in_same_rule.or_else(|| with_same_steps().find(|new| !new.is_in(&self.old)))
     }
 
     /// Returns the id that the Rule of this scenario has after the change, or `None` if the Rule
@@ -125,8 +127,8 @@ impl RuleVersions {
             return Some(&same_title.id);
         }
 
-        let mut of_same_rule = self.old.iter().filter(|sibling| sibling.id == old.id);
-        let moved = of_same_rule.find_map(|sibling| self.successor(sibling))?;
+        let mut siblings = self.old.iter().filter(|sibling| sibling.id == old.id);
+        let moved = siblings.find_map(|sibling| self.successor(sibling))?;
         Some(&moved.id)
     }
 
@@ -188,10 +190,11 @@ impl RuleVersions {
         self.drafts[CHANGE].len()
     }
 
-    /// Gives each scenario the same name in all three verdicts.
+    /// Gives each scenario the same name in all three verdicts, so that its results can be paired.
     ///
-    /// `replaced` has the results of the base's scenarios on the changed manifests. It keeps only
-    /// those that the change edits or removes. Those that moved to another system go to `after`.
+    /// `replaced` has the results of the base's scenarios on the changed manifests. Afterwards it
+    /// has only the results of the scenarios that the change edits or removes. The results of
+    /// scenarios that moved to another system go to `after`.
     pub(super) fn align(&self, before: &mut Verdict, after: &mut Verdict, replaced: &mut Verdict) {
         replaced.scenarios.retain(|result| self.is_of_replaced(result));
         let mut moved: Vec<ScenarioResult> =
@@ -238,29 +241,33 @@ impl RuleVersions {
     fn difference_of(&self, rule: &RuleScenario) -> Option<RuleDifference> {
         let id = &rule.id;
         let replaced = self.replaced().filter(|old| self.reported_id(old) == id);
-        let lost = text_of(replaced.filter(|old| !old.is_in(&self.elsewhere)));
-        let gained = text_of(self.added().filter(|new| new.id == *id));
+        let lost_lines = text_of(replaced.filter(|old| !old.is_in(&self.elsewhere)));
+        let gained_lines = text_of(self.added().filter(|new| new.id == *id));
 
-        // Of the old Rules that became this one, prefer that with the same id.
+        // Several old Rules may have become this one. Prefer the one with the same id.
         let predecessors = self.old.iter().filter(|old| self.new_id(old) == Some(id));
         let Some(old) = predecessors.min_by_key(|old| old.id != *id) else {
             if has_id(&self.new, id) {
                 return Some(RuleDifference::without_text(EditKind::Added));
             }
-            if !lost.is_empty() {
+            if !lost_lines.is_empty() {
                 return Some(RuleDifference {
                     kind: EditKind::Removed,
-                    before: lost,
-                    after: gained,
+                    before: lost_lines,
+                    after: gained_lines,
                 });
             }
             return self.move_or_draft_edit(rule).map(RuleDifference::without_text);
         };
 
-        if !lost.is_empty() {
-            Some(RuleDifference { kind: EditKind::Edited, before: lost, after: gained })
-        } else if !gained.is_empty() {
-            Some(RuleDifference { kind: EditKind::Extended, before: lost, after: gained })
+        if !lost_lines.is_empty() {
+            Some(RuleDifference { kind: EditKind::Edited, before: lost_lines, after: gained_lines })
+        } else if !gained_lines.is_empty() {
+            Some(RuleDifference {
+                kind: EditKind::Extended,
+                before: lost_lines,
+                after: gained_lines,
+            })
         } else if old.id != *id || old.title != rule.title {
             Some(RuleDifference {
                 kind: EditKind::Reworded,
@@ -295,8 +302,8 @@ fn has_id(scenarios: &[RuleScenario], id: &str) -> bool {
     scenarios.iter().any(|scenario| scenario.id == id)
 }
 
-fn text_of<'e>(entries: impl Iterator<Item = &'e RuleScenario>) -> Vec<String> {
-    entries.flat_map(|entry| entry.scenario.expanded_text()).collect()
+fn text_of<'e>(scenarios: impl Iterator<Item = &'e RuleScenario>) -> Vec<String> {
+    scenarios.flat_map(|rule_scenario| rule_scenario.scenario.expanded_text()).collect()
 }
 
 /// Names the results of a scenario after its fingerprint, and moves them to the guarantee `id`.

@@ -1,7 +1,8 @@
-//! Finds the shell commands that the scenarios of a system run, and the files that these use.
+//! Finds the shell commands that the scenarios of a system run, and the files that these commands
+//! use. `gate` runs the scenarios again if a change edits one of those files.
 //!
-//! A command is either written in a step, or is a procedure of the runbook: a code block with an id
-//! in a `README.md` near the manifests.
+//! A system is a named deployment with Gherkin scenarios. A command is either written in a step, or
+//! is a procedure of the runbook: a code block with an id in a `README.md` near the manifests.
 
 use super::{
     recipes::has_recipes,
@@ -77,7 +78,8 @@ pub(super) fn steps_of(system: &System) -> impl Iterator<Item = &GherkinStep> {
         .flat_map(|scenario| &scenario.steps)
 }
 
-/// Returns the ids of the procedures that the steps run.
+/// Returns the ids of the procedures that the steps run. A step without an id runs
+/// [`CERTIFICATE_PROCEDURE`].
 fn ids_in_steps(system: &System) -> BTreeSet<&str> {
     steps_of(system)
         .filter(|step| Property::RunsRunbook.applies_to(step))
@@ -119,7 +121,7 @@ pub(super) struct ShellFiles {
 pub(super) fn shell_files(
     subject: &Subject,
     version: &VersionCheckout,
-    listing: &LoadOptions,
+    load_options: &LoadOptions,
 ) -> ShellFiles {
     let procedures = procedures_in_steps(&subject.system, version.root());
     let mut commands = commands_in_steps(&subject.system);
@@ -130,19 +132,20 @@ pub(super) fn shell_files(
 
     let mut working_folders = vec![normalize_path(&version.folder.join(subject.config.root()))];
     working_folders.extend(procedures.iter().map(|procedure| runbook_root(&procedure.runbook)));
-    let mut files = files_below(&version.top, version.root());
-    files.retain(|file| !file.is_symlink() || (file.is_file() && version.trust.is_inside(file)));
+    let mut repository_files = files_below(&version.top, version.root());
+    repository_files
+        .retain(|file| !file.is_symlink() || (file.is_file() && version.trust.is_inside(file)));
     let UsedFiles { mut scripts, data: mut required, applied, unnamed_scripts } =
-        used_by(&commands, &working_folders, files);
+        used_by(&commands, &working_folders, repository_files);
     required.extend(scripts.keys().cloned());
 
     // A folder that a step applies brings all the files that it is rendered from.
     let roots: Vec<PathBuf> = applied
         .iter()
-        .flat_map(|folder| DeploymentCandidate::from_path(folder, listing).roots(listing))
+        .flat_map(|folder| DeploymentCandidate::from_path(folder, load_options).roots(load_options))
         .collect();
     if !roots.is_empty() {
-        let inputs = InputGraph::within(&version.top, listing.clone()).inputs(&roots);
+        let inputs = InputGraph::within(&version.top, load_options.clone()).inputs(&roots);
         required.extend(inputs.files.iter().map(|file| version.folder.join(file)));
     }
 

@@ -1,4 +1,7 @@
-//! Runs `verify` for one job on both versions, unless the cache has the results.
+//! Runs `verify` for one job of `gate` on both versions, unless the cache has the results.
+//!
+//! The versions are the base and the change. A set is one deployment or system in both versions,
+//! and a job is a group of its events (disruptions such as a deleted pod) or Gherkin scenarios.
 //!
 //! A job consists of up to four runs: the base, the change, the upgrade from one to the other, and
 //! the base's edited or removed scenarios on the changed manifests.
@@ -190,11 +193,12 @@ impl JobRun<'_> {
         }
     }
 
-    /// Caches the results, unless a race may have caused a bad one that the `other` version lacks.
+    /// Caches the results, unless one of them is bad, may come from a race, and does not occur in
+    /// the `other` version.
     fn cache_unless_racy(&self, key: &str, results: &RunResults, other: &RunResults) {
         // Timing does not decide the events of a single Redis.
-        let mut states = self.set.states.iter().flatten();
-        let may_race = states.any(|state| state.has_guarantees || !state.is_single(None));
+        let mut deployments = self.set.states.iter().flatten();
+        let may_race = deployments.any(|state| state.has_guarantees || !state.is_single(None));
         if !may_race || is_confirmed_by(results, other) {
             self.runs.cache.add(key.to_owned(), results);
         }
@@ -210,8 +214,9 @@ impl JobRun<'_> {
         }
 
         let options = self.options_with_events(version);
-        let content = (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
-        let key = self.cache_key(version.side, content, &options);
+        let key_content =
+            (&state.name, &state.cache_digest, self.runs.docker_images.ids_for(state));
+        let key = self.cache_key(version.side, key_content, &options);
         if let Some(results) = self.cached(&key) {
             for result in &results.scenarios {
                 (self.on_scenario)(version.side, result.clone());
@@ -220,14 +225,15 @@ impl JobRun<'_> {
         }
 
         let names = names_to_verify(state, version);
-        // The flags of a system's manifests have their files and values already.
-        let files = if state.form.is_none() && state.needs_arguments {
+        // A system or its variant has a `form`, whose flags name the files and values already.
+        let file_arguments = if state.form.is_none() && state.needs_arguments {
             state.arguments()
         } else {
             Vec::new()
         };
         let load = self.load_of(state).await;
-        let call = VerifyCall { version, names: &names, options: &options, files: &files, load };
+        let call =
+            VerifyCall { version, names: &names, options: &options, files: &file_arguments, load };
         let on_message = |message| self.forward_result(message, state, version.side);
         let mut results = self.verify(call, on_message).await?;
 
@@ -247,15 +253,15 @@ impl JobRun<'_> {
         }
     }
 
-    /// Runs the base's scenarios that the change edits or removes, in the folder of the change and
-    /// with its confinement. `before` has the results of the base.
+    /// Runs the base's scenarios that the change edits or removes. They run in the folder of the
+    /// change, and may reach only what the change may. `before` has the results of the base.
     async fn run_replaced(&self, before: &RunResults) -> Result<RunResults, CommandError> {
         let set = self.set;
         let Some(rules) = &set.rules else { return Ok(RunResults::default()) };
-        let Some(selected) = &self.job.scenarios else { return Ok(RunResults::default()) };
+        let Some(job_scenarios) = &self.job.scenarios else { return Ok(RunResults::default()) };
         let [Some(old), Some(new)] = &set.states else { return Ok(RunResults::default()) };
 
-        let scenarios = &rules.replaced_scenarios() & selected;
+        let scenarios = &rules.replaced_scenarios() & job_scenarios;
         if scenarios.is_empty() || before.scenarios.is_empty() {
             return Ok(RunResults::default());
         }
@@ -302,9 +308,9 @@ impl JobRun<'_> {
 
         // If the objects stay the same, the other events test the changed clients. Without other
         // events, the upgrade must do that.
-        let running = [old, new].map(|state| state.running.hashes());
-        let objects_differ =
-            old.objects_digest != new.objects_digest || running[BASE] != running[CHANGE];
+        let running_hashes = [old, new].map(|state| state.running.hashes());
+        let objects_differ = old.objects_digest != new.objects_digest
+            || running_hashes[BASE] != running_hashes[CHANGE];
         let is_needed = objects_differ || self.is_only_upgrade();
         let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
         if !is_needed || !has_redis_in_both {
@@ -314,11 +320,13 @@ impl JobRun<'_> {
         let version = &self.runs.versions[CHANGE];
         let mut options = self.options(version, &self.selection(version).for_path_events());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
+        // The file of `--from` already holds the base's version of the objects of `--with`.
         options.comparison.is_old_supplied = true;
 
         let images = [old, new].map(|state| self.runs.docker_images.ids_for(state));
-        let content = (&self.set.name, &old.content_digest, &new.cache_digest, &running, images);
-        let key = self.cache_key(CHANGE, content, &options);
+        let key_content =
+            (&self.set.name, &old.content_digest, &new.cache_digest, &running_hashes, images);
+        let key = self.cache_key(CHANGE, key_content, &options);
         if let Some(results) = self.cached(&key) {
             return Ok(results);
         }
@@ -340,10 +348,11 @@ impl JobRun<'_> {
         let old_path = old_file.display().to_string();
 
         let paths: Vec<String> = new.paths.iter().map(|path| version.path_argument(path)).collect();
-        let load = load_of_events(new, 1).await;
-        let mut files = new.arguments();
-        files.extend(["--from".to_owned(), old_path.clone()]);
-        let call = VerifyCall { version, names: &paths, options, files: &files, load };
+        let event_count = 1;
+        let load = load_of_events(new, event_count).await;
+        let mut file_arguments = new.arguments();
+        file_arguments.extend(["--from".to_owned(), old_path.clone()]);
+        let call = VerifyCall { version, names: &paths, options, files: &file_arguments, load };
         let report = self.verify(call, drop).await?;
 
         let mut report = serde_json::json!(report);
@@ -428,8 +437,9 @@ impl JobRun<'_> {
 
     /// Returns the key of a verdict in the cache.
     ///
-    /// It includes the limits, because the failover time of an operator can decide a verdict, and
-    /// the trust, because that decides what may run.
+    /// The key includes the `limits` of the config file, because the failover time of an operator
+    /// can decide a verdict. It includes whether the change is trusted, because that decides what
+    /// may run.
     fn cache_key(&self, side: usize, content: impl Hash, options: &VerifyOptions) -> String {
         let request = self.runs.request;
         digest((
@@ -551,10 +561,10 @@ async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad 
 
 /// Removes the events of each Redis that the change does not affect. They decide nothing, even if
 /// they ran.
-fn drop_unchanged_redis(verdicts: &mut [RunResults; 3], set: &ComparedSet) {
+fn drop_unchanged_redis(all_results: &mut [RunResults; 3], set: &ComparedSet) {
     let unchanged = set.unchanged_redis();
-    for verdict in verdicts {
-        verdict.scenarios.retain(|scenario| {
+    for results in all_results {
+        results.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis))
         });
     }
@@ -566,8 +576,8 @@ fn is_of_untested(result: &ScenarioResult, version: &VersionCheckout) -> bool {
     survival.container.is_empty() && version.untested.contains(&survival.redis)
 }
 
-/// Replaces each place in the temporary file of the old manifests, throughout a report. The name
-/// and the lines of that file mean nothing to a reader.
+/// Rewrites each location of a report that points into `file`, the temporary file of the old
+/// manifests. The name and the lines of that file mean nothing to a reader.
 fn hide_temporary_file(report: &mut Value, file: &str) {
     if report["file"] == file {
         report["line"] = Value::from(0);
@@ -604,6 +614,7 @@ fn without_line_numbers(text: &str) -> &str {
 /// Whether a result belongs to this deployment. A folder may hold other deployments too, or have
 /// the name of a system.
 fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
+    // A form is a system or its variant, for which `verify` gets only that system's manifests.
     if state.form.is_some() {
         return true;
     }
@@ -613,6 +624,6 @@ fn belongs_to(result: &ScenarioResult, state: &DeploymentState) -> bool {
 
     let has_same_path =
         normalize_path(result.system.as_ref()) == normalize_path(state.name.as_ref());
-    let is_of_a_path = result.survival.is_some() || is_generic(&result.guarantee);
-    has_same_path && is_of_a_path
+    let is_from_verifying_a_path = result.survival.is_some() || is_generic(&result.guarantee);
+    has_same_path && is_from_verifying_a_path
 }

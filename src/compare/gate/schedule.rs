@@ -1,5 +1,7 @@
-//! Runs the jobs of the sets that differ, cheapest first, until all have ended or the answer is
-//! known.
+//! Runs the jobs of `gate`, cheapest first, until all have ended or the answer is known.
+//!
+//! A set is one deployment or system before and after the change. A job is a group of its events
+//! (disruptions such as a deleted pod) or Gherkin scenarios, run on both versions.
 //!
 //! Jobs run in rounds, and the first round only checks files. Among sets whose events would give
 //! the same results only the first one runs, the leader; its followers get copies of the results.
@@ -39,8 +41,8 @@ pub(super) async fn run_sets(
     let mut schedule = Schedule::new(runs, &judge);
     loop {
         let mut outcome = schedule.run_round(cancel).await;
-        let is_last = outcome.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
-        if !is_last && !runs.request.fail_fast {
+        let is_last_round = outcome.is_err() || schedule.sets.iter().all(SetProgress::is_complete);
+        if !is_last_round && !runs.request.fail_fast {
             continue;
         }
 
@@ -51,7 +53,7 @@ pub(super) async fn run_sets(
             outcome = races::repeat(runs, &judge, &results, cancel, &mut judged).await;
         }
         judge.finish(&mut judged);
-        if is_last || outcome.is_err() || judged.has_regression() {
+        if is_last_round || outcome.is_err() || judged.has_regression() {
             *changes = judged;
             return outcome;
         }
@@ -85,6 +87,7 @@ struct EarlyResult {
     /// The index of its set.
     index: usize,
     kind: JobKind,
+    /// The version that the scenario ran on: `BASE` or `CHANGE`.
     side: usize,
     result: ScenarioResult,
 }
@@ -104,8 +107,8 @@ impl SetProgress<'_> {
     /// Merges the results that can be judged so far.
     fn results(&self) -> SetResults {
         let mut set_results = SetResults::default();
-        // Wait for the events: an error at a limit is new only if the other events of the base do
-        // not have it.
+        // Wait for the job of the ordinary events. An error in a capacity event, such as a full
+        // memory, is new only if the other events of the base do not have it.
         if self.open.iter().all(|job| job.kind != JobKind::Events) {
             for finished in self.done.values() {
                 set_results.extend(finished);
@@ -123,7 +126,8 @@ impl SetProgress<'_> {
         self.done.insert(kind, set_results);
     }
 
-    /// Returns whether this result completes a regression.
+    /// Records the result of one scenario. Returns whether the results so far now show a regression
+    /// of that scenario.
     fn add_early(&mut self, early: &EarlyResult) -> bool {
         if self.done.contains_key(&early.kind) {
             return false;
@@ -205,11 +209,11 @@ impl<'s> Schedule<'s> {
         let jobs = self.next_jobs();
         let (sender, mut early_results) = unbounded_channel();
         let mut running = FuturesUnordered::new();
-        for (index, job) in &jobs {
+        for (set_index, job) in &jobs {
             // An interrupted job starts from its beginning.
-            self.sets[*index].early.remove(&job.kind);
-            let set = self.sets[*index].set;
-            running.push(run_job(self.runs, *index, set, job, &stop, &sender));
+            self.sets[*set_index].early.remove(&job.kind);
+            let set = self.sets[*set_index].set;
+            running.push(run_job(self.runs, *set_index, set, job, &stop, &sender));
         }
 
         // Every run is awaited, so that it can clean up.
@@ -237,12 +241,12 @@ impl<'s> Schedule<'s> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// Returns whether the result shows a new regression.
+    /// Records the result of one scenario. Returns whether it shows a new regression.
     fn add_early_result(&mut self, early: &EarlyResult) -> bool {
         self.sets[early.index].add_early(early) && self.announce_regressions(early.index)
     }
 
-    /// Returns whether the job shows a new regression.
+    /// Records the results of a job. Returns whether they show a new regression.
     fn add_ended_job(&mut self, ended: EndedJob) -> Result<bool, CommandError> {
         self.sets[ended.index].finish(ended.kind, ended.set_results?);
         Ok(self.announce_regressions(ended.index))
@@ -251,13 +255,13 @@ impl<'s> Schedule<'s> {
     /// Returns the jobs of the next round, each with the index of its set.
     fn next_jobs(&mut self) -> Vec<(usize, GateJob)> {
         let mut jobs = Vec::new();
-        for (index, progress) in self.sets.iter().enumerate() {
+        for (set_index, progress) in self.sets.iter().enumerate() {
             if progress.leader.is_some() {
                 continue;
             }
             for job in &progress.open {
                 if self.has_checked_files || job.kind == JobKind::FileChecks {
-                    jobs.push((index, job.clone()));
+                    jobs.push((set_index, job.clone()));
                 }
             }
         }
@@ -268,25 +272,25 @@ impl<'s> Schedule<'s> {
     }
 
     /// Prints the regressions of a set that were not printed yet. Returns whether there are any.
-    fn announce_regressions(&mut self, index: usize) -> bool {
-        let progress = &self.sets[index];
+    fn announce_regressions(&mut self, set_index: usize) -> bool {
+        let progress = &self.sets[set_index];
         let changes = self.judge.judge_alone(progress.set, &progress.results());
-        let mut news = Vec::new();
+        let mut new_regressions = Vec::new();
         for change in changes.turned(&[Turn::Worse]) {
             let name = change.short_name();
-            if self.announced.insert(format!("{index} {name}")) {
-                news.push(changes.in_input_terms(&change.system, name));
+            if self.announced.insert(format!("{set_index} {name}")) {
+                new_regressions.push(changes.in_input_terms(&change.system, name));
             }
         }
 
-        if !news.is_empty() {
+        if !new_regressions.is_empty() {
             (self.runs.request.progress)(&format!(
                 "worse so far in {}: {}",
                 progress.set.name,
-                news.join(", ")
+                new_regressions.join(", ")
             ));
         }
-        !news.is_empty()
+        !new_regressions.is_empty()
     }
 
     /// Gives the results of each finished leader to its followers.
@@ -335,21 +339,24 @@ impl<'s> Schedule<'s> {
     }
 }
 
-/// Runs a job of the set with this `index`, and sends the result of each scenario as it ends.
+/// Runs a job of the set with this `set_index`, and sends the result of each scenario as it ends.
 async fn run_job(
     runs: &GateRuns<'_>,
-    index: usize,
+    set_index: usize,
     set: &ComparedSet,
     job: &GateJob,
     stop: &CancellationToken,
     early_results: &UnboundedSender<EarlyResult>,
 ) -> EndedJob {
     let on_scenario = |side, result| {
-        if early_results.send(EarlyResult { index, kind: job.kind, side, result }).is_err() {
+        if early_results
+            .send(EarlyResult { index: set_index, kind: job.kind, side, result })
+            .is_err()
+        {
             tracing::debug!("the round has ended before its job");
         }
     };
     let set_results =
         JobRun { runs, set, job, stop, is_repeat: false, on_scenario: &on_scenario }.run().await;
-    EndedJob { index, kind: job.kind, set_results }
+    EndedJob { index: set_index, kind: job.kind, set_results }
 }

@@ -1,4 +1,8 @@
 //! The unit that the gate compares, called a set: one deployment or system in both versions.
+//!
+//! The versions are the base and the change; a `side` is the index of one of them. A system is a
+//! named deployment with guarantees, which are Gherkin Rules. It has one set for its guarantees,
+//! and further sets for its events, which are disruptions such as a deleted pod.
 
 use super::{
     diff::reads,
@@ -29,8 +33,8 @@ pub(super) struct ComparedSet {
     pub(super) gaps: [Vec<CoverageGap>; 2],
     /// Whether only one version has a deployment of this name.
     pub(super) is_unpaired: bool,
-    /// Whether it is a kustomization or has releases, so that files can drop out of it and yet stay
-    /// where they are.
+    /// Whether the set is a kustomization, or has releases of a tool such as Flux. It can then stop
+    /// applying files that stay where they are.
     pub(super) applies_others: bool,
     /// Whether it is a built-in system that cannot run in the base, and the change edits the
     /// manifests that it had there.
@@ -58,7 +62,8 @@ impl ComparedSet {
         self.states.iter().any(Option::is_some)
     }
 
-    /// Returns the Redis workloads that the change does not affect. Empty if it affects none.
+    /// Returns the Redis workloads that the change does not affect. The list is also empty if the
+    /// change affects no Redis at all.
     pub(super) fn unchanged_redis(&self) -> Vec<String> {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
         let old = old.digests_by_redis();
@@ -99,7 +104,8 @@ impl ComparedSet {
         self.states.iter().flatten().any(|state| state.has_guarantees)
     }
 
-    /// Whether a run with another version of this file would not test the change.
+    /// Whether the set is made from this file or its steps need it. A run with another version of
+    /// such a file would not test the change.
     pub(super) fn requires(&self, file: &Path) -> bool {
         reads(&self.sources, file)
             || self.states.iter().flatten().any(|state| reads(&state.required_files, file))
@@ -133,10 +139,10 @@ impl ComparedSet {
         let [Some(old), Some(new)] = &self.states else { return Vec::new() };
 
         let mut caches = Vec::new();
-        for (key, saved_snapshots) in &old.evident_caches {
-            let Some(saves_snapshots) = new.evident_caches.get(key) else { continue };
+        for (key, had_snapshots) in &old.evident_caches {
+            let Some(has_snapshots) = new.evident_caches.get(key) else { continue };
             let has_other_claims = claims(&old.needed, key) != claims(&new.needed, key);
-            if saved_snapshots != saves_snapshots || has_other_claims {
+            if had_snapshots != has_snapshots || has_other_claims {
                 caches.push(key.clone());
             }
         }

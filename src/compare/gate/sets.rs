@@ -1,7 +1,11 @@
-//! Renders both versions and builds the sets to compare.
+//! Renders the two sides of `gate`, the base and the change, and builds the sets to compare.
 //!
-//! A set is one deployment or system before and after the change. Everything that the files alone
-//! show is reported here; the runs come later.
+//! A set is one deployment or system before and after the change. A system is a named deployment
+//! with guarantees, written in Gherkin. A gap is a part that cannot be rendered or run. A release
+//! is a chart or a folder that a tool such as Flux applies.
+//!
+//! Everything that the files alone show is reported here; the runs come later. An edit that no run
+//! can test leaves the change undecided: neither passed nor failed.
 
 use super::{
     charts,
@@ -43,11 +47,11 @@ use std::{
 pub(super) async fn build_sets(
     request: &GateRequest<'_>,
     versions: &mut [VersionCheckout; 2],
-    changed: &[PathBuf],
+    changed_files: &[PathBuf],
     changes: &mut Changes,
 ) -> Result<Vec<ComparedSet>, CommandError> {
     let options = LoadOptions::new(ChartOptions::default(), request.selection.trust.clone());
-    let diff = Diff::between(changed, versions, &options);
+    let diff = Diff::between(changed_files, versions, &options);
     report_left_out_files(versions, &diff, changes);
 
     let [before, after] = versions;
@@ -58,24 +62,26 @@ pub(super) async fn build_sets(
     let system_names = systems::select_systems(&mut sides);
     releases::render(&mut sides, &diff).await;
     systems::check_guarantees(&sides, &system_names)?;
-    let of_systems = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
+    let system_sets = sets_of_systems(&mut sides, &system_names, &diff, changes).await?;
     let mut sets = sets_of_deployments(&mut sides, &system_names).await?;
 
-    let mut read = unread::files_in_use(&mut sides, &sets);
-    read.extend(forms::sole_values_files(&sides[CHANGE], &system_names));
-    charts::add_variants(&mut sides, &diff, &mut sets, &of_systems, &mut read).await?;
-    read.extend(of_systems.iter().flat_map(|set| &set.sources).cloned());
-    report_names_without_redis(sets.iter().chain(&of_systems), &sides[CHANGE], changes);
+    // Track which files were read, so that edits of other files can be reported below.
+    let mut files_read = unread::files_in_use(&mut sides, &sets);
+    files_read.extend(forms::sole_values_files(&sides[CHANGE], &system_names));
+    charts::add_variants(&mut sides, &diff, &mut sets, &system_sets, &mut files_read).await?;
+    files_read.extend(system_sets.iter().flat_map(|set| &set.sources).cloned());
+    report_names_without_redis(sets.iter().chain(&system_sets), &sides[CHANGE], changes);
 
+    // Pair up what was moved or repaired, and find what the change takes away.
     let mut sets = merge_moved_sets(sets, &sides[BASE].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, &diff));
-    add_systems(&mut sets, of_systems);
+    add_systems(&mut sets, system_sets);
     repaired::treat_as_new(&mut sets, &sides, &diff, changes);
     provides::compare(&mut sets, &mut sides, &diff);
 
     report_untested_edits(&sets, &sides, &diff, changes);
-    unread::report(&sides, &diff, &read, changes);
+    unread::report(&sides, &diff, &files_read, changes);
     add_rendering_remarks(&sides[CHANGE], changes);
     changes.undecided.sort();
     changes.undecided.dedup();
@@ -182,10 +188,10 @@ async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>
     let candidate = side.survey.candidates.get(name);
     let is_kustomization =
         candidate.is_some_and(|candidate| candidate.kind == CandidateKind::Kustomization);
-    let index = side.version.side;
-    set.set_state(index, DeploymentState::from_rendered(side, &rendered, candidate).await);
-    set.gaps[index] = CoverageGap::find_all(side, &rendered);
-    side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
+    let side_index = side.version.side;
+    set.set_state(side_index, DeploymentState::from_rendered(side, &rendered, candidate).await);
+    set.gaps[side_index] = CoverageGap::find_all(side, &rendered);
+    side.version.untested.extend(set.gaps[side_index].iter().map(|gap| gap.subject.clone()));
 
     let has_releases =
         rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
@@ -224,8 +230,8 @@ fn add_unreadable_version(
     Ok(())
 }
 
-/// Whether the path exists and the inventory finds no deployment there. Its files may be too broken
-/// to show a Redis.
+/// Whether the path exists, but the search for deployments has found no candidate there. Its files
+/// may be too broken to show a Redis.
 fn is_missed_by_inventory(side: &ComparedSide<'_>, name: &str) -> bool {
     let path = normalize_path(Path::new(name));
     Path::new(name).under(side.version.root()).exists()
@@ -267,8 +273,8 @@ fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
 
 /// Adds the sets of the systems. If a deployment has the same content as a system, the events run
 /// only once, under the name of the deployment.
-fn add_systems(sets: &mut Vec<ComparedSet>, of_systems: Vec<ComparedSet>) {
-    for set in of_systems {
+fn add_systems(sets: &mut Vec<ComparedSet>, system_sets: Vec<ComparedSet>) {
+    for set in system_sets {
         if set.rules.is_some() || sets.iter().all(|known| known.contents() != set.contents()) {
             sets.push(set);
         }
@@ -346,8 +352,8 @@ fn replaced_definitions(
     messages
 }
 
-/// Returns a message for each input of a release that only the change lacks, and that a run would
-/// replace with a stand-in.
+/// Returns a message for each value or file that a release needs and that only the change lacks. A
+/// run would replace it with a stand-in, a made-up placeholder.
 fn new_stand_ins(set: &ComparedSet) -> Vec<String> {
     let releases = set.states.each_ref().map(|state| state.as_ref()?.rendered.subject.releases());
     let [Some(old), Some(new)] = releases else { return Vec::new() };
@@ -390,6 +396,7 @@ fn add_rendering_remarks(change: &ComparedSide<'_>, changes: &mut Changes) {
         let second_documents: Vec<_> =
             rendered.subject.releases().into_iter().flat_map(Releases::second_documents).collect();
         for (place, remark) in &rendered.set.remarks {
+            // Keep only the remarks about a second YAML document in a values file.
             if second_documents.contains(&place) {
                 changes.remarks.push(format!("{place}: {remark}"));
             }
