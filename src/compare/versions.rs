@@ -120,8 +120,8 @@ impl Repository {
     #[must_use]
     pub fn fork(&self, one: &str, other: &str) -> Option<String> {
         let output = self.run_git(&["merge-base", one, other]).ok()?;
-        let id = trimmed_text(&output);
-        if id.is_empty() { None } else { Some(id) }
+        let merge_base = trimmed_text(&output);
+        if merge_base.is_empty() { None } else { Some(merge_base) }
     }
 
     /// Returns the id of the tree that `git commit` would commit.
@@ -156,7 +156,7 @@ impl Repository {
         Ok(split_at_nul(&output).map(to_path).collect())
     }
 
-    /// Whether nothing was ever committed.
+    /// Whether the repository has no commit yet.
     #[must_use]
     pub fn is_new(&self) -> bool {
         self.commit("HEAD").is_err()
@@ -197,7 +197,7 @@ impl Repository {
                     let id = id_and_stage.split(' ').next().unwrap_or_default();
                     left_out.extend(self.write_submodule(path, id, &copy)?);
                 }
-                // The files of this machine are no part of the version.
+                // Such a link would show files of this machine, which are no part of the version.
                 Some((LINK_MODE, _)) if is_link_to_outside(&copy, folder)? => {
                     fs::remove_file(&copy)?;
                     left_out.push(LeftOut {
@@ -269,6 +269,7 @@ fn is_link_to_outside(link: &Path, folder: &Path) -> io::Result<bool> {
 pub struct LeftOut {
     /// Its path, relative to the top of the repository.
     pub path: PathBuf,
+    /// The end of a sentence that begins with the path.
     why: &'static str,
 }
 

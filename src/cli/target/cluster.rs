@@ -1,5 +1,8 @@
 //! The provider for Kubernetes clusters. It connects to an existing cluster or creates one with
 //! kind or k3d, and cleans up after the run.
+//!
+//! A provider creates the environment in which each scenario runs. The run's journal is a file that
+//! records the cleanup that is still due, in case the process is killed.
 
 use super::TargetArgs;
 use crate::{
@@ -31,34 +34,40 @@ use tokio::sync::OnceCell;
 /// A cluster, shared by all scenarios of the run.
 pub(in crate::cli) struct SharedCluster {
     place: TargetArgs,
+    /// Whether a cluster that is created for the run is left running afterwards.
     keep: bool,
+    /// Set when no remaining scenario needs more than a few nodes.
     needs_few_nodes: AtomicBool,
+    /// The programs of this machine that can run in the place of an image.
     programs: Programs,
+    /// Brings images into a kind or k3d cluster.
     supplier: Arc<ImageSupplier>,
     state: OnceCell<ClusterResources>,
 }
 
 /// The resources that `prepare` acquires and `finish` releases.
 struct ClusterResources {
+    /// Provides the cluster, and deletes it at the end if it was created for this run.
     source: Arc<dyn Source>,
     journal: Arc<Journal>,
     cluster: OnceCell<Arc<Cluster>>,
 }
 
-pub(super) fn maker(place: &TargetArgs) -> ClusterTool {
-    if place.target == "k3d" { ClusterTool::K3d } else { ClusterTool::Kind }
+/// Returns the tool that creates the cluster of `--target kind` or `--target k3d`.
+pub(super) fn maker(target_args: &TargetArgs) -> ClusterTool {
+    if target_args.target == "k3d" { ClusterTool::K3d } else { ClusterTool::Kind }
 }
 
 impl SharedCluster {
     pub(super) fn new(
-        place: &TargetArgs,
+        target_args: &TargetArgs,
         config: &Config,
         keep: bool,
         supplier: ImageSupplier,
     ) -> Self {
         let programs = Programs::new(config.built_ins, &config.images);
         Self {
-            place: place.clone(),
+            place: target_args.clone(),
             keep,
             needs_few_nodes: AtomicBool::new(false),
             programs,
@@ -70,19 +79,19 @@ impl SharedCluster {
     fn cluster(&self) -> Result<&Arc<Cluster>, TargetError> {
         self.state
             .get()
-            .and_then(|state| state.cluster.get())
+            .and_then(|resources| resources.cluster.get())
             .ok_or_else(|| TargetError::broken("using the cluster", anyhow!("there is none")))
     }
 
     /// Returns the existing cluster of `--context`, or else a kind or k3d cluster.
-    fn source(&self, run: &str, folder: &Path) -> anyhow::Result<Arc<dyn Source>> {
+    fn source(&self, run_name: &str, folder: &Path) -> anyhow::Result<Arc<dyn Source>> {
         if let Some(context) = &self.place.context {
             let access = Access { kubeconfig: self.kubeconfig()?, context: context.clone() };
             let image = self.place.client_image.clone().unwrap_or_else(|| CLIENT_IMAGE.to_owned());
             return Ok(Arc::new(Existing::of(access, image, self.place.namespace.clone())));
         }
 
-        let run_suffix = run.rsplit_once('-').map_or(run, |(_, suffix)| suffix);
+        let run_suffix = run_name.rsplit_once('-').map_or(run_name, |(_, suffix)| suffix);
         let name = match &self.place.cluster_name {
             Some(name) => name.clone(),
             None => format!("redis-conformance-{run_suffix}"),
@@ -97,14 +106,16 @@ impl SharedCluster {
         Ok(Arc::new(cluster))
     }
 
+    /// Returns the file of `--kubeconfig`, or the first existing file in `KUBECONFIG`, or else
+    /// `~/.kube/config`.
     fn kubeconfig(&self) -> anyhow::Result<PathBuf> {
         if let Some(path) = &self.place.kubeconfig {
             return Ok(path.clone());
         }
-        let listed = env::var_os("KUBECONFIG")
+        let from_variable = env::var_os("KUBECONFIG")
             .and_then(|paths| env::split_paths(&paths).find(|path| path.is_file()));
-        let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".kube/config"));
-        listed.or_else(home).context(
+        let in_home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".kube/config"));
+        from_variable.or_else(in_home).context(
             "neither KUBECONFIG nor HOME says where the kubeconfig is; name it by --kubeconfig",
         )
     }
@@ -112,36 +123,40 @@ impl SharedCluster {
 
 #[async_trait]
 impl Provider for SharedCluster {
-    async fn prepare(&self, run: &str, folder: &Path) -> anyhow::Result<()> {
-        let state = ClusterResources {
-            source: self.source(run, folder)?,
-            journal: Arc::new(Journal::begin(run)?),
+    async fn prepare(&self, run_name: &str, folder: &Path) -> anyhow::Result<()> {
+        let resources = ClusterResources {
+            source: self.source(run_name, folder)?,
+            journal: Arc::new(Journal::begin(run_name)?),
             cluster: OnceCell::new(),
         };
-        let state = self.state.get_or_init(|| async { state }).await;
+        let resources = self.state.get_or_init(|| async { resources }).await;
 
-        let source = Arc::clone(&state.source);
-        let journal = Arc::clone(&state.journal);
+        let source = Arc::clone(&resources.source);
+        let journal = Arc::clone(&resources.journal);
         let programs = self.programs.clone();
+        // `reach` gets the cluster from its source and connects to it.
         // Store the cluster before creating anything on it, so that `finish` cleans up even after
         // a failure or an interruption.
-        let cluster =
-            state.cluster.get_or_try_init(|| source::reach(source, run, programs, journal)).await?;
+        let cluster = resources
+            .cluster
+            .get_or_try_init(|| source::reach(source, run_name, programs, journal))
+            .await?;
         cluster.make_ready().await
     }
 
     async fn start(&self, _name: &str, alone: bool) -> Result<Arc<dyn Target>, TargetError> {
         let cluster = self.cluster()?;
-        let scenario = cluster.scenario(alone).await;
+        // With `alone`, this waits until no other scenario runs.
+        let environment = cluster.scenario(alone).await;
         if alone && self.can_remove_nodes() && self.needs_few_nodes.load(Ordering::Relaxed) {
             cluster.remove_idle_workers().await?;
         }
-        Ok(scenario)
+        Ok(environment)
     }
 
     fn can_remove_nodes(&self) -> bool {
         maker(&self.place) == ClusterTool::Kind
-            && self.state.get().is_some_and(|state| !state.source.stays())
+            && self.state.get().is_some_and(|resources| !resources.source.stays())
     }
 
     fn needs_few_nodes(&self) {
@@ -161,21 +176,22 @@ impl Provider for SharedCluster {
     }
 
     fn replacements(&self) -> Vec<Replacement> {
-        let stand_ins = self.cluster().map(|cluster| cluster.stand_ins()).unwrap_or_default();
+        let replaced_images = self.cluster().map(|cluster| cluster.stand_ins()).unwrap_or_default();
         let replacement = |image: &String| Replacement {
             image: image.clone(),
             remark: format!("{image} cannot be pulled: programs of this machine run in its place"),
             pull_failed: false,
         };
-        stand_ins.iter().map(replacement).collect()
+        replaced_images.iter().map(replacement).collect()
     }
 
     fn is_shared(&self) -> bool {
         true
     }
 
-    /// The nodes may share few cores with all their pods. A Service has been seen to take 50 s to
-    /// route to a ready pod.
+    /// Returns the timeout for waits that no manifest or feature gives a time for. It is long
+    /// because the nodes may share few cores with all their pods. A Service has been seen to take
+    /// 50 s to route to a ready pod.
     fn patience(&self) -> Duration {
         Duration::from_mins(3)
     }
@@ -185,11 +201,15 @@ impl Provider for SharedCluster {
             return Ok(());
         };
         if let Some(cluster) = cluster.get() {
-            if source.stays() {
+            let outlives_run = source.stays();
+            if outlives_run {
                 cluster.clear().await?;
             }
+            // Records in the journal that the run's objects need no more cleanup.
             cluster.forget()?;
         }
+
+        // Deletes the cluster, unless it outlives the run.
         source.give_back(journal).await?;
         journal.end()
     }

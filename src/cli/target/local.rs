@@ -1,4 +1,7 @@
 //! The provider for the target `local`, and the sources of images that the config file sets up.
+//!
+//! A provider creates the environment in which each scenario runs; here that is a simulated cluster
+//! on this machine. A stand-in is a program of this machine that runs in the place of an image.
 
 use super::super::{CommandError, progress::send};
 use crate::{
@@ -39,12 +42,12 @@ pub(in crate::cli) fn with_registries(
     events: UnboundedSender<Event>,
 ) -> Result<Programs, CommandError> {
     let registries = config.registries.registries();
-    let limit = config.registries.cache_limit.as_u64();
+    let cache_limit = config.registries.cache_limit.as_u64();
     let programs = image::cache().and_then(|cache| {
         Programs::new(config.built_ins, &config.images).with_registries(
             &cache,
             registries,
-            limit,
+            cache_limit,
             listener(events),
         )
     });
@@ -66,6 +69,7 @@ pub(in crate::cli) fn supplier(
     )
 }
 
+/// Returns a callback that forwards the progress of each image pull to `events`.
 fn listener(events: UnboundedSender<Event>) -> image::Listener {
     Box::new(move |image: &str, progress| {
         send(&events, Event::ImageComes { image: image.to_owned(), progress });
@@ -74,12 +78,14 @@ fn listener(events: UnboundedSender<Event>) -> image::Listener {
 
 /// Starts a separate simulated cluster on this machine for each scenario.
 pub(in crate::cli) struct Local {
+    /// Resolves each image to a pulled image or to a stand-in.
     programs: Programs,
+    /// The number of clusters that were started so far.
     started: AtomicUsize,
 }
 
 impl Local {
-    /// Finds the programs that stand for images, those of the config file first.
+    /// Sets up the images and the stand-ins. The stand-ins of the config file take precedence.
     ///
     /// # Errors
     /// When there is neither a registry nor a Redis on this machine.
@@ -89,6 +95,7 @@ impl Local {
     ) -> Result<Self, CommandError> {
         let programs = if is_without_registries() {
             let programs = Programs::new(config.built_ins, &config.images);
+            // Fails early if this machine has no Redis either.
             programs.redis_servers().map_err(anyhow::Error::from)?;
             programs
         } else {
@@ -114,20 +121,22 @@ impl Provider for Local {
         self.programs.replacements()
     }
 
+    /// Returns a note for the report that names the installed Redis versions that replace the
+    /// official images.
     fn remarks(&self) -> Vec<String> {
         if self.programs.asks_registries() {
-            // Then each image has its own remark.
+            // With registries, each replaced image gets a note of its own.
             return Vec::new();
         }
         let servers = self.programs.redis_servers().unwrap_or_default();
         let versions: Vec<&str> = servers.iter().map(|(version, _)| *version).collect();
-        let (runs, explanation) = if versions.len() == 1 {
+        let (verb, explanation) = if versions.len() == 1 {
             ("runs", "")
         } else {
             ("run", ", each where its version is nearest")
         };
         vec![format!(
-            "Redis {} of this machine {runs} in the place of official images{explanation}",
+            "Redis {} of this machine {verb} in the place of official images{explanation}",
             versions.join(" and ")
         )]
     }

@@ -1,4 +1,7 @@
 //! The flag `--target` and its companions, and the provider that runs scenarios on each target.
+//!
+//! A target is where the pods run: this machine, a Docker container or a Kubernetes cluster. Its
+//! provider creates a fresh environment there for each scenario.
 
 #[cfg(feature = "kube")]
 mod cluster;
@@ -22,11 +25,12 @@ pub(super) use local::with_registries;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The name of each target, and the Cargo feature that it needs, if any.
+/// The name of each target, and the Cargo feature that it needs. The feature is empty if it needs
+/// none.
 const TARGETS: &[(&str, &str)] =
     &[("local", ""), ("docker", "docker"), ("kind", "kind"), ("k3d", "k3d"), ("cluster", "kind")];
 
-/// Pods need Linux, so other operating systems run them in Docker.
+/// The default of `--target`. Pods need Linux, so other operating systems run them in Docker.
 const DEFAULT: &str = if cfg!(target_os = "linux") { "local" } else { "docker" };
 
 /// Where to run.
@@ -111,10 +115,12 @@ pub(super) fn cargo_test_targets() -> Vec<&'static str> {
 
 /// Fails within seconds if this machine cannot run the target. A run makes the same checks before
 /// it starts anything.
-pub(super) fn check(place: &TargetArgs) -> anyhow::Result<()> {
-    match place.target.as_str() {
+pub(super) fn check(target_args: &TargetArgs) -> anyhow::Result<()> {
+    match target_args.target.as_str() {
         "local" => {
-            Ok(host::require(&ThisHost { trial: node::trial() }, &[&pods::NFT, &pods::NAMESPACES])?)
+            // The trial finds out whether this machine lets the program create Linux namespaces.
+            let this_host = ThisHost { trial: node::trial() };
+            Ok(host::require(&this_host, &[&pods::NFT, &pods::NAMESPACES])?)
         }
         #[cfg(feature = "docker")]
         "docker" => {
@@ -123,15 +129,17 @@ pub(super) fn check(place: &TargetArgs) -> anyhow::Result<()> {
         }
         #[cfg(feature = "kube")]
         "kind" | "k3d" => tokio::runtime::Runtime::new()?.block_on(
-            cluster::maker(place).check(place.cluster_name.as_deref().unwrap_or_default()),
+            cluster::maker(target_args)
+                .check(target_args.cluster_name.as_deref().unwrap_or_default()),
         ),
         _ => Ok(()),
     }
 }
 
 impl TargetArgs {
-    /// Returns the arguments that select this target again. `local` needs none, as it is the
-    /// default. A cluster that was created for the run is gone, so the next run creates another.
+    /// Returns the arguments that select this target in a command that repeats the run. `local`
+    /// needs none, as it is the default. A cluster that was created for the run is gone, so the
+    /// next run creates another.
     pub(super) fn to_arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
         if self.target != "local" {
@@ -175,22 +183,22 @@ impl TargetArgs {
 /// # Errors
 /// If the target cannot be used on this machine.
 pub(super) fn provider(
-    place: &TargetArgs,
+    target_args: &TargetArgs,
     config: &Config,
     keep: bool,
     events: UnboundedSender<Event>,
 ) -> Result<Arc<dyn Provider>, CommandError> {
     #[cfg(feature = "kube")]
-    if !place.is_local() {
+    if !target_args.is_local() {
         return Ok(Arc::new(cluster::SharedCluster::new(
-            place,
+            target_args,
             config,
             keep,
             local::supplier(config, events),
         )));
     }
     // Without the feature `kube`, these parameters have no other use.
-    let _only_clusters_are_kept = (place, keep);
+    let _only_clusters_are_kept = (target_args, keep);
     Ok(Arc::new(local::Local::new(config, events)?))
 }
 

@@ -1,4 +1,7 @@
-//! Prints predicted faults and obstacles to standard error before a run starts.
+//! Prints, before `verify` starts anything, what follows from the manifests alone: the faults
+//! that the run is likely to find, and the obstacles that keep a part from being tested.
+//!
+//! A subject is one system or deployment under test.
 
 use crate::{
     cli::output::print_error,
@@ -9,6 +12,7 @@ use crate::{
 /// The most predictions that are printed for one subject.
 const MAX_PREDICTIONS: usize = 5;
 
+/// Prints the first few predicted faults to standard error, and the number of the others.
 pub(super) async fn print_predictions(subject: &Subject) {
     let faults = forecast::predicted_faults(subject).await;
     for fault in faults.iter().take(MAX_PREDICTIONS) {
@@ -22,7 +26,11 @@ pub(super) async fn print_predictions(subject: &Subject) {
     }
 }
 
+/// Prints to standard error what cannot be tested. `is_local` is set for the targets `local` and
+/// `docker`.
 pub(super) async fn print_obstacles(subject: &Subject, is_local: bool) {
+    // Without registries no image is pulled, and only programs of this machine can stand in for
+    // one.
     let has_only_stand_ins = is_local && is_without_registries();
     let stand_ins =
         has_only_stand_ins.then(|| Programs::new(subject.config.built_ins, &subject.config.images));

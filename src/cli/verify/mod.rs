@@ -1,7 +1,14 @@
 //! `verify`: tests manifests against guarantees and reports the result of each.
 //!
 //! This file has the flags, their validation and the selection of cases. `run` has the stages of a
-//! real run.
+//! real run. The terms:
+//!
+//! * A subject is a system or deployment under test, and a case is one Gherkin scenario on one
+//!   subject.
+//! * An event is a disruption, such as `pod-deleted`. A generic guarantee is one that is tested on
+//!   any manifests.
+//! * A comparison is a run that `gate` or `fix` has started to test one version of the manifests.
+//! * A mistake is an error in a feature file that `--dry-run` finds, such as an unknown step.
 
 mod forecast;
 mod run;
@@ -172,6 +179,7 @@ pub(super) struct VerifyArgs {
     pub(super) verbose: bool,
 }
 
+/// Parses the value of `--data-size` or `--data-budget`.
 fn size(text: &str) -> Result<ByteSize, &'static str> {
     match text.parse::<ByteSize>() {
         Ok(size) if size >= ByteSize::mib(1) => Ok(size),
@@ -184,6 +192,7 @@ impl VerifyArgs {
         self.tests().is_some()
     }
 
+    /// Returns the filter of test names, if a `cargo test` program has started this run.
     fn tests(&self) -> Option<TestFilter> {
         if let Some(RunRequest::Tests(filter)) = &self.request {
             Some(filter.clone())
@@ -196,6 +205,8 @@ impl VerifyArgs {
         self.released.for_comparison || matches!(self.request, Some(RunRequest::Compare(_)))
     }
 
+    /// Returns the options that `gate` or `fix` has passed. Earlier versions pass them as hidden
+    /// flags, and not in `--request`.
     fn comparison(&self) -> CompareOptions {
         if let Some(RunRequest::Compare(comparison)) = &self.request {
             comparison.clone()
@@ -204,46 +215,47 @@ impl VerifyArgs {
         }
     }
 
-    /// Gives systems the features that a comparison asks for.
+    /// Points the config's systems to the feature files that a comparison asks for.
     pub(super) fn replace_features(&self, config: &mut Config) {
-        for (name, features) in self.comparison().features {
-            // They may name guarantees that these features lack.
-            config.systems.exemptions.retain(|exemption| exemption.system != name);
-            if let Some(system) = config.systems.own.get_mut(&name) {
+        for (system_name, features) in self.comparison().features {
+            // The system's exemptions may name guarantees that these features lack.
+            config.systems.exemptions.retain(|exemption| exemption.system != system_name);
+            if let Some(system) = config.systems.own.get_mut(&system_name) {
                 system.features = features;
             } else {
-                config.systems.features_of_base.insert(name, features);
+                config.systems.features_of_base.insert(system_name, features);
             }
         }
     }
 
     /// Returns the selection to test, including the old manifests of `--from`.
     fn what(&self, config: &Config) -> SelectionArgs {
-        let mut what = if self.is_cargo_test() {
+        let mut selection = if self.is_cargo_test() {
             self.what.or_configured(config)
         } else {
             self.what.or_current_folder(config)
         };
         let CompareOptions { is_old_supplied: is_supplied, releases, .. } = self.comparison();
-        what.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
-        what.rendered = releases;
-        what.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
-        what.on_build_error =
+        selection.old = self.from.clone().map(|path| OldManifests { path, is_supplied });
+        selection.rendered = releases;
+        selection.is_one_deployment = matches!(self.request, Some(RunRequest::Compare(_)));
+        selection.on_build_error =
             if self.is_comparison() { OnBuildError::Stop } else { OnBuildError::RepairCopy };
-        what.applications.clone_from(&self.applications.workloads);
-        what
+        selection.applications.clone_from(&self.applications.workloads);
+        selection
     }
 
-    /// Returns the selection with the applications of the config file. `gate` and `fix` choose
-    /// those themselves.
+    /// Returns the selection, and adds the applications that the config file lets run beside Redis.
+    /// In a comparison, `gate` or `fix` chooses the applications.
     fn what_runs(&self, config: &Config) -> SelectionArgs {
-        let mut what = self.what(config);
-        if what.applications.is_none() && !self.is_comparison() {
-            what.applications.clone_from(&config.run_applications);
+        let mut selection = self.what(config);
+        if selection.applications.is_none() && !self.is_comparison() {
+            selection.applications.clone_from(&config.run_applications);
         }
-        what
+        selection
     }
 
+    /// Reads the Markdown documents of the selected systems. A comparison uses none.
     pub(super) fn documents(&self, config: &Config) -> Result<DocumentsBySystem, CommandError> {
         if self.is_comparison() {
             return Ok(DocumentsBySystem::new());
@@ -257,10 +269,10 @@ impl VerifyArgs {
             serve::accept(&self.what)?;
         }
         let config = arguments.config()?;
-        let what = self.what_runs(&config);
-        what.selection().check_applications()?;
+        let selection_args = self.what_runs(&config);
+        selection_args.selection().check_applications()?;
 
-        self.check_upgrade(&what, &config)?;
+        self.check_upgrade(&selection_args, &config)?;
         limits::check(&config)?;
         self.documents(&config)?;
         self.check_events(&config)?;
@@ -269,13 +281,17 @@ impl VerifyArgs {
                 report.check()?;
             }
         }
-        Ok(what)
+        Ok(selection_args)
     }
 
-    /// Checks `--from`, or that no event needs it.
-    fn check_upgrade(&self, what: &SelectionArgs, config: &Config) -> Result<(), CommandError> {
-        let names = what.selection().names(config)?;
-        let Some(old) = &self.from else {
+    /// Checks the path of `--from`. Without that flag, checks that no requested event needs it.
+    fn check_upgrade(
+        &self,
+        selection_args: &SelectionArgs,
+        config: &Config,
+    ) -> Result<(), CommandError> {
+        let names = selection_args.selection().names(config)?;
+        let Some(old_manifests) = &self.from else {
             if Event::ALL.iter().any(|event| event.changes_manifests() && self.asks_for(*event)) {
                 return Err(CommandError::usage(
                     "the event upgrade needs the manifests that run before it: add --from OLD",
@@ -284,8 +300,13 @@ impl VerifyArgs {
             return Ok(());
         };
 
-        if !old.exists() && !what.selection().is_chart(&old.to_string_lossy()) {
-            return Err(CommandError::usage(format!("--from: {} does not exist", old.display())));
+        if !old_manifests.exists()
+            && !selection_args.selection().is_chart(&old_manifests.to_string_lossy())
+        {
+            return Err(CommandError::usage(format!(
+                "--from: {} does not exist",
+                old_manifests.display()
+            )));
         }
         // Several Compose files are merged into one deployment.
         let is_one_deployment = names.len() <= 1
@@ -335,11 +356,11 @@ impl VerifyArgs {
         self.with_planned_cases(arguments, async |cases| Ok(cases))
     }
 
-    /// Calls `then` with the cases of this shard. Fails if no shard has any.
+    /// Calls `use_cases` with the cases of this shard. Fails if no shard has any.
     fn with_planned_cases<T>(
         &self,
         arguments: &CliArguments,
-        then: impl AsyncFnOnce(Vec<Case>) -> Result<T, CommandError>,
+        use_cases: impl AsyncFnOnce(Vec<Case>) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let config = arguments.config()?;
         self.with_all_cases(&config, async |subjects, mut cases| {
@@ -356,17 +377,19 @@ impl VerifyArgs {
             if let Some(shard) = self.shard
                 && let Some(split) = ShardSplit::new(shard, &cases).await
             {
+                // Drops the cases of the other shards.
                 split.take_others(&mut cases);
             }
-            then(cases).await
+            use_cases(cases).await
         })
     }
 
-    /// Calls `then` with the cases of all shards. The files of built-in systems exist meanwhile.
+    /// Calls `use_cases` with the cases of all shards. The files of built-in systems are in a
+    /// temporary folder, which exists until that call ends.
     fn with_all_cases<T>(
         &self,
         config: &Config,
-        then: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, CommandError>,
+        use_cases: impl AsyncFnOnce(Subjects, Vec<Case>) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let temporary = tempfile::tempdir().context("no temporary folder can be created")?;
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -377,7 +400,7 @@ impl VerifyArgs {
             self.what_runs(config).selection().subjects(config, temporary.path()),
         ))?;
         let cases = runtime.block_on(self.cases(&subjects, config));
-        runtime.block_on(Box::pin(then(subjects, cases)))
+        runtime.block_on(Box::pin(use_cases(subjects, cases)))
     }
 
     /// Reads everything that a run would read, and reports the mistakes.
@@ -385,7 +408,7 @@ impl VerifyArgs {
         let report = async |cases: Vec<Case>| self.report_dry_run(arguments, &cases).await;
         let outcome =
             self.check(arguments).and_then(|_| self.with_planned_cases(arguments, report));
-        outcome.map_err(|problem| CommandError { exit: Exit::Usage, ..problem })
+        outcome.map_err(|error| CommandError { exit: Exit::Usage, ..error })
     }
 
     async fn report_dry_run(
@@ -441,6 +464,7 @@ impl VerifyArgs {
 
     fn dry_run_summary(&self, cases: &[Case], mistake_count: usize) -> String {
         let distinct = cases.iter().filter(|case| case.repetition == 1);
+        // A draft is a scenario that has no steps yet.
         let (drafts, scenarios): (Vec<&Case>, Vec<&Case>) =
             distinct.partition(|case| case.scenario.steps.is_empty());
 
@@ -463,26 +487,27 @@ impl VerifyArgs {
     async fn cases(&self, subjects: &Subjects, config: &Config) -> Vec<Case> {
         let selection = self.what.selection();
         let repeat = usize::try_from(self.repeat).unwrap_or(usize::MAX);
-        let only = self.comparison().scenarios;
+        let fingerprints = self.comparison().scenarios;
         let cases = Case::of(&subjects.all, repeat, |guarantee, scenario| {
             let is_selected = self.takes_scenario(guarantee, scenario, config)
                 && selection.includes_guarantee(guarantee);
             is_selected
-                && only.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
-                && self.tags.as_ref().is_none_or(|tags| tags.take(&scenario.tags))
+                && fingerprints.as_ref().is_none_or(|only| only.contains(&scenario.fingerprint()))
+                && self.tags.as_ref().is_none_or(|expression| expression.take(&scenario.tags))
         });
 
         let exemptions = self.exemptions(subjects, config);
-        let mut possible = Vec::new();
+        let mut candidates = Vec::new();
         for case in Case::for_each_redis(cases).await {
             let system = &case.subject.system.name;
             let is_exempt =
                 exemptions.iter().any(|exemption| exemption.covers(system, &case.guarantee));
-            // Two versions may choose other members of a set, and a comparison needs the same
-            // results of both.
+            // A case is skipped if another Redis of the manifests is tested in its place. Not so in
+            // a comparison: the two versions may choose different representatives, and both must
+            // have the same list of results.
             let is_represented = !self.is_comparison() && case.is_represented().await;
             if !is_exempt && !is_represented && !case.lacks_workers().await {
-                possible.push(case);
+                candidates.push(case);
             }
         }
 
@@ -491,8 +516,9 @@ impl VerifyArgs {
             !event.changes_manifests() && self.events.contains(&EventChoice::One(event))
         };
         let (mut cases, others): (Vec<Case>, Vec<Case>) =
-            possible.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
+            candidates.into_iter().partition(|case| case.tagged_event().is_some_and(is_named));
         cases.extend(Case::retain_applicable(others).await);
+        // A comparison skips the Redis workloads that the change leaves alone.
         Case::without_redis(cases, &self.comparison().unchanged)
     }
 
@@ -518,6 +544,7 @@ impl VerifyArgs {
         self.events.is_empty() || self.events.iter().any(|choice| choice.includes(event))
     }
 
+    /// Whether `--event` is absent, or includes the events that run by default.
     fn takes_defaults(&self) -> bool {
         self.events.is_empty()
             || self
@@ -535,6 +562,7 @@ impl VerifyArgs {
         self.allows(event) && (is_named || !event.is_on_request())
     }
 
+    /// Whether the flags select this scenario of a guarantee. A scenario's tags name its events.
     fn takes_scenario(&self, guarantee: &str, scenario: &Scenario, config: &Config) -> bool {
         let events: Vec<Event> = scenario.tags.iter().filter_map(|tag| tag.parse().ok()).collect();
         if !is_generic(guarantee) {
@@ -544,9 +572,11 @@ impl VerifyArgs {
             return events.iter().any(|event| self.takes(*event, config));
         }
 
-        // The feature of a use runs only when it is asked for.
-        let is_tagged = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
+        // A generic scenario without an event tests a use of Redis, such as a queue. It runs only
+        // if `--guarantee` or `--tags` asks for it. An expression that also matches a scenario
+        // without tags, such as `not @long`, does not ask for it.
+        let asks_for_its_tags = |tags: &Tags| tags.take(&scenario.tags) && !tags.take(&[]);
         !self.what.selection().guarantee_arguments().is_empty()
-            || self.tags.as_ref().is_some_and(is_tagged)
+            || self.tags.as_ref().is_some_and(asks_for_its_tags)
     }
 }

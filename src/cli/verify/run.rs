@@ -1,4 +1,10 @@
-//! The stages of `verify`, from its checked arguments to its exit code.
+//! The stages of `verify`, from its checked arguments to its exit code. Start at `VerifyArgs::run`.
+//!
+//! A subject is a system or deployment under test, and a case is one scenario on one subject. An
+//! event is a disruption, such as `pod-deleted`. A remark is a note in the report.
+//!
+//! Besides a user, two kinds of callers start `verify`, and they get messages instead of text:
+//! `gate` and `fix`, whose runs are called comparisons, and a `cargo test` program.
 
 use super::{VerifyArgs, forecast::print_predictions};
 use crate::{
@@ -32,7 +38,8 @@ use std::{collections::BTreeSet, io, sync::Arc, thread::JoinHandle};
 use tokio::{runtime::Runtime, sync::mpsc::UnboundedReceiver};
 
 impl VerifyArgs {
-    /// Runs the selected scenarios and reports the results. It is called inside the node.
+    /// Runs the selected scenarios and reports the results. It is called inside the node, the
+    /// isolated process that starts the pods.
     pub(in crate::cli) fn run(&self, arguments: &CliArguments) -> Result<Exit, CommandError> {
         let config = arguments.config()?;
         if matches!(self.request, Some(RunRequest::Serve)) {
@@ -43,22 +50,24 @@ impl VerifyArgs {
         let results = verification.run_cases(&mut selected);
         verification.session.finish();
 
-        let mut run = verification.judge(results, selected.shard.as_ref(), |event| {
+        let mut run_report = verification.judge(results, selected.shard.as_ref(), |event| {
             self.allows(event) && !selected.skips(event)
         });
-        run.verdict.exemptions =
+        run_report.verdict.exemptions =
             self.exemptions(&verification.session.subjects, &verification.settings.config);
-        verification.add_predictions_and_advice(&mut run, &selected.cases);
-        run.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
-        run.unmeasured = verification.why_unmeasured(&run, &selected);
-        // Added last: unlike other narrowed runs, the shards together answer for the whole.
+        verification.add_predictions_and_advice(&mut run_report, &selected.cases);
+        run_report.verdict.remarks.extend(verification.remark_on_workers(&selected.cases));
+        run_report.unmeasured = verification.why_unmeasured(&run_report, &selected);
+        // `--shard` is added last, so that the stages above do not treat this run as narrowed:
+        // together, the shards run everything.
         if let Some(shard) = self.shard {
-            run.limited_by.extend(["--shard".to_owned(), shard.to_string()]);
+            run_report.limited_by.extend(["--shard".to_owned(), shard.to_string()]);
         }
 
-        let reported = verification.report(&run).map(|()| verification.offer_evidence());
-        verification.session.close().and(reported)?;
-        Ok(run.exit().exit)
+        let report_outcome =
+            verification.report(&run_report).map(|()| verification.offer_evidence());
+        verification.session.close().and(report_outcome)?;
+        Ok(run_report.exit().exit)
     }
 
     /// The config file with the flags that override it.
@@ -66,7 +75,7 @@ impl VerifyArgs {
         config.data_size = self.data_size.or(config.data_size);
         config.data_budget = self.data_budget.or(config.data_budget);
         config.uses = self.comparison().uses.unwrap_or(config.uses);
-        // A limit that is not met needs its cause.
+        // When a limit is broken, the report must show the cause, even if that is only a hint.
         config.all_findings =
             self.all_findings || !self.required.is_empty() || self.limits.limits_loss(&config);
         config
@@ -98,19 +107,22 @@ struct VerifySettings<'a> {
 /// The cases of this run.
 struct SelectedCases {
     cases: Vec<Case>,
+    /// The cases that `--shard` leaves to the other shards.
     of_other_shards: Vec<Case>,
     shard: Option<ShardScope>,
-    /// The tests that they make up, if a test program started the run.
+    /// The cargo tests that the cases make up, if a test program started the run.
     tests: TestPlan,
 }
 
 impl SelectedCases {
+    /// Whether the filter of the test program leaves this event out.
     fn skips(&self, event: Event) -> bool {
         self.tests.skipped_events.contains(&event)
     }
 }
 
 impl VerifySettings<'_> {
+    /// Reads the manifests and features, and makes the target ready.
     fn open_session(&self) -> Result<RunSession, CommandError> {
         RunSession::open_for(
             &self.what,
@@ -159,6 +171,7 @@ impl VerifySettings<'_> {
 struct Verification<'a> {
     settings: VerifySettings<'a>,
     session: RunSession,
+    /// For each system, which parts of its documents the features cite.
     coverage: Vec<Coverage>,
     origins: Vec<SystemOrigin>,
 }
@@ -185,39 +198,45 @@ impl<'a> Verification<'a> {
         Ok(Self { settings, session, coverage, origins })
     }
 
-    /// Returns the results in the order of the cases. As each one comes, a cluster may shrink and a
-    /// test program gets its outcome.
+    /// Runs the cases and returns the results in the same order. After each result, a cluster may
+    /// give up nodes that are no longer needed, and the caller is sent the result.
     fn run_cases(
         &self,
         SelectedCases { cases, shard, tests, .. }: &mut SelectedCases,
     ) -> Vec<ScenarioResult> {
         let session = &self.session;
-        let mut demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
-        let limits = |system: &str, redis: &str| {
+        let mut node_demand = session.provider().can_remove_nodes().then(|| session.demand(cases));
+        let every_event = |_: Event| true;
+        let limits_for_redis = |system: &str, redis: &str| {
             self.settings.flags.limits.for_redis(
                 system,
                 redis,
                 session,
                 &self.settings.config,
-                &|_| true,
+                &every_event,
             )
         };
-        session.run_cases_reporting(Purpose::Verify, cases, &limits, &mut |index, result| {
-            if let Some(demand) = &mut demand {
-                demand.finish(index);
-                session.announce_demand(demand);
-            }
-            self.send_to_test_program(tests, index, &cases[index], result, shard.as_ref());
-            self.send_to_gate(&cases[index], result);
-        })
+        session.run_cases_reporting(
+            Purpose::Verify,
+            cases,
+            &limits_for_redis,
+            &mut |index, result| {
+                if let Some(node_demand) = &mut node_demand {
+                    node_demand.finish(index);
+                    session.announce_demand(node_demand);
+                }
+                self.send_to_test_program(tests, index, &cases[index], result, shard.as_ref());
+                self.send_to_gate(&cases[index], result);
+            },
+        )
     }
 
     /// Lets `gate` see a regression before the other scenarios have ended. A scenario that runs
     /// once per Redis is not sent, because one case has only a part of its results.
     fn send_to_gate(&self, case: &Case, result: &ScenarioResult) {
         let Some(RunRequest::Compare(comparison)) = &self.settings.flags.request else { return };
-        let is_asked = comparison.scenarios.is_some();
-        if !is_asked || case.redis.is_some() || self.session.cancel.is_cancelled() {
+        let has_listed_scenarios = comparison.scenarios.is_some();
+        if !has_listed_scenarios || case.redis.is_some() || self.session.cancel.is_cancelled() {
             return;
         }
         if let Err(error) = RunMessage::Scenario(Box::new(result.clone())).send() {
@@ -226,6 +245,8 @@ impl<'a> Verification<'a> {
         }
     }
 
+    /// Records the result of the case at `index`, and sends the outcome of a cargo test that it
+    /// completes. Cancels the run if the test program no longer listens.
     fn send_to_test_program(
         &self,
         tests: &mut TestPlan,
@@ -243,43 +264,46 @@ impl<'a> Verification<'a> {
         }
     }
 
-    /// Builds the report's run from the results, and enforces the limits. Only the `selected`
-    /// events can be required.
+    /// Builds the report from the results, and enforces the limits. `--require` applies only to the
+    /// events for which `is_selected` is true.
     fn judge(
         &self,
         results: Vec<ScenarioResult>,
         shard: Option<&ShardScope>,
-        selected: impl Fn(Event) -> bool,
+        is_selected: impl Fn(Event) -> bool,
     ) -> RunReport {
         let VerifySettings { flags, arguments, config, .. } = &self.settings;
         let verdict = self.verdict(results, shard);
-        let mut run = self.session.run(
+        let mut run_report = self.session.run(
             &flags.what(config),
             arguments.config.as_deref(),
             self.session.clock.elapsed(),
             verdict,
         );
 
-        run.strict = flags.strict;
-        run.required = flags.required.iter().copied().filter(|event| selected(*event)).collect();
-        run.chosen_by.extend(flags.documents.arguments());
-        run.limited_by.extend(flags.selection());
-        flags.limits.enforce(&mut run, &self.session, config, selected);
+        run_report.strict = flags.strict;
+        run_report.required =
+            flags.required.iter().copied().filter(|event| is_selected(*event)).collect();
+        // `chosen_by` and `limited_by` hold the arguments of the command that repeats this run.
+        run_report.chosen_by.extend(flags.documents.arguments());
+        run_report.limited_by.extend(flags.selection());
+        flags.limits.enforce(&mut run_report, &self.session, config, is_selected);
 
         let sizes = [("--data-size", flags.data_size), ("--data-budget", flags.data_budget)];
         for (flag, size) in sizes {
             if let Some(size) = size {
-                run.chosen_by.extend([flag.to_owned(), size.as_u64().to_string()]);
+                run_report.chosen_by.extend([flag.to_owned(), size.as_u64().to_string()]);
             }
         }
-        run
+        run_report
     }
 
+    /// Combines the results into a verdict, and adds what was not tested.
     fn verdict(&self, results: Vec<ScenarioResult>, shard: Option<&ShardScope>) -> Verdict {
         let subjects = &self.session.subjects.all;
         let mut verdict = Verdict { shard: shard.cloned(), ..self.session.verdict(results) };
-        verdict
-            .excuse_other_applications(subjects.iter().any(|subject| subject.names_applications()));
+        let are_applications_named = subjects.iter().any(|subject| subject.names_applications());
+        verdict.excuse_other_applications(are_applications_named);
         if !self.settings.config.all_findings {
             rules::fold_losses(&mut verdict);
         }
@@ -297,33 +321,35 @@ impl<'a> Verification<'a> {
         verdict
     }
 
-    /// Adds the findings that no guarantee of a system covers, and tries the advice of all
-    /// findings in memory.
-    fn add_predictions_and_advice(&self, run: &mut RunReport, cases: &[Case]) {
+    /// Adds the findings that no guarantee of a system covers. Then tries the suggested fix of each
+    /// finding on the manifests in memory.
+    fn add_predictions_and_advice(&self, run_report: &mut RunReport, cases: &[Case]) {
         // `cargo test` has a test for each guarantee, and none for the rest.
         if self.settings.flags.is_comparison() || self.settings.flags.is_cargo_test() {
             return;
         }
         let session = &self.session;
-        let mut readers = Vec::new();
+        let mut deployments = Vec::new();
         for subject in &session.subjects.all {
             if cases_of(subject, cases).next().is_none() {
                 continue;
             }
             if !cases_of(subject, cases).all(Case::is_generic) {
+                let is_whole_run = run_report.limited_by.is_empty();
                 session.wait_for(add_other_findings(
-                    &mut run.verdict,
+                    &mut run_report.verdict,
                     subject,
                     session.redactor(),
-                    run.limited_by.is_empty(),
+                    is_whole_run,
                 ));
             }
-            readers.extend(session.wait_for(subject.reader(session.redactor())));
+            deployments.extend(session.wait_for(subject.reader(session.redactor())));
         }
-        rules::try_advice(&readers, &self.settings.config, run.verdict.findings_mut());
+        rules::try_advice(&deployments, &self.settings.config, run_report.verdict.findings_mut());
     }
 
-    /// Returns one remark that names the workers of the tested paths, if they did not run.
+    /// Returns a remark that names the applications in the tested paths that look like queue
+    /// workers, if they did not run.
     fn remark_on_workers(&self, cases: &[Case]) -> Option<String> {
         if self.settings.what.applications.is_some() || self.settings.flags.request.is_some() {
             return None;
@@ -332,18 +358,18 @@ impl<'a> Verification<'a> {
         let mut names = BTreeSet::new();
         for subject in &self.session.subjects.all {
             if cases_of(subject, cases).any(Case::is_generic)
-                && let Ok(set) = self.session.wait_for(subject.manifests())
+                && let Ok(manifests) = self.session.wait_for(subject.manifests())
             {
-                names.extend(likely_workers(&set));
+                names.extend(likely_workers(&manifests));
             }
         }
         report::workers_not_run(&names).map(|remark| self.session.redactor().text(&remark))
     }
 
     /// Returns the reason if the user asked for a measurement that the run did not make.
-    fn why_unmeasured(&self, run: &RunReport, selected: &SelectedCases) -> Option<String> {
+    fn why_unmeasured(&self, run_report: &RunReport, selected: &SelectedCases) -> Option<String> {
         let VerifySettings { flags, what, split, .. } = &self.settings;
-        let asked = RunRequirements {
+        let requirements = RunRequirements {
             limit: flags.limits.given().next().map(|(flag, _)| flag),
             upgrade: flags.from.is_some() && flags.takes_defaults(),
             applications: match &what.applications {
@@ -353,44 +379,49 @@ impl<'a> Verification<'a> {
                 Some(names) => RequestedApplications::FromConfigFile(names),
                 None => RequestedApplications::None,
             },
-            is_narrowed: !run.limited_by.is_empty(),
+            is_narrowed: !run_report.limited_by.is_empty(),
             has_skipped_events: !selected.tests.skipped_events.is_empty(),
             doubt_about_shards: split.as_ref().and_then(|split| split.unread.as_deref()),
         };
         let cases = [&selected.cases[..], &selected.of_other_shards].concat();
-        self.session.wait_for(asked.why_unmeasured(&self.session.subjects, &cases, &run.verdict))
+        self.session.wait_for(requirements.why_unmeasured(
+            &self.session.subjects,
+            &cases,
+            &run_report.verdict,
+        ))
     }
 
     /// Writes the report to standard output or to the caller, and to the files of `--report`.
-    fn report(&mut self, run: &RunReport) -> Result<(), CommandError> {
+    fn report(&mut self, run_report: &RunReport) -> Result<(), CommandError> {
         let flags = self.settings.flags;
         documents::redact(&self.session, &mut self.coverage);
         let extras =
             Extras { verbose: flags.verbose, coverage: &self.coverage, origins: &self.origins };
         let style = Style::of(&io::stdout(), self.settings.arguments.color);
         let format = Format::named(&flags.format);
-        let text =
-            || format.map(|format| format.render_with(run, extras, &style)).unwrap_or_default();
+        let text = || {
+            format.map(|format| format.render_with(run_report, extras, &style)).unwrap_or_default()
+        };
 
         match &flags.request {
             None => print(&text())?,
             Some(RunRequest::Tests(_) | RunRequest::Serve) => send(&RunMessage::Report(text()))?,
             Some(RunRequest::Compare(_)) => {
                 send(&RunMessage::Finished {
-                    results: self.session.results(&run.verdict),
-                    reason: run.exit().reason,
+                    results: self.session.results(&run_report.verdict),
+                    reason: run_report.exit().reason,
                 })?;
             }
         }
 
         // `gate` and `fix` have a report of their own.
         if !flags.is_comparison()
-            && let Some(whole) = WholeReport::for_verify(run, extras)
+            && let Some(whole) = WholeReport::for_verify(run_report, extras)
         {
             whole_report::save(&whole, self.session.folder());
         }
         for report in &flags.reports {
-            report.write_text(&report.format.render_with(run, extras, &Style::PLAIN))?;
+            report.write_text(&report.format.render_with(run_report, extras, &Style::PLAIN))?;
         }
         Ok(())
     }

@@ -4,6 +4,10 @@
 //! This is the `fix` command. It reads the user's files into memory (`tree`), searches for fixes
 //! (`search`), and tests each one with `verify` (`trial`). The user's files change only at the end,
 //! and only with `--write`.
+//!
+//! A rule detects one kind of fault in manifests, reports it as a finding, and may propose an edit.
+//! The user names either paths, or a system with `--manifests`. A system has guarantees of its own,
+//! which are tested too.
 
 mod outside;
 mod request;
@@ -42,20 +46,22 @@ pub(crate) async fn run(
     request: &FixRequest<'_>,
     cancel: &CancellationToken,
 ) -> Result<FixReport, CommandError> {
-    let here = env::current_dir().context("the current folder cannot be read")?;
-    // Fails for a name that is unknown.
+    let current_folder = env::current_dir().context("the current folder cannot be read")?;
+    // Fails early if a name is neither a known system nor a path.
     request.selection.names(&request.config)?;
 
-    let given = request.selection.with_paths(|path| made_relative(path, &here));
-    let names = given.names_given().to_vec();
-    // The runs on a copy get the system's keys as flags, so that they read the copy's files.
-    let selection = match (names.first(), given.manifests_given()) {
-        (Some(system), Some(_)) => given.for_system(system, &request.config),
-        _ => given.clone(),
+    let relative_selection =
+        request.selection.with_paths(|path| made_relative(path, &current_folder));
+    let names = relative_selection.names_given().to_vec();
+    // The runs on a copy get the system's entry of the config file as flags, so that they read the
+    // copy's files.
+    let selection = match (names.first(), relative_selection.manifests_given()) {
+        (Some(system), Some(_)) => relative_selection.for_system(system, &request.config),
+        _ => relative_selection.clone(),
     };
 
-    let loading = selection.load_options(&request.config);
-    let loaded = cancel.run_until_cancelled(load_deployments(&selection, &loading)).await;
+    let load_options = selection.load_options(&request.config);
+    let loaded = cancel.run_until_cancelled(load_deployments(&selection, &load_options)).await;
     let Some(deployments) = loaded else {
         return Err(CommandError {
             exit: Exit::Interrupted,
@@ -65,44 +71,55 @@ pub(crate) async fn run(
     let deployments = deployments?;
 
     let further_files = further_files(&selection, &request.config);
-    let sources = deployments.iter().flat_map(|deployment| deployment.sources(&loading));
-    let original = FileTree::read(&here, sources.chain(further_files))?;
+    let sources = deployments.iter().flat_map(|deployment| deployment.sources(&load_options));
+    let original = FileTree::read(&current_folder, sources.chain(further_files))?;
 
     let scratch = Scratch::create().context("there is no temporary folder")?;
-    let copies = scratch.path().canonicalize().context("the temporary folder cannot be read")?;
-    let config_path = config_path(request).map(|file| here.join(file));
-    let options = verify_options(&selection.for_path_events(), config_path.as_deref(), &here);
-    let system = if selection.manifests_given().is_some() {
-        Some([names, verify_options(&selection, config_path.as_deref(), &here)].concat())
+    let copies_folder =
+        scratch.path().canonicalize().context("the temporary folder cannot be read")?;
+    let config_path = config_path(request).map(|file| current_folder.join(file));
+    let path_arguments =
+        verify_options(&selection.for_path_events(), config_path.as_deref(), &current_folder);
+    let system_arguments = if selection.manifests_given().is_some() {
+        Some([names, verify_options(&selection, config_path.as_deref(), &current_folder)].concat())
     } else {
         None
     };
 
     let search = FixSearch {
         request,
-        options,
-        system_arguments: system,
-        outside: OutsideDeployments::find(&deployments, &here, &copies, &loading),
-        scratch: copies,
-        here: here.clone(),
-        loading: loading.clone(),
+        options: path_arguments,
+        system_arguments,
+        outside: OutsideDeployments::find(
+            &deployments,
+            &current_folder,
+            &copies_folder,
+            &load_options,
+        ),
+        scratch: copies_folder,
+        here: current_folder.clone(),
+        loading: load_options.clone(),
     };
     let targets = deployments
         .iter()
-        .map(|deployment| FixTarget::new(deployment, request, &loading))
+        .map(|deployment| FixTarget::new(deployment, request, &load_options))
         .collect();
     let (fixed_tree, mut report) = Box::pin(search.run(&original, targets, cancel)).await?;
 
     if request.write && !cancel.is_cancelled() {
         let written = original.write(&fixed_tree)?;
-        report.written = written.iter().map(|path| relative(&here, path)).collect();
+        report.written = written.iter().map(|path| relative(&current_folder, path)).collect();
     }
     Ok(report)
 }
 
-/// Makes a path relative to `here`, so that it means the same in a copy of the files.
-fn made_relative(path: &Path, here: &Path) -> PathBuf {
-    if path.is_absolute() { Path::new(".").join(relative(here, path)) } else { path.to_owned() }
+/// Makes a path relative to the current folder, so that it means the same in a copy of the files.
+fn made_relative(path: &Path, current_folder: &Path) -> PathBuf {
+    if path.is_absolute() {
+        Path::new(".").join(relative(current_folder, path))
+    } else {
+        path.to_owned()
+    }
 }
 
 /// Loads the deployments at the paths that the user named.
@@ -154,9 +171,13 @@ fn config_path<'a>(request: &FixRequest<'a>) -> Option<&'a Path> {
 }
 
 /// Returns the options of `verify` for a run on a copy. Evidence goes to the user's own folder.
-fn verify_options(selection: &Selection, config_path: Option<&Path>, here: &Path) -> Vec<String> {
+fn verify_options(
+    selection: &Selection,
+    config_path: Option<&Path>,
+    current_folder: &Path,
+) -> Vec<String> {
     let mut options = selection.verify_arguments(config_path);
     options.push("--evidence".to_owned());
-    options.push(here.join(&selection.evidence).display().to_string());
+    options.push(current_folder.join(&selection.evidence).display().to_string());
     options
 }

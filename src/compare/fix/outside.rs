@@ -2,6 +2,10 @@
 //!
 //! A fix to a kustomize base, for example, also changes the overlays that the user did not name.
 //! Such deployments never run: the change is judged on their rendered objects.
+//!
+//! The judge is the guard (`rules::guard`), which rejects a change that weakens a setting or alters
+//! anything else. A migration step is an instruction to the user that protects existing data when
+//! the fix is rolled out.
 
 use super::tree::FileTree;
 use crate::{
@@ -28,14 +32,15 @@ pub(super) struct OutsideDeployments {
     here: PathBuf,
     /// The folder for the copies of these deployments.
     scratch: PathBuf,
-    /// Has none of the values and names that the command line gives to its own charts.
+    /// The options for rendering these deployments. They lack the Helm values and release names of
+    /// the command line, which are meant for the named charts.
     loading: LoadOptions,
     readers: Vec<OutsideReader>,
     /// A migration step that warns the user, if the search for these deployments failed.
     not_searched: Option<String>,
 }
 
-/// One of these deployments.
+/// A deployment that the user did not name, and that reads a file of a named one.
 struct OutsideReader {
     candidate: DeploymentCandidate,
     /// The absolute paths of the files and folders that it is made from.
@@ -49,10 +54,10 @@ pub(super) struct ProposedChange<'c> {
     pub(super) edits: &'c [Edit],
     pub(super) files_before: &'c FileTree,
     pub(super) files_after: &'c FileTree,
-    /// The rendered objects of that deployment.
+    /// The rendered objects of the finding's deployment.
     pub(super) objects_before: &'c ManifestSet,
     pub(super) objects_after: &'c ManifestSet,
-    /// The guard's result for that deployment.
+    /// The risks that the guard has noted for the finding's deployment.
     pub(super) passed: &'c AcceptedRepair,
 }
 
@@ -60,29 +65,29 @@ impl OutsideDeployments {
     /// Finds the deployments that share files with the `named` ones.
     pub(super) fn find(
         named: &[DiscoveredDeployment],
-        here: &Path,
+        current_folder: &Path,
         scratch: &Path,
         options: &LoadOptions,
     ) -> Self {
         let named_sources: BTreeSet<PathBuf> = named
             .iter()
             .flat_map(|deployment| deployment.sources(options))
-            .map(|path| absolute(here, &path))
+            .map(|path| absolute(current_folder, &path))
             .collect();
         let charts = ChartOptions {
             offline: options.charts.offline,
             cache: options.charts.cache.clone(),
             ..ChartOptions::default()
         };
-        let loading = LoadOptions::new(charts, options.trust.clone());
+        let load_options = LoadOptions::new(charts, options.trust.clone());
 
         let mut candidates = Vec::new();
-        let mut not_searched = None;
-        if let Some(top) = folder_to_search(named, &named_sources, here) {
-            match in_repository(&relative(here, &top), &loading) {
-                Ok(in_top) => candidates = in_top,
+        let mut search_warning = None;
+        if let Some(search_folder) = folder_to_search(named, &named_sources, current_folder) {
+            match in_repository(&relative(current_folder, &search_folder), &load_options) {
+                Ok(discovered) => candidates = discovered,
                 Err(error) => {
-                    not_searched = Some(format!(
+                    search_warning = Some(format!(
                         "Check the other deployments that read this file. They were not searched: \
                          {error}"
                     ));
@@ -93,26 +98,29 @@ impl OutsideDeployments {
         let named_paths: BTreeSet<PathBuf> = named
             .iter()
             .flat_map(|deployment| deployment.same.iter().chain([&deployment.candidate]))
-            .map(|candidate| absolute(here, candidate.path()))
+            .map(|candidate| absolute(current_folder, candidate.path()))
             .collect();
         let mut readers = Vec::new();
         for candidate in candidates {
-            if named_paths.contains(&absolute(here, candidate.path())) {
+            if named_paths.contains(&absolute(current_folder, candidate.path())) {
                 continue;
             }
-            let sources: BTreeSet<PathBuf> =
-                candidate.sources(&loading).iter().map(|path| absolute(here, path)).collect();
+            let sources: BTreeSet<PathBuf> = candidate
+                .sources(&load_options)
+                .iter()
+                .map(|path| absolute(current_folder, path))
+                .collect();
             if overlap(&sources, &named_sources) {
                 readers.push(OutsideReader { candidate, sources });
             }
         }
 
         Self {
-            here: here.to_owned(),
+            here: current_folder.to_owned(),
             scratch: scratch.join("outside"),
-            loading,
+            loading: load_options,
             readers,
-            not_searched,
+            not_searched: search_warning,
         }
     }
 
@@ -191,31 +199,31 @@ impl OutsideDeployments {
 impl OutsideReader {
     /// Reads the sources and each `.gitignore` above them. Without those, a file of secrets that
     /// git ignores would keep the copy from building.
-    fn read_files(&self, here: &Path) -> anyhow::Result<FileTree> {
+    fn read_files(&self, current_folder: &Path) -> anyhow::Result<FileTree> {
         let ignore_files = self
             .sources
             .iter()
             .flat_map(|path| path.ancestors())
             .map(|folder| folder.join(".gitignore"));
-        FileTree::read(here, self.sources.iter().cloned().chain(ignore_files))
+        FileTree::read(current_folder, self.sources.iter().cloned().chain(ignore_files))
     }
 }
 
 /// Returns the top of the Git repository of the `named` deployments. Without a repository, returns
-/// the nearest folder that holds all their `sources`, if that is in `here`.
+/// the nearest folder that holds all their `sources`, if that is in the current folder.
 fn folder_to_search(
     named: &[DiscoveredDeployment],
     sources: &BTreeSet<PathBuf>,
-    here: &Path,
+    current_folder: &Path,
 ) -> Option<PathBuf> {
-    let start = absolute(here, named.first()?.candidate.path());
+    let start = absolute(current_folder, named.first()?.candidate.path());
     if let Some(repository) = start.ancestors().find(|folder| folder.join(".git").exists()) {
         return Some(repository.to_owned());
     }
 
     start
         .ancestors()
-        .filter(|folder| folder.is_dir() && folder.starts_with(here))
+        .filter(|folder| folder.is_dir() && folder.starts_with(current_folder))
         .find(|folder| sources.iter().all(|path| path.starts_with(folder)))
         .map(Path::to_owned)
 }
@@ -228,9 +236,10 @@ fn judge_objects(
     change: &ProposedChange<'_>,
     config: &Config,
 ) -> Result<Vec<String>, String> {
-    let passed = guard::judge(before, after, &change.fixed_finding.subject)?;
+    let accepted = guard::judge(before, after, &change.fixed_finding.subject)?;
 
-    // A new finding that the deployment of the fixed one gets too is judged by the run there.
+    // The change must bring no new finding. One that it also brings to the named deployment is
+    // allowed here, because the test run of that deployment judges it.
     let usage =
         |applications: &ApplicationAnalysis, redis: &Redis| config.usage(applications, redis);
     let judged_by_run = rules::new_findings(
@@ -244,15 +253,15 @@ fn judge_objects(
         }
     }
 
-    let known = change.passed;
-    let mut steps = passed.risks;
-    steps.extend(passed.other_data);
-    steps.retain(|step| !known.risks.contains(step) && !known.other_data.contains(step));
+    let of_named = change.passed;
+    let mut steps = accepted.risks;
+    steps.extend(accepted.other_data);
+    steps.retain(|step| !of_named.risks.contains(step) && !of_named.other_data.contains(step));
     Ok(steps)
 }
 
-fn absolute(here: &Path, path: &Path) -> PathBuf {
-    normalize_path(&here.join(path))
+fn absolute(current_folder: &Path, path: &Path) -> PathBuf {
+    normalize_path(&current_folder.join(path))
 }
 
 /// Whether `path` is one of the `sources`, or is below one.

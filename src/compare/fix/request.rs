@@ -1,4 +1,7 @@
 //! The options of the `fix` command, and the limits that follow from them for each deployment.
+//!
+//! An event is a disruption that a run causes, such as `pod-deleted`. A migration is the list of
+//! manual steps that a fix needs so that its rollout does not endanger existing data.
 
 use crate::{
     config_file::{Config, PathLimits},
@@ -7,6 +10,7 @@ use crate::{
 };
 use std::{path::Path, time::Duration};
 
+/// The command line and the config file of one `fix` command.
 pub(crate) struct FixRequest<'a> {
     /// The paths or the system to fix.
     pub(crate) selection: Selection,
@@ -49,14 +53,16 @@ impl VerifyLimits {
 }
 
 impl FixRequest<'_> {
-    /// Whether a change with these migration steps becomes part of the diff.
+    /// Whether a change with these migration steps becomes part of the diff. One that needs a
+    /// migration is left out only if the diff is written and `with_unsafe` is not set.
     pub(super) fn may_apply(&self, migration: &[String]) -> bool {
         migration.is_empty() || !self.write || self.with_unsafe
     }
 
     /// Combines `--require` with the config file's limits for these manifests.
     ///
-    /// `verify` cannot look the limits up itself, because their paths do not cover a copy.
+    /// `verify` cannot look the limits up itself: it runs on a copy, and the config file lists the
+    /// limits by the paths of the originals.
     pub(super) fn limits_for(&self, manifests: &[&Path]) -> VerifyLimits {
         let mut configured: Vec<&PathLimits> = Vec::new();
         for (path, limits) in &self.config.limits {
@@ -67,7 +73,7 @@ impl FixRequest<'_> {
 
         let mut required = self.required.to_vec();
         for name in configured.iter().flat_map(|limits| &limits.require) {
-            // `verify` reports an unknown event of the config file.
+            // An unknown event is skipped here, because `verify` reports it.
             if let Ok(event) = name.parse::<Event>()
                 && self.selects(event)
             {
@@ -88,7 +94,8 @@ impl FixRequest<'_> {
     }
 }
 
-/// Compares the real paths. Returns `false` if either does not exist.
+/// Whether `path` is `ancestor` or is within it, after resolving links. Returns `false` if either
+/// does not exist.
 fn is_at_or_below(path: &Path, ancestor: &Path) -> bool {
     match (path.canonicalize(), ancestor.canonicalize()) {
         (Ok(path), Ok(ancestor)) => path.starts_with(ancestor),

@@ -3,6 +3,10 @@
 //! Each deployment is first tested as it is. For each of its failures, the rule of that finding
 //! proposes a change. The change is then tested on every deployment that reads the edited files,
 //! and is kept if the finding is gone and nothing got worse.
+//!
+//! An event is a disruption, such as `pod-deleted`, and a trial is one run of `verify` on a copy of
+//! the files. The guard (`rules::guard`) rejects a change that weakens a setting or alters anything
+//! else. A migration is the manual steps that protect existing data when a fix is rolled out.
 
 use super::{
     outside::{OutsideDeployments, ProposedChange},
@@ -35,13 +39,14 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The limit for one deployment. No real one needs so many fixes, but two may undo each other.
+/// The most fixes for one deployment. No real one needs so many, but two fixes may undo each other.
 const MAX_FIXES: usize = 25;
 /// The scratch folders for the files before and after a change.
 const OLD_COPY: &str = "old";
 const NEW_COPY: &str = "new";
 
-/// The settings of a search. Paths are relative to `here`, and mean the same in each copy.
+/// The settings of a search. Paths are relative to the user's current folder, and mean the same in
+/// each copy.
 pub(super) struct FixSearch<'a> {
     pub(super) request: &'a FixRequest<'a>,
     /// The user's current folder.
@@ -60,7 +65,7 @@ pub(super) struct FixSearch<'a> {
 #[derive(Clone)]
 pub(super) struct FixTarget {
     candidate: DeploymentCandidate,
-    /// Other overlays that give the same Redis so far.
+    /// Other kustomize overlays that render the same Redis so far, and need no run of their own.
     same: Vec<DeploymentCandidate>,
     /// The files and folders that the deployment is made from.
     sources: BTreeSet<PathBuf>,
@@ -82,13 +87,14 @@ struct SearchProgress {
     tree: FileTree,
     targets: Vec<FixTarget>,
     fixes: Vec<VerifiedFix>,
+    /// The changes that were rejected, each with the reason.
     dropped: Vec<NotFixed>,
     /// `None` unless a system was named.
     guarantees: Option<GuaranteeEndings>,
     redactor: Redactor,
 }
 
-/// How the run of a system's guarantees ended before and after the fixes.
+/// The exit code and reason of the run of a system's guarantees, before and after the fixes.
 struct GuaranteeEndings {
     before: Ending,
     after: Ending,
@@ -111,6 +117,7 @@ struct FindingKey {
 
 /// The state of the work on the findings of one deployment.
 struct RepairState {
+    /// The events that the data must survive.
     required: Vec<Event>,
     /// The work ends when the search has this many fixes.
     max_fixes: usize,
@@ -131,6 +138,7 @@ struct RepairCheckpoint {
     given_up: BTreeSet<FindingKey>,
 }
 
+/// A proposed change, with the folders that hold the files before and after it.
 struct ChangeUnderTest<'c> {
     /// The index of the deployment that has the failure.
     owner: usize,
@@ -154,6 +162,7 @@ struct ProvenChange {
     /// The new results of the deployments that read the edited files, by their index.
     trials: Vec<(usize, FixTrial)>,
     migration: Vec<String>,
+    /// Steps to take once before the rollout.
     preparations: Vec<String>,
 }
 
@@ -167,13 +176,13 @@ impl FixSearch<'_> {
         cancel: &CancellationToken,
     ) -> Result<(FileTree, FixReport), CommandError> {
         let mut progress = SearchProgress { tree: original.clone(), ..SearchProgress::default() };
-        let ended = cancel
+        let outcome = cancel
             .run_until_cancelled(Box::pin(self.search(original, targets, &mut progress)))
             .await;
-        if let Some(Err(problem)) = ended
+        if let Some(Err(error)) = outcome
             && !cancel.is_cancelled()
         {
-            return Err(problem);
+            return Err(error);
         }
 
         let SearchProgress { tree, targets, fixes, dropped, guarantees, redactor, .. } = progress;
@@ -219,8 +228,8 @@ impl FixSearch<'_> {
             pending = self.split_off_diverged_overlays(progress).await?;
         }
 
-        if let Some(system) = &self.system_arguments {
-            progress.guarantees = Some(self.test_guarantees(system, original, progress).await?);
+        if let Some(arguments) = &self.system_arguments {
+            progress.guarantees = Some(self.test_guarantees(arguments, original, progress).await?);
         }
         Ok(())
     }
@@ -308,10 +317,10 @@ impl FixSearch<'_> {
         let mut checkpoint = RepairCheckpoint::new(progress, &state);
         loop {
             let trial = &progress.targets[index].latest;
-            let open = state.open_failures(trial, progress.fixes.len());
-            progress.events = state.events_to_test(trial, &open);
+            let open_failures = state.open_failures(trial, progress.fixes.len());
+            progress.events = state.events_to_test(trial, &open_failures);
 
-            if let Some(failure) = open.into_iter().next() {
+            if let Some(failure) = open_failures.into_iter().next() {
                 let key = FindingKey::for_finding(&failure.finding);
                 if self.try_to_fix(index, failure, progress).await? {
                     state.retry_once(&progress.dropped);
@@ -349,13 +358,14 @@ impl FixSearch<'_> {
         progress: &mut SearchProgress,
     ) -> Result<bool, CommandError> {
         let copy = self.copy(&progress.tree, OLD_COPY)?;
-        let Ok((set, releases)) = progress.targets[index].load(&copy, &self.loading).await else {
+        let Ok((manifests, releases)) = progress.targets[index].load(&copy, &self.loading).await
+        else {
             return Ok(false);
         };
-        progress.redactor.objects(set.objects.iter().map(|object| &object.json));
-        set.teach_names(&progress.redactor);
+        progress.redactor.objects(manifests.objects.iter().map(|object| &object.json));
+        manifests.teach_names(&progress.redactor);
 
-        let edits = rules::repair(&set, &releases, &failure.finding, &BaseFolder::at(&copy))
+        let edits = rules::repair(&manifests, &releases, &failure.finding, &BaseFolder::at(&copy))
             .await
             .unwrap_or_default();
         let FindingKey { id, subject } = FindingKey::for_finding(&failure.finding);
@@ -378,17 +388,18 @@ impl FixSearch<'_> {
             }
         };
 
-        // Only an observed finding proves a fix: any edit that looks right silences a prediction.
+        // A fix counts as verified only if a run had observed the fault. A finding that was merely
+        // predicted from the manifests disappears with any edit that looks right.
         let verified = failure.finding.basis == Basis::Observed;
         let text = failure.finding.fix.take().map(|fix| fix.text).unwrap_or_default();
-        failure.finding.fix =
-            Some(Advice { verified, ..Advice::advice(text, migration.is_empty()) });
+        let is_safe_for_data = migration.is_empty();
+        failure.finding.fix = Some(Advice { verified, ..Advice::advice(text, is_safe_for_data) });
 
         let applied = self.request.may_apply(&migration);
         if applied {
             progress.tree = edited;
-            for (reader, trial) in trials {
-                progress.targets[reader].latest = trial;
+            for (target_index, trial) in trials {
+                progress.targets[target_index].latest = trial;
             }
         }
         progress.fixes.push(VerifiedFix { finding: failure, migration, preparations, applied });
@@ -398,6 +409,7 @@ impl FixSearch<'_> {
     /// Returns the edited tree, or the reason why the edits cannot be used.
     fn apply_edits(&self, tree: &FileTree, edits: &[Edit]) -> Result<FileTree, String> {
         let edited = tree.edited(&self.here, edits)?;
+        // This placeholder replaces the unset passwords of a Compose file, and must not be written.
         if edited.contains_text(STAND_IN_PASSWORD) {
             return Err("it takes a password that the files do not hold".into());
         }
@@ -408,7 +420,7 @@ impl FixSearch<'_> {
     /// edited files. The inner error is the reason why the change must be dropped.
     async fn test_change(
         &self,
-        owner: usize,
+        owner_index: usize,
         failure: &Reported,
         edited_tree: &FileTree,
         edits: &[Edit],
@@ -417,14 +429,17 @@ impl FixSearch<'_> {
         self.show(&format!("trying a change for {}", failure.finding.id));
         let old_copy = self.copy(&progress.tree, OLD_COPY)?;
         let new_copy = self.copy(edited_tree, NEW_COPY)?;
-        let change = ChangeUnderTest { owner, failure, edits, edited_tree, old_copy, new_copy };
+        let change =
+            ChangeUnderTest { owner: owner_index, failure, edits, edited_tree, old_copy, new_copy };
 
         let mut proven = ProvenChange::default();
-        if let Err(reason) = self.test_on_target(owner, &change, progress, &mut proven).await? {
+        if let Err(reason) =
+            self.test_on_target(owner_index, &change, progress, &mut proven).await?
+        {
             return Ok(Err(reason));
         }
         for (index, target) in progress.targets.iter().enumerate() {
-            if index == owner || !target.reads_edited_file(edits) {
+            if index == owner_index || !target.reads_edited_file(edits) {
                 continue;
             }
             if let Err(reason) = self.test_on_target(index, &change, progress, &mut proven).await? {
@@ -434,7 +449,9 @@ impl FixSearch<'_> {
         Ok(Ok(proven))
     }
 
-    /// Guards, runs and rolls out a change on one deployment, and adds the results to `proven`.
+    /// Tests a change on one deployment: with the guard, with a trial, and by rolling it out over
+    /// existing data. Adds the results to `proven`. The inner error is why the change must be
+    /// dropped.
     async fn test_on_target(
         &self,
         index: usize,
@@ -443,13 +460,14 @@ impl FixSearch<'_> {
         proven: &mut ProvenChange,
     ) -> Result<Result<(), String>, CommandError> {
         let target = &progress.targets[index];
-        let is_owner = index == change.owner;
-        let GuardedChange { before, after, passed } = match self.apply_guard(target, change).await {
-            Ok(guarded) => guarded,
-            Err(reason) => return Ok(Err(reason)),
-        };
+        let has_the_failure = index == change.owner;
+        let GuardedChange { before, after, passed: accepted } =
+            match self.apply_guard(target, change).await {
+                Ok(guarded) => guarded,
+                Err(reason) => return Ok(Err(reason)),
+            };
 
-        if is_owner {
+        if has_the_failure {
             let for_outside = ProposedChange {
                 fixed_finding: &change.failure.finding,
                 edits: change.edits,
@@ -457,7 +475,7 @@ impl FixSearch<'_> {
                 files_after: change.edited_tree,
                 objects_before: &before,
                 objects_after: &after,
-                passed: &passed,
+                passed: &accepted,
             };
             match Box::pin(self.outside.judge(&for_outside, &self.request.config)).await? {
                 Ok(steps) => proven.migration = steps,
@@ -465,7 +483,7 @@ impl FixSearch<'_> {
             }
         }
 
-        let events = if is_owner { progress.events.as_ref() } else { None };
+        let events = if has_the_failure { progress.events.as_ref() } else { None };
         let copy = &change.new_copy;
         let (trial, rollout) = if self.request.selection.is_local {
             futures::join!(self.verify(target, copy, events), self.roll_out(target, &before, copy))
@@ -475,9 +493,9 @@ impl FixSearch<'_> {
 
         let trial = match trial {
             Ok(trial) => trial,
-            Err(problem) => return Ok(Err(format!("{:#}", problem.error))),
+            Err(CommandError { error, .. }) => return Ok(Err(format!("{error:#}"))),
         };
-        let objection = if is_owner {
+        let objection = if has_the_failure {
             target.latest.objection(&trial, change.failure, target.required())
         } else {
             target.latest.harm(&trial)
@@ -486,10 +504,10 @@ impl FixSearch<'_> {
             return Ok(Err(objection));
         }
 
-        let observed = rollout?
-            .limited_to_workloads(&passed.workloads)
+        let rollout_steps = rollout?
+            .limited_to_workloads(&accepted.workloads)
             .migration_steps(&change.failure.finding);
-        proven.add_steps(passed, observed);
+        proven.add_steps(accepted, rollout_steps);
         proven.trials.push((index, trial));
         Ok(Ok(()))
     }
@@ -508,8 +526,8 @@ impl FixSearch<'_> {
 
         let (before, _) = old.map_err(|error| error.to_string())?;
         let (after, _) = new.map_err(|error| error.to_string())?;
-        let passed = guard::judge(&before, &after, &change.failure.finding.subject)?;
-        Ok(GuardedChange { before, after, passed })
+        let accepted = guard::judge(&before, &after, &change.failure.finding.subject)?;
+        Ok(GuardedChange { before, after, passed: accepted })
     }
 
     /// Returns a new target for each overlay that gave the same Redis as another one before the
@@ -518,12 +536,12 @@ impl FixSearch<'_> {
         &self,
         progress: &mut SearchProgress,
     ) -> Result<Vec<FixTarget>, CommandError> {
-        let loading = self.loading.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
+        let load_options = self.loading.rooted_at(&self.copy(&progress.tree, OLD_COPY)?);
         let mut diverged = Vec::new();
         for target in progress.targets.iter_mut().filter(|target| !target.same.is_empty()) {
-            let deployment = target.candidate.load(&loading).await;
+            let deployment = target.candidate.load(&load_options).await;
             for candidate in std::mem::take(&mut target.same) {
-                if candidate.load(&loading).await.has_same_redis(&deployment) {
+                if candidate.load(&load_options).await.has_same_redis(&deployment) {
                     target.same.push(candidate);
                 } else {
                     diverged.push(FixTarget { candidate, same: Vec::new(), ..target.clone() });
@@ -777,13 +795,13 @@ impl RepairCheckpoint {
 impl ProvenChange {
     /// Adds the steps that the guard has found for one deployment, and those that its rollout has
     /// shown to be needed.
-    fn add_steps(&mut self, passed: AcceptedRepair, observed: Vec<String>) {
+    fn add_steps(&mut self, accepted: AcceptedRepair, rollout_steps: Vec<String>) {
         // A rollout that lost data has the more exact steps.
-        let data_steps = if observed.is_empty() { passed.other_data } else { observed };
-        for step in passed.risks.into_iter().chain(data_steps) {
+        let data_steps = if rollout_steps.is_empty() { accepted.other_data } else { rollout_steps };
+        for step in accepted.risks.into_iter().chain(data_steps) {
             push_new(&mut self.migration, step);
         }
-        for step in passed.preparations {
+        for step in accepted.preparations {
             push_new(&mut self.preparations, step);
         }
     }

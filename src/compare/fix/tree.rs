@@ -45,9 +45,9 @@ struct StagedFile {
 }
 
 impl FileTree {
-    /// Reads these files and folders. Paths are relative to `here`.
+    /// Reads these files and folders. Paths are relative to `current_folder`.
     pub(super) fn read(
-        here: &Path,
+        current_folder: &Path,
         paths: impl IntoIterator<Item = PathBuf>,
     ) -> anyhow::Result<Self> {
         let mut tree = Self::default();
@@ -55,7 +55,7 @@ impl FileTree {
         let mut visited_folders = BTreeSet::new();
 
         while let Some(path) = pending.pop() {
-            let path = normalize_path(&here.join(path));
+            let path = normalize_path(&current_folder.join(path));
             let unreadable = || format!("cannot read {}", path.display());
             let is_skipped = path.ends_with(".git") || path.ends_with(".redis-conformance");
 
@@ -72,10 +72,10 @@ impl FileTree {
         Ok(tree)
     }
 
-    /// Writes all files below `root`, and returns the copy of the folder `here`.
-    pub(super) fn copy_to(&self, root: &Path, here: &Path) -> anyhow::Result<PathBuf> {
+    /// Writes all files below `root`, and returns the copy of `current_folder`.
+    pub(super) fn copy_to(&self, root: &Path, current_folder: &Path) -> anyhow::Result<PathBuf> {
         let below_root = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
-        let copy_of_here = below_root(here);
+        let copy_of_here = below_root(current_folder);
         fs::create_dir_all(&copy_of_here)?;
 
         for (path, content) in &self.contents {
@@ -92,7 +92,7 @@ impl FileTree {
     }
 
     /// Returns the tree with these edits applied, or the reason why they cannot be applied.
-    pub(super) fn edited(&self, here: &Path, edits: &[Edit]) -> Result<Self, String> {
+    pub(super) fn edited(&self, current_folder: &Path, edits: &[Edit]) -> Result<Self, String> {
         let files: Option<BTreeSet<&Path>> = edits.iter().map(Edit::file).collect();
         let files = match files {
             Some(files) if !files.is_empty() => files,
@@ -102,7 +102,9 @@ impl FileTree {
         let mut edited = self.clone();
         for file in files {
             let name = file.file_name().unwrap_or_default().display();
-            let Some(content) = edited.contents.get_mut(&normalize_path(&here.join(file))) else {
+            let Some(content) =
+                edited.contents.get_mut(&normalize_path(&current_folder.join(file)))
+            else {
                 return Err(format!("{name} is not one of the project's files"));
             };
             let old_text = str::from_utf8(content).map_err(|_| format!("{name} is not UTF-8"))?;
@@ -137,8 +139,8 @@ impl FileTree {
     }
 
     /// Returns a unified diff from this tree to `edited`, without secrets.
-    pub(super) fn diff(&self, edited: &Self, here: &Path, redactor: &Redactor) -> String {
-        self.changed_files(edited).iter().map(|file| file.diff(here, redactor)).collect()
+    pub(super) fn diff(&self, edited: &Self, current_folder: &Path, redactor: &Redactor) -> String {
+        self.changed_files(edited).iter().map(|file| file.diff(current_folder, redactor)).collect()
     }
 
     /// Replaces the originals by their versions in `edited`: all of them, or none if any file has
@@ -146,8 +148,9 @@ impl FileTree {
     pub(super) fn write(&self, edited: &Self) -> anyhow::Result<Vec<PathBuf>> {
         let mut staged_files = Vec::new();
         for file in self.changed_files(edited) {
-            let failure = || format!("cannot write {}; no file was changed", file.path.display());
-            staged_files.push(file.stage().with_context(failure)?);
+            let unwritable =
+                || format!("cannot write {}; no file was changed", file.path.display());
+            staged_files.push(file.stage().with_context(unwritable)?);
         }
         if staged_files.is_empty() {
             return Ok(Vec::new());
@@ -173,8 +176,8 @@ impl FileTree {
 }
 
 impl ChangedFile<'_> {
-    fn diff(&self, here: &Path, redactor: &Redactor) -> String {
-        let name = relative(here, self.path).display().to_string();
+    fn diff(&self, current_folder: &Path, redactor: &Redactor) -> String {
+        let name = relative(current_folder, self.path).display().to_string();
         let old = redactor.source(&String::from_utf8_lossy(self.old));
         let new = redactor.source(&String::from_utf8_lossy(self.new));
         TextDiff::from_lines(&old, &new)
@@ -187,7 +190,8 @@ impl ChangedFile<'_> {
     /// and permissions.
     fn stage(&self) -> io::Result<StagedFile> {
         let real_path = self.path.canonicalize()?;
-        // Opening the original for writing fails if it is read-only. A rename would replace it.
+        // A rename would replace even a read-only file. Opening the original for writing first
+        // makes that an error.
         let metadata = fs::File::options().append(true).open(&real_path)?.metadata()?;
 
         let mut replacement = NamedTempFile::new_in(real_path.parent().unwrap_or(Path::new("/")))?;

@@ -1,4 +1,9 @@
 //! Runs `verify` on a copy, and judges whether a change helped and whether its rollout is safe.
+//!
+//! Each such run of the `fix` command is a trial. An event is a disruption, such as `pod-deleted`,
+//! and a `Survival` is what one Redis kept of its data at one event. A finding is a fault that the
+//! run observed, or that was predicted from the manifests; a hint is a finding that is not shown as
+//! a warning by default.
 
 use crate::{
     base::trust::Trust,
@@ -25,6 +30,7 @@ const EXITS_WORST_FIRST: [Exit; 4] =
 #[derive(Clone)]
 pub(super) struct FixTrial {
     pub(super) verdict: Verdict,
+    /// The exit code, with its reason.
     pub(super) ending: Ending,
     /// Only some of the selected events ran.
     pub(super) is_partial: bool,
@@ -54,21 +60,21 @@ impl FixTrial {
         comparison: CompareOptions,
         arguments: &[String],
     ) -> Result<Self, CommandError> {
-        let call = VerifyCommand {
+        let command = VerifyCommand {
             request: RunRequest::Compare(comparison),
             arguments,
             folder,
             trust,
             shows_log: false,
         };
-        let ended = call.run(|_, _| {}).await?;
+        let output = command.run(|_test_name, _outcome| {}).await?;
 
-        let exit = ended.exit.unwrap_or(Exit::Unusable);
+        let exit = output.exit.unwrap_or(Exit::Unusable);
         if exit == Exit::Interrupted {
             return Err(CommandError::interrupted());
         }
-        let Some((results, reason)) = ended.results else {
-            return Err(CommandError { exit, error: anyhow::anyhow!(ended.failure()) });
+        let Some((results, reason)) = output.results else {
+            return Err(CommandError { exit, error: anyhow::anyhow!(output.failure()) });
         };
 
         let mut scenarios = results.scenarios;
@@ -151,8 +157,14 @@ impl FixTrial {
         }
 
         let mut changes = Changes::default();
-        changes.add("", &self.verdict_comparable_to(after), &after.verdict_comparable_to(self));
-        // A new error at an event that failed before was hidden by the fixed one.
+        let unnamed_system = "";
+        changes.add(
+            unnamed_system,
+            &self.verdict_comparable_to(after),
+            &after.verdict_comparable_to(self),
+        );
+        // A new error at an event that failed before is no harm: the fixed error had hidden it. It
+        // counts only if the data fares worse too. `what` is the name of the event.
         let worse = changes
             .turned(&[Turn::Worse])
             .find(|change| change.fate_got_worse() || !self.has_failed_at(&change.what))?;
@@ -228,8 +240,8 @@ impl FixTrial {
         saves_events.then_some(chosen)
     }
 
-    /// Keeps only the results of these workloads. Another Redis loses at a restart only the data
-    /// that it lost before the change too.
+    /// Keeps only the results of the workloads that the change may alter. Any other Redis loses at
+    /// a restart only the data that it lost before the change too.
     pub(super) fn limited_to_workloads(mut self, workloads: &BTreeSet<String>) -> Self {
         self.verdict.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| workloads.contains(&survival.redis))
@@ -272,6 +284,7 @@ impl FixTrial {
         steps
     }
 
+    /// Whether this trial of the upgrade has results, and each Redis with data came through safely.
     fn shows_that_data_is_kept(&self) -> bool {
         // An upgrade that was not tried shows nothing.
         let has_results = self.verdict.events().next().is_some()
@@ -293,13 +306,14 @@ fn promote_hints(details: &mut Details) {
     }
 }
 
-/// A limit of the config file adds an error without a line. Its cause is only a warning.
+/// Whether the finding reports a broken limit of the config file. Such a finding is an error
+/// without a line in the manifests, and the finding that explains its cause is only a warning.
 fn is_broken_limit(finding: &Finding) -> bool {
     finding.place.is_none() && finding.severity == Severity::Error
 }
 
-/// Whether a finding is not accepted, and is predicted for an event that is required or that runs
-/// by default.
+/// Whether a finding is predicted for an event that is required or that runs by default, and the
+/// user has not accepted it.
 fn is_open_prediction(finding: &Finding, required: &[Event]) -> bool {
     let is_relevant = |event: &Event| required.contains(event) || !event.is_on_request();
     finding.accepted.is_none()
@@ -321,10 +335,10 @@ fn is_observed_at_rollout(finding: &Finding) -> bool {
 
 /// Whether Redis had data, came back, and lost nothing that its use needs.
 fn is_safe_upgrade(result: &Survival) -> bool {
-    // An inferred use may be wrong, so only a stated one excuses a loss.
+    // A use such as "cache" excuses a loss only if it was stated. An inferred use may be wrong.
     let details = &result.details;
     let is_use_stated =
-        details.purpose.as_ref().is_some_and(|used| used.origin == UseOrigin::Stated);
+        details.purpose.as_ref().is_some_and(|purpose| purpose.origin == UseOrigin::Stated);
     let may_lose_data = details.may_lose_data && is_use_stated;
 
     let keeps_needed_data = !result.loses() || may_lose_data;

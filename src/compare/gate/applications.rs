@@ -1,7 +1,7 @@
-//! Decides whether the applications run beside Redis.
+//! Decides whether `gate` also runs the user's applications beside Redis.
 //!
-//! Both versions get the same answer. A change cannot turn the applications off, and can turn them
-//! on only if it is trusted.
+//! `gate` compares the manifests before and after a change, and both versions get the same answer.
+//! A change cannot turn the applications off, and can turn them on only with `--trust-change`.
 
 use super::request::GateRequest;
 use crate::{
@@ -9,7 +9,8 @@ use crate::{
     verdicts::change::Changes,
 };
 
-/// Takes `run-applications` from the config files, unless the command line has decided.
+/// Takes `run-applications` from the config files, unless the command line has decided. An
+/// untrusted edit of that key is ignored, and is reported in `changes` as undecided.
 pub(super) fn choose(
     request: &mut GateRequest<'_>,
     [old_config, new_config]: &[Config; 2],

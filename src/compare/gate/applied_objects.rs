@@ -2,6 +2,10 @@
 //!
 //! Tools such as Flux and Argo CD delete an object when its release no longer has it, and can do so
 //! even if another release creates it again.
+//!
+//! A release is a chart or folder that such a tool applies. Its declaration is the object that
+//! describes it, such as a `HelmRelease` or an Argo CD `Application`; another release may apply
+//! that object in turn. A side is one of the two versions that `gate` compares.
 
 use super::{
     side::{ComparedSide, RenderedDeployment},
@@ -29,11 +33,12 @@ pub(super) struct AppliedObjects {
     set: Arc<ManifestSet>,
     /// The index of each object in `set`.
     positions: HashMap<ObjectKey, usize>,
-    /// The claims and namespaces in folders that are applied but were not rendered, as their files
-    /// write them.
+    /// The PersistentVolumeClaims and Namespaces in folders that are applied but were not rendered,
+    /// as their files write them.
     written: HashMap<ObjectKey, Object>,
     /// The objects of each rendered release.
     owned: Vec<OwnedObjects>,
+    /// Every release that this version declares, whether it was rendered or not.
     declared: Vec<DeclaredRelease>,
 }
 
@@ -57,19 +62,19 @@ impl AppliedObjects {
         let owned = releases.map(|releases| releases.owned.clone()).unwrap_or_default();
 
         let mut declared = Vec::new();
-        for listed in releases.into_iter().flat_map(|releases| &releases.declared) {
-            let files = if listed.is_folder {
-                side.graph.release_inputs(listed).files
+        for summary in releases.into_iter().flat_map(|releases| &releases.declared) {
+            let files = if summary.is_folder {
+                side.graph.release_inputs(summary).files
             } else {
                 BTreeSet::new()
             };
-            declared.push(DeclaredRelease { listed: listed.clone(), files });
+            declared.push(DeclaredRelease { listed: summary.clone(), files });
         }
 
         let mut unrendered: BTreeSet<PathBuf> =
             releases.into_iter().flat_map(Releases::skipped_files).collect();
         unrendered.extend(files_of_unrendered(&declared, &owned, set));
-        let written = unrendered
+        let unrendered_objects = unrendered
             .iter()
             .flat_map(|file| data_holders_in(file, side.version))
             .map(|object| (object.key(), object))
@@ -77,7 +82,7 @@ impl AppliedObjects {
 
         let positions =
             set.objects.iter().enumerate().map(|(index, object)| (object.key(), index)).collect();
-        Self { set: Arc::clone(set), positions, written, owned, declared }
+        Self { set: Arc::clone(set), positions, written: unrendered_objects, owned, declared }
     }
 
     /// Finds an object. It also looks in the namespace `default`, because a declaration or an
@@ -96,7 +101,7 @@ impl AppliedObjects {
         self.written.get(key).or_else(|| self.written.get(&in_default))
     }
 
-    /// Returns the claims and namespaces.
+    /// Returns the PersistentVolumeClaims and Namespaces, whether they were rendered or not.
     pub(super) fn data_holders(&self) -> impl Iterator<Item = &Object> {
         let rendered = self.set.objects.iter().filter(|object| holds_data(object));
         rendered.chain(self.written.values())
@@ -162,8 +167,9 @@ impl AppliedObjects {
         let old_owners = self.owners(old);
         let new_owners = new.map(|new| after.owners(new)).unwrap_or_default();
         if old_owners.is_empty() {
-            // The files of a folder that gets its first declaration stay where they are. The
-            // release of a chart takes objects out of them.
+            // No release applied the object before. It is removed if it is gone, or if the release
+            // of a chart has taken it over. It stays if its folder merely gets its first
+            // declaration.
             let has_left = new.is_none_or(|new| {
                 new.is_of_chart() && !old.is_of_chart() && !new_owners.is_empty()
             });
@@ -173,12 +179,17 @@ impl AppliedObjects {
         let mut removals = Vec::new();
         for owner in old_owners {
             let successor = after.same_release(owner);
-            let of_declaration = successor.and_then(|successor| {
+            let declaration_removal = successor.and_then(|successor| {
                 self.removal_of_declaration(after, owner, successor, visited)
             });
             let is_dropped =
                 !new_owners.iter().any(|new_owner| new_owner.is_same_declaration(owner));
-            removals.extend(owner.removal_of_object(old, successor, is_dropped, of_declaration));
+            removals.extend(owner.removal_of_object(
+                old,
+                successor,
+                is_dropped,
+                declaration_removal,
+            ));
         }
         // Prefer a removal that does not depend on the version of the tool.
         removals.into_iter().min_by_key(|removal| removal.kept_by_versions.is_some())
@@ -187,8 +198,8 @@ impl AppliedObjects {
     /// Finds the release of this version that is the same as an `owner` of the other version.
     fn same_release(&self, owner: &OwningRelease) -> Option<&OwningRelease> {
         let owners = || self.declared.iter().map(|release| &release.listed.owner);
-        let equal = owners().find(|own| *own == owner);
-        equal.or_else(|| owners().find(|own| own.is_same_declaration(owner)))
+        let equal = owners().find(|candidate| *candidate == owner);
+        equal.or_else(|| owners().find(|candidate| candidate.is_same_declaration(owner)))
     }
 
     /// Returns why the change deletes the declaration of a release that both versions have.

@@ -1,4 +1,5 @@
-//! Divides the pods of `--jobs` among the runs of a comparison.
+//! Divides the pods of `--jobs` among the runs of `verify` that `gate` starts to compare the
+//! manifests before and after a change.
 
 use anyhow::Context as _;
 use std::cell::Cell;
@@ -22,6 +23,7 @@ pub(super) struct PodShare<'b> {
 
 /// The pods that one run could use. They count in [`PodBudget::demand`] until this is dropped.
 struct PodDemand<'b> {
+    /// The demand of all runs, including this one.
     sum: &'b Cell<usize>,
     pods: usize,
 }

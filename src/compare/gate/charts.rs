@@ -3,8 +3,18 @@
 //! With its default values alone, a change to a chart may go untested. So there are two kinds of
 //! variants: the chart with its optional Redis turned on, and the chart with an edited values file
 //! that no release names.
+//!
+//! `gate` compares two sides: the base, which is the version before a change, and the change
+//! itself. A set is one deployment in both versions, and its state is its rendered form in one
+//! version. A candidate is a path that may be a deployment.
 
-use super::{diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState};
+use super::{
+    diff::Diff,
+    set::ComparedSet,
+    side::ComparedSide,
+    state::DeploymentState,
+    version::{BASE, CHANGE},
+};
 use crate::{
     base::root::{BaseFolder, Under as _},
     manifest::{
@@ -28,7 +38,7 @@ const MAX_ATTEMPTS: usize = 6;
 
 /// A chart that both versions have, and that is rendered with its default values.
 struct BareChart {
-    /// The name of its candidate in the survey.
+    /// The name under which each side lists the chart's candidate.
     name: String,
     folder: PathBuf,
 }
@@ -48,18 +58,18 @@ struct ValuesFile {
 
 /// Adds both kinds of variants to `sets`.
 ///
-/// `read` holds the files that count as tested. It gains the values files that were used, and loses
-/// the files of a Redis that stays off.
+/// `tested_files` gains the values files that were used, and loses the files of a Redis that stays
+/// off.
 pub(super) async fn add_variants(
     sides: &mut [ComparedSide<'_>; 2],
     diff: &Diff,
     sets: &mut Vec<ComparedSet>,
     system_sets: &[ComparedSet],
-    read: &mut BTreeSet<PathBuf>,
+    tested_files: &mut BTreeSet<PathBuf>,
 ) -> Result<(), CommandError> {
     let charts = bare_charts(sides);
     for chart in &charts {
-        let files = &sides[1].inputs[&chart.name].files;
+        let files = &sides[CHANGE].inputs[&chart.name].files;
         let is_tested = sets.iter().chain(system_sets).any(|set| tests_files(set, files));
         if is_tested || !sides.iter().all(|side| is_rendered(side, chart)) {
             continue;
@@ -69,23 +79,25 @@ pub(super) async fn add_variants(
         if let Some(set) = sets.iter_mut().find(|set| set.name == set_name)
             && set.sources.iter().any(|file| diff.edits(file))
         {
-            turn_redis_on(sides, chart, set, read).await?;
+            turn_redis_on(sides, chart, set, tested_files).await?;
         }
     }
 
-    if charts.is_empty() || !sides[1].request.selection.values.is_empty() {
+    if charts.is_empty() || !sides[CHANGE].request.selection.values.is_empty() {
         return Ok(());
     }
-    for ValuesFile { file, chart: folder } in unnamed_values_files(&sides[1], diff, read)? {
+    for ValuesFile { file, chart: folder } in
+        unnamed_values_files(&sides[CHANGE], diff, tested_files)?
+    {
         let Some(chart) = charts.iter().find(|chart| chart.folder == folder) else { continue };
-        let path = path_from_folder(&sides[1], &file);
+        let path = path_from_folder(&sides[CHANGE], &file);
         let Some(mut set) = render_variant(sides, &chart.name, &[], Some(&path)).await? else {
             continue;
         };
 
         set.name = path.display().to_string();
         set.sources.insert(file.clone());
-        read.insert(file);
+        tested_files.insert(file);
         sets.push(set);
     }
     Ok(())
@@ -103,9 +115,10 @@ fn bare_charts([before, after]: &[ComparedSide<'_>; 2]) -> Vec<BareChart> {
     charts
 }
 
-/// Whether the events will run on a set that is made from all these files.
+/// Whether the disruptions will be tested on this set, and it is made from all these files.
 fn tests_files(set: &ComparedSet, files: &BTreeSet<PathBuf>) -> bool {
-    set.rules.is_none() && set.differs() && files.is_subset(&set.sources)
+    let is_for_guarantees = set.rules.is_some();
+    !is_for_guarantees && set.differs() && files.is_subset(&set.sources)
 }
 
 fn is_rendered(side: &ComparedSide<'_>, chart: &BareChart) -> bool {
@@ -117,14 +130,14 @@ fn is_rendered(side: &ComparedSide<'_>, chart: &BareChart) -> bool {
 async fn render_variant(
     sides: &mut [ComparedSide<'_>; 2],
     name: &str,
-    switches: &[String],
+    set_values: &[String],
     values_file: Option<&Path>,
 ) -> Result<Option<ComparedSet>, CommandError> {
     let mut set =
         ComparedSet { name: name.trim_start_matches("./").to_owned(), ..ComparedSet::default() };
-    for index in 0..2 {
-        if index == 1 {
-            // The change may reach what the base has just reached.
+    for index in [BASE, CHANGE] {
+        if index == CHANGE {
+            // The change is not trusted, but it may use whatever rendering the base has just used.
             let [before, after] = &mut *sides;
             after.version.trust.admit_as(&before.version.trust);
         }
@@ -134,11 +147,11 @@ async fn render_variant(
         }
 
         let mut selection = side.version.selection(side.request);
-        selection.charts.set.extend_from_slice(switches);
+        selection.charts.set.extend_from_slice(set_values);
         selection.values.extend(values_file.map(Path::to_owned));
         let Ok(mut state) = render_state(side, name, &selection).await else { return Ok(None) };
         if let Some(state) = &mut state {
-            state.switches = switches.to_vec();
+            state.switches = set_values.to_vec();
             state.values = values_file.map(Path::to_owned);
             state.needs_arguments = true;
         }
@@ -149,6 +162,7 @@ async fn render_variant(
     Ok(Some(set))
 }
 
+/// Renders the candidate `name` on one side with the values of `selection`.
 async fn render_state(
     side: &ComparedSide<'_>,
     name: &str,
@@ -165,7 +179,7 @@ async fn turn_redis_on(
     sides: &mut [ComparedSide<'_>; 2],
     chart: &BareChart,
     set: &mut ComparedSet,
-    read: &mut BTreeSet<PathBuf>,
+    tested_files: &mut BTreeSet<PathBuf>,
 ) -> Result<(), CommandError> {
     let mut attempts = Vec::new();
     let mut has_disabled_redis = false;
@@ -182,11 +196,11 @@ async fn turn_redis_on(
         }
     }
 
-    let known = redis_workloads(set);
+    let known_workloads = redis_workloads(set);
     let mut seen = BTreeSet::new();
     for switches in attempts.iter().filter(|switches| seen.insert(*switches)).take(MAX_ATTEMPTS) {
         if let Some(variant) = render_variant(sides, &chart.name, switches, None).await?
-            && !redis_workloads(&variant).is_subset(&known)
+            && !redis_workloads(&variant).is_subset(&known_workloads)
         {
             *set = ComparedSet { gaps: set.gaps.clone(), ..variant };
         }
@@ -196,7 +210,7 @@ async fn turn_redis_on(
     }
 
     if has_disabled_redis && redis_workloads(set).is_empty() {
-        read.retain(|file| !set.sources.contains(file));
+        tested_files.retain(|file| !set.sources.contains(file));
     }
     Ok(())
 }
@@ -235,15 +249,16 @@ fn template_conditions(side: &ComparedSide<'_>, chart: &BareChart) -> Vec<Vec<St
     conditions
 }
 
-/// Returns the keys of the values in the conditions before a template's first object.
+/// Returns the keys of the values in the conditions before a template's first object:
+/// `redis.enabled` for `{{ if .Values.redis.enabled }}`.
 fn first_condition(template: &str) -> Vec<String> {
-    let is_of_key = |letter: &char| letter.is_alphanumeric() || "._".contains(*letter);
+    let is_key_character = |letter: &char| letter.is_alphanumeric() || "._".contains(*letter);
     template
         .lines()
         .take_while(|line| !line.starts_with("kind:"))
         .filter(|line| line.contains("if "))
         .flat_map(|line| line.split(".Values.").skip(1))
-        .map(|rest| rest.chars().take_while(is_of_key).collect())
+        .map(|rest| rest.chars().take_while(is_key_character).collect())
         .collect()
 }
 
@@ -252,7 +267,8 @@ fn first_condition(template: &str) -> Vec<String> {
 fn disabled_keys(defaults: &ChartDefaults, root: &BaseFolder) -> Vec<String> {
     let mut keys = subchart_keys(&defaults.folder, root);
 
-    // A helper may hide the condition, or it may stand within a template that has other objects.
+    // The condition may be hidden in a Helm helper, or stand in a template that has other objects
+    // too. So guess the key from the names of the values.
     if let Some(values) = defaults.values.as_object() {
         for key in values.keys() {
             if mentions_redis(key) && has_redis_below(&defaults.folder.join("templates"), root) {
@@ -285,7 +301,7 @@ fn subchart_keys(chart: &Path, root: &BaseFolder) -> Vec<String> {
 fn unnamed_values_files(
     side: &ComparedSide<'_>,
     diff: &Diff,
-    read: &BTreeSet<PathBuf>,
+    tested_files: &BTreeSet<PathBuf>,
 ) -> Result<Vec<ValuesFile>, CommandError> {
     let used = files_in_use(side);
     let mut candidates = Vec::new();
@@ -311,7 +327,7 @@ fn unnamed_values_files(
         let chart = match enclosing {
             Some(chart) if path == chart.folder.join("values.yaml") => None,
             Some(chart) if chart.has_most_keys_of(&values) => Some(chart),
-            None if !read.contains(file) => best_matching_chart(&charts, &values),
+            None if !tested_files.contains(file) => best_matching_chart(&charts, &values),
             _ => None,
         };
         if let Some(chart) = chart {

@@ -1,14 +1,19 @@
-//! Chooses and reads the config file of a comparison.
+//! Chooses and reads the config file with which `gate` compares a change with its base, the version
+//! before the change.
 //!
 //! A change may add, move or repair the config file, so the base's version can be missing or
 //! broken. It is then rewritten in the temporary copy of the base. The repository's other config
 //! files are reported if the change touches their systems.
+//!
+//! A system is a named deployment with guarantees, which its feature files state. The features of a
+//! built-in system come with this program. A system's key `start` lists the only workloads that may
+//! start beside Redis.
 
 use super::{
     diff::{objects_in, reads},
     request::GateRequest,
     set::ComparedSet,
-    version::VersionCheckout,
+    version::{CHANGE, VersionCheckout},
 };
 use crate::{
     config_file::{Acceptance, Config, FILE},
@@ -47,27 +52,32 @@ pub(super) struct UnusedConfigs {
 }
 
 /// Chooses a config file if the user has named nothing and the top of the repository has none.
-/// Returns the config files that remain unused.
+/// Returns the config files that remain unused. The choice is noted in `comparison`, the result of
+/// `gate`.
 pub(super) fn choose(
     request: &mut GateRequest<'_>,
     versions: &[VersionCheckout; 2],
-    tracked: &[PathBuf],
-    changed: &[PathBuf],
-    changes: &mut Changes,
+    tracked_files: &[PathBuf],
+    changed_files: &[PathBuf],
+    comparison: &mut Changes,
 ) -> UnusedConfigs {
-    let mut files: BTreeSet<PathBuf> =
-        tracked.iter().chain(changed).filter(|file| file.ends_with(FILE)).cloned().collect();
+    let mut files: BTreeSet<PathBuf> = tracked_files
+        .iter()
+        .chain(changed_files)
+        .filter(|file| file.ends_with(FILE))
+        .cloned()
+        .collect();
 
     let is_whole_repository =
         request.config.is_none() && request.selection.names_given().is_empty();
     if is_whole_repository && !files.contains(Path::new(FILE)) {
-        request.config = best_config_file(&files, versions, changed);
+        request.config = best_config_file(&files, versions, changed_files);
         if let Some(file) = &request.config {
-            changes.remarks.push(format!("the config file is {}", file.display()));
+            comparison.remarks.push(format!("the config file is {}", file.display()));
         }
     }
 
-    if let Some(used) = versions[1].in_repository(request.config_file()) {
+    if let Some(used) = versions[CHANGE].in_repository(request.config_file()) {
         files.remove(&used);
     }
     UnusedConfigs { files, is_whole_repository }
@@ -78,26 +88,33 @@ pub(super) fn choose(
 fn best_config_file(
     files: &BTreeSet<PathBuf>,
     versions: &[VersionCheckout; 2],
-    changed: &[PathBuf],
+    changed_files: &[PathBuf],
 ) -> Option<PathBuf> {
     let [base, change] = versions;
     files
         .iter()
-        .filter(|file| change.top.join(file).is_file() && covers_change(versions, file, changed))
+        .filter(|file| {
+            change.top.join(file).is_file() && covers_change(versions, file, changed_files)
+        })
         .max_by_key(|file| (base.top.join(file).is_file(), file.iter().count()))
         .cloned()
 }
 
 /// Whether the change touches the folder or the systems of a config file, and no manifests outside
 /// them. The file's `uses` and `accept` are not meant for other manifests.
-fn covers_change(versions: &[VersionCheckout; 2], config_file: &Path, changed: &[PathBuf]) -> bool {
-    let mut covered = files_of_systems(&versions[1], config_file);
+fn covers_change(
+    versions: &[VersionCheckout; 2],
+    config_file: &Path,
+    changed_files: &[PathBuf],
+) -> bool {
+    let mut covered = files_of_systems(&versions[CHANGE], config_file);
     if !is_example_path(config_file) {
         covered.push(config_file.with_file_name(""));
     }
 
     let is_covered = |file: &&PathBuf| covered.iter().any(|path| file.starts_with(path));
-    let (inside, outside): (Vec<&PathBuf>, Vec<&PathBuf>) = changed.iter().partition(is_covered);
+    let (inside, outside): (Vec<&PathBuf>, Vec<&PathBuf>) =
+        changed_files.iter().partition(is_covered);
     !inside.is_empty() && !outside.iter().any(|file| is_manifest(versions, file))
 }
 
@@ -112,7 +129,8 @@ fn is_manifest(versions: &[VersionCheckout; 2], file: &Path) -> bool {
     })
 }
 
-/// `path` is relative to the top of the repository.
+/// Whether the path marks a file as an example, a test or documentation. `path` is relative to the
+/// top of the repository.
 fn is_example_path(path: &Path) -> bool {
     is_example(Path::new(""), path)
 }
@@ -122,12 +140,12 @@ impl UnusedConfigs {
     pub(super) fn report(
         &self,
         versions: &[VersionCheckout; 2],
-        changed: &[PathBuf],
+        changed_files: &[PathBuf],
         sets: &[ComparedSet],
-        changes: &mut Changes,
+        comparison: &mut Changes,
     ) {
         let touched: BTreeSet<PathBuf> =
-            sets.iter().flat_map(|set| &set.sources).chain(changed).cloned().collect();
+            sets.iter().flat_map(|set| &set.sources).chain(changed_files).cloned().collect();
 
         for file in &self.files {
             let mut paths = versions.iter().flat_map(|version| files_of_systems(version, file));
@@ -135,15 +153,16 @@ impl UnusedConfigs {
                 continue;
             }
 
-            let name = relative(&versions[1].folder, &versions[1].top.join(file));
+            let change = &versions[CHANGE];
+            let name = relative(&change.folder, &change.top.join(file));
             let text = format!(
                 "the guarantees of {0} were not tested; run gate with --config {0}",
                 name.display()
             );
             if self.is_whole_repository {
-                changes.undecided.push(text);
+                comparison.undecided.push(text);
             } else {
-                changes.remarks.push(text);
+                comparison.remarks.push(text);
             }
         }
     }
@@ -184,27 +203,28 @@ pub(super) fn read(
     request: &GateRequest<'_>,
     versions: &[VersionCheckout; 2],
     unused: &UnusedConfigs,
-    changes: &mut Changes,
+    comparison: &mut Changes,
 ) -> Result<[Config; 2], CommandError> {
     let [base, change] = versions;
     let new = request.config(change.root())?;
-    let problem = match request.config(base.root()) {
+    let base_error = match request.config(base.root()) {
         Ok(old) => return Ok([old, new]),
-        Err(problem) => problem,
+        Err(base_error) => base_error,
     };
 
     let Some(in_repository) = base.in_repository(request.config_file()) else {
-        return Err(problem);
+        return Err(base_error);
     };
     let base_file = base.top.join(in_repository);
     if base_file.exists() {
-        let old = repair_base_config(request, base, &base_file, &new, changes)?;
+        let old = repair_base_config(request, base, &base_file, &new, comparison)?;
         return Ok([old, new]);
     }
 
+    // The change adds or moves the config file, so the base gets an empty one.
     write_config(&base_file, &json!({}))?;
     let mut old = request.config(base.root())?;
-    respect_other_configs(versions, unused, &mut old, &new, changes);
+    respect_other_configs(versions, unused, &mut old, &new, comparison);
     Ok([old, new])
 }
 
@@ -215,11 +235,11 @@ fn respect_other_configs(
     unused: &UnusedConfigs,
     old: &mut Config,
     new: &Config,
-    changes: &mut Changes,
+    comparison: &mut Changes,
 ) {
     for other in unused.files.iter().filter(|other| !files_of_systems(base, other).is_empty()) {
         if !change.top.join(other).exists() {
-            changes
+            comparison
                 .undecided
                 .push(format!("{} is gone, and its guarantees were not compared", other.display()));
         }
@@ -238,7 +258,7 @@ fn repair_base_config(
     base: &VersionCheckout,
     file: &Path,
     new: &Config,
-    changes: &mut Changes,
+    comparison: &mut Changes,
 ) -> Result<Config, CommandError> {
     let broken_text =
         fs::read_to_string(file).context("the config file of the base cannot be read")?;
@@ -256,7 +276,7 @@ fn repair_base_config(
     // An entry that the base already has must not count as written for this change.
     valid.entry("accept").or_insert_with(|| acceptances_in(&broken_text, new));
     write_config(file, &valid.into())?;
-    changes.leave_out(format!(
+    comparison.leave_out(format!(
         "{} has an error before the change, so only its valid keys were compared",
         request.config_file().display()
     ));
@@ -265,7 +285,7 @@ fn repair_base_config(
     keep_start_limits(&broken_text, &mut old, new);
     if old.systems.own.is_empty() {
         for path in dropped_features(&broken_text, file, new) {
-            changes.undecided.push(format!(
+            comparison.undecided.push(format!(
                 "no system has the features {path} any more; keep them in the repair"
             ));
         }

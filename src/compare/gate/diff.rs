@@ -1,4 +1,7 @@
-//! The files and objects that a change alters. Paths are relative to the top of the repository.
+//! Finds the files and Kubernetes objects that a change alters, for `gate`.
+//!
+//! `versions` always holds two checkouts: the base, which is the version before the change, and
+//! then the change. Paths are relative to the top of the repository.
 
 use super::version::VersionCheckout;
 use crate::manifest::{
@@ -11,6 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The difference between the base and the change.
 pub(super) struct Diff {
     /// The files that git lists as changed. For a submodule, it lists only the folder.
     changed: BTreeSet<PathBuf>,
@@ -22,6 +26,7 @@ pub(super) struct Diff {
 }
 
 impl Diff {
+    /// Compares both versions of the files that git lists as `changed`.
     pub(super) fn between(
         changed: &[PathBuf],
         versions: &[VersionCheckout; 2],
@@ -57,7 +62,8 @@ impl Diff {
     }
 }
 
-/// A changed path that is a file in neither version, such as a submodule, counts as edited.
+/// Whether the path differs in more than comments and layout. A changed path that is a file in
+/// neither version, such as a submodule, counts as edited.
 fn is_edited([base, change]: &[VersionCheckout; 2], path: &Path) -> bool {
     let before = significant_content(&base.top.join(path));
     let after = significant_content(&change.top.join(path));

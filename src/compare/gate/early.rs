@@ -1,7 +1,10 @@
-//! Finds regressions among the scenarios that have ended while the rest of their job still runs.
+//! Lets `gate` find regressions among the scenarios that have ended, while the others still run.
 //!
-//! The runs of both versions send each result as soon as they have it. A scenario can be judged
-//! when all its results have arrived from both.
+//! `gate` runs a set of manifests in two versions, called sides: before and after a change. The
+//! runs of both send each result as soon as they have it. A scenario can be judged when all its
+//! results have arrived from both.
+//!
+//! A Rule is a Gherkin `Rule`, which states one guarantee. A case is one scenario under one Rule.
 
 use super::{rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState};
 use crate::{
@@ -14,7 +17,7 @@ use std::collections::BTreeMap;
 const BEFORE: usize = 0;
 const AFTER: usize = 1;
 
-/// The results that the runs of one job have sent so far.
+/// The results that the runs of both sides have sent so far.
 pub(super) struct EarlyResults {
     /// By the fingerprint of the scenario.
     scenarios: BTreeMap<String, AwaitedScenario>,
@@ -65,13 +68,13 @@ impl EarlyResults {
     /// Returns both results of each scenario that held before the change and is violated after it.
     /// Only a repeated run can still clear such a scenario.
     pub(super) fn regressions(&self) -> SetResults {
-        let mut tried = SetResults::default();
+        let mut regressions = SetResults::default();
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {
             for side in [BEFORE, AFTER] {
-                tried.results[side].scenarios.extend(scenario.results(side).cloned());
+                regressions.results[side].scenarios.extend(scenario.results(side).cloned());
             }
         }
-        tried
+        regressions
     }
 }
 
@@ -106,12 +109,14 @@ impl AwaitedScenario {
     }
 }
 
-/// A pass with a warning does not count: it becomes a failure if the base turns out not to deploy.
+/// Whether the scenario passed without any finding. A pass with a warning does not count: it
+/// becomes a failure if the version before the change turns out not to deploy.
 fn is_clean_pass(result: &ScenarioResult) -> bool {
     result.outcome == Outcome::Passed && result.findings.is_empty()
 }
 
-/// Whether a scenario has failed that tests a guarantee, and not an event.
+/// Whether the scenario tests a guarantee and has failed. Scenarios that only measure what survives
+/// a disruption do not count.
 fn is_violated(result: &ScenarioResult) -> bool {
     result.survival.is_none() && matches!(result.outcome, Outcome::Failed { .. })
 }
