@@ -1,4 +1,8 @@
-//! Describes the applications of a Redis: what they use it for, and whether their connections work.
+//! Describes the applications that use a Redis: what they use it for, and whether their connections
+//! work.
+//!
+//! The report has a table for each Redis, with a row for each tested event, such as a deleted pod.
+//! These lines appear below that table.
 
 use crate::{
     survival::observation::{ConnectionAttempt, ConnectionOutcome},
@@ -9,35 +13,37 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The number of lines that remain of a shortened list.
 const MOST_LINES: usize = 5;
 
-/// Replaces the end of a long list with a count, unless `all` is set.
-pub(super) fn first_lines(mut lines: Vec<String>, all: bool) -> Vec<String> {
-    if !all && lines.len() > MOST_LINES + 1 {
-        let more = lines.split_off(MOST_LINES).len();
-        lines.push(format!("{more} more; the JSON report lists them"));
+/// Replaces the end of a long list with a count, unless `show_all` is set.
+pub(super) fn first_lines(mut lines: Vec<String>, show_all: bool) -> Vec<String> {
+    if !show_all && lines.len() > MOST_LINES + 1 {
+        let omitted = lines.split_off(MOST_LINES).len();
+        lines.push(format!("{omitted} more; the JSON report lists them"));
     }
     lines
 }
 
 /// Returns why writes are lost and how to keep them, for losses that are not allowed and that only
-/// a hint explains.
+/// a hint explains. A hint is a minor finding that the report shows in full only with
+/// `--all-findings`.
 fn causes_in_hints(redis: &Survivals<'_>) -> Vec<String> {
     let mut causes = BTreeSet::new();
     let mut advice = BTreeSet::new();
     for result in redis.results.values() {
-        let worst = result.worst;
-        if worst.details.may_lose_data || worst.causes.is_empty() {
+        let worst_repetition = result.worst;
+        if worst_repetition.details.may_lose_data || worst_repetition.causes.is_empty() {
             continue;
         }
-        let findings = &worst.details.findings;
+        let findings = &worst_repetition.details.findings;
         let hint =
             findings.iter().find(|finding| finding.is_hint && finding.basis == Basis::Observed);
         let Some(hint) = hint else { continue };
 
         // The causes of an error, such as a crash, are in the same list.
         let has_error = findings.iter().any(|finding| finding.severity == Severity::Error);
-        for cause in &worst.causes {
+        for cause in &worst_repetition.causes {
             if !has_error || cause.place == hint.place {
                 causes.insert(format!("Writes are lost because {cause}."));
             }
@@ -67,13 +73,15 @@ pub(super) fn lines(redis: &Survivals<'_>) -> Vec<String> {
     }
     let connections =
         by_connection.values().filter_map(|attempts| describe_connection(attempts)).collect();
-    lines.extend(first_lines(connections, false));
+    let show_all = false;
+    lines.extend(first_lines(connections, show_all));
     lines
 }
 
 /// Describes a connection by the most significant of its attempts. Returns `None` if it has no
 /// client, or if it fails: then it has a finding instead.
 fn describe_connection(attempts: &[&ConnectionAttempt]) -> Option<String> {
+    // A failure counts most, then a success. Among equals, an attempt after the event wins.
     let attempt = attempts.iter().max_by_key(|attempt| {
         (attempt.result.fails(), attempt.result == ConnectionOutcome::Works, attempt.after_event)
     })?;

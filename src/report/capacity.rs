@@ -1,5 +1,8 @@
-//! Describes the measurements of an event that drives Redis to a limit, such as full memory or a
-//! full volume. The lines appear below the event's row in the report.
+//! Describes the measurements of a test event that drives Redis to a limit, such as full memory or
+//! a full volume.
+//!
+//! The report has a table for each Redis, with a row for each event. These lines appear below the
+//! event's row.
 
 use crate::{
     survival::{
@@ -11,7 +14,7 @@ use crate::{
 
 /// Returns a line for each thing that was measured.
 pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
-    let data = format_size(capacity.full_bytes());
+    let data_size = format_size(capacity.full_bytes());
     let mut lines = Vec::new();
     match event.traits().fills {
         Some(Fills::Memory) => {
@@ -19,23 +22,27 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
             lines.extend(memory(capacity));
         }
         Some(Fills::Volume) => {
-            lines.push(claim(capacity, &data));
+            lines.push(claim(capacity, &data_size));
             lines.extend(when_full(capacity, "on a full volume"));
             lines.extend(probes(capacity, "meanwhile"));
         }
         Some(Fills::DataSet) => {
             if let (Some(cpu), Some(grace)) = (capacity.save_cpu_ms, capacity.grace_ms) {
                 lines.push(format!(
-                    "saving {data} takes {} of CPU time; the grace period is {}",
+                    "saving {data_size} takes {} of CPU time; the grace period is {}",
                     format_duration(cpu),
                     format_duration(grace)
                 ));
             }
             if let Some(cpu) = capacity.load_cpu_ms {
-                lines.push(format!("loading {data} takes {} of CPU time", format_duration(cpu)));
+                lines.push(format!(
+                    "loading {data_size} takes {} of CPU time",
+                    format_duration(cpu)
+                ));
             }
             lines.extend(probes(capacity, "while it loads"));
         }
+        // The event fills nothing. It may have dropped data that was not yet synced to disk.
         None => match capacity.dropped_bytes {
             Some(0) => lines.push("everything had been synced".to_owned()),
             Some(bytes) => lines.push(format!("{} had not been synced", format_size(bytes))),
@@ -45,12 +52,15 @@ pub(super) fn lines(event: Event, capacity: &Capacity) -> Vec<String> {
 
     if capacity.predicted_for_bytes.is_some() {
         let sample = format_size(capacity.data_bytes);
-        lines.push(format!("predicted from a sample of {sample}: {data} exceeds --data-budget"));
+        lines.push(format!(
+            "predicted from a sample of {sample}: {data_size} exceeds --data-budget"
+        ));
     }
     lines
 }
 
-/// Describes how Redis behaves at the limit, or returns `None` if that is unknown.
+/// Describes how Redis behaves at the limit, or returns `None` if that is unknown. `when` begins
+/// the sentence, such as `on a full volume`.
 fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
     let mut actions: Vec<String> = Vec::new();
     match capacity.when_full? {
@@ -65,7 +75,7 @@ fn when_full(capacity: &Capacity, when: &str) -> Option<String> {
         WhenFull::Ends => {}
     }
 
-    if let Some((_, code)) = &capacity.exit {
+    if let Some((_reason, code)) = &capacity.exit {
         if capacity.is_oom_killed() {
             actions.push("is OOM-killed".into());
         } else {
@@ -90,12 +100,12 @@ fn memory(capacity: &Capacity) -> Option<String> {
     Some(format!("peak memory {at_least}{peak}{limit}{save}"))
 }
 
-/// Says whether `data`, a formatted size, fits the PersistentVolumeClaim.
-fn claim(capacity: &Capacity, data: &str) -> String {
+/// Says whether the data fits the PersistentVolumeClaim. `data_size` is already formatted.
+fn claim(capacity: &Capacity, data_size: &str) -> String {
     match (capacity.claim_bytes, capacity.peak_disk_bytes) {
         (Some(claim), Some(peak)) => {
             format!(
-                "{data} of data and its rewrite take {} of {}",
+                "{data_size} of data and its rewrite take {} of {}",
                 format_size(peak),
                 format_size(claim)
             )
@@ -107,7 +117,8 @@ fn claim(capacity: &Capacity, data: &str) -> String {
     }
 }
 
-/// Says which probes pass, or returns `None` if no probe's result is known.
+/// Says which of the container's probes pass, or returns `None` if no probe's result is known.
+/// `when` begins the sentence, such as `while it loads`.
 fn probes(capacity: &Capacity, when: &str) -> Option<String> {
     let mut results = Vec::new();
     for probe in &capacity.probes {

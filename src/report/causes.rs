@@ -1,5 +1,9 @@
 //! Groups the scenarios that did not pass by their cause, so that each cause is reported once,
 //! however many guarantees it breaks. This module renders nothing.
+//!
+//! A guarantee is a promise about a system, with an id such as `HA-2`, that one or more scenarios
+//! test. A scenario is "blocked" if it failed because of a fault that its guarantee is not about. A
+//! [`Standing`] is the status of a guarantee or scenario, such as "holds" or "violated".
 
 use super::{
     mark::OutcomeMark,
@@ -18,10 +22,10 @@ const NAMED: usize = 3;
 pub(super) struct Reason<'g, 'v> {
     /// The outcome of its scenarios.
     pub(super) standing: Standing,
-    /// In the order of the run, each once.
+    /// The guarantees that this cause concerns, in the order of the run, each once.
     pub(super) guarantees: Vec<&'g Guarantee<'v>>,
-    /// The guarantees that it only kept from being tested. If it violates none, `guarantees` has
-    /// these too.
+    /// The guarantees that this cause only kept from being tested. If the cause violates no
+    /// guarantee, the field `guarantees` has these too.
     pub(super) blocked: Vec<&'g Guarantee<'v>>,
     /// The first scenario, which represents the others.
     pub(super) scenario: &'v ScenarioResult,
@@ -53,11 +57,15 @@ pub(super) fn reasons<'g, 'v>(guarantees: &'g [Guarantee<'v>]) -> Vec<Reason<'g,
             if scenario.outcome == Outcome::Passed {
                 continue;
             }
-            if let Some(known) = reasons.iter_mut().find(|reason| reason.is_cause_of(scenario)) {
-                let is_listed =
-                    known.guarantees.last().is_some_and(|last| std::ptr::eq(*last, guarantee));
+            if let Some(known_reason) =
+                reasons.iter_mut().find(|reason| reason.is_cause_of(scenario))
+            {
+                let is_listed = known_reason
+                    .guarantees
+                    .last()
+                    .is_some_and(|last| std::ptr::eq(*last, guarantee));
                 if !is_listed {
-                    known.guarantees.push(guarantee);
+                    known_reason.guarantees.push(guarantee);
                 }
             } else {
                 reasons.push(Reason {
@@ -82,7 +90,7 @@ impl Reason<'_, '_> {
         scenario.has_same_cause_as(self.scenario)
     }
 
-    /// `HA-2, HA-3, HA-4 and 19 more`.
+    /// Lists the ids of its guarantees, such as `HA-2, HA-3, HA-4 and 19 more`.
     pub(super) fn ids(&self) -> String {
         ids(&self.guarantees)
     }
@@ -134,7 +142,7 @@ impl Reason<'_, '_> {
     }
 }
 
-/// `HA-2, HA-3, HA-4 and 19 more`.
+/// Lists the ids of the guarantees, such as `HA-2, HA-3, HA-4 and 19 more`.
 pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
     let ids = sorted_ids(guarantees);
     // One more id is no longer than "and 1 more".
@@ -149,11 +157,14 @@ pub(super) fn ids(guarantees: &[&Guarantee<'_>]) -> String {
 pub(super) fn reason_of(scenario: &ScenarioResult) -> &str {
     match &scenario.cause {
         Some(Cause { text, .. }) => text,
-        None => step_and_message(&scenario.outcome).1,
+        None => {
+            let (_step, message) = step_and_message(&scenario.outcome);
+            message
+        }
     }
 }
 
-/// The sign of a standing, and the colour of the sign.
+/// Returns the symbol for a standing, such as `✓`, and its colour.
 pub(super) fn sign(standing: Standing) -> (&'static str, Paint) {
     OutcomeMark::from_standing(standing).symbol()
 }

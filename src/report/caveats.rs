@@ -1,5 +1,9 @@
 //! Collects the caveats of a passing verdict: assumptions, retries, refuted claims of a document,
 //! and the use of our example servers. This module renders nothing.
+//!
+//! A "document" is the text that a system's guarantees were taken from. "Our example" is the
+//! deployment that this tool ships for a built-in system. The section "Not asked" lists the members
+//! that a step left out when it queried the servers.
 
 use crate::verdicts::{DEPARTS, Guarantee, Outcome, REFUTED, ScenarioResult, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,8 +62,9 @@ pub(super) fn departures(scenario: &ScenarioResult) -> Vec<&str> {
     scenario.notes.iter().filter_map(|note| note.strip_prefix(DEPARTS)).collect()
 }
 
-/// Returns the section of a verbose report for assumptions that are in no other section and in no
-/// remark, or `None` if there are none.
+/// Returns an extra section for a verbose report, with the assumptions that are shown nowhere else.
+/// Returns `None` if there are none. `remarks` are the sentences that the report already prints
+/// about the run as a whole.
 pub(super) fn other_records<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
     remarks: &[String],
@@ -80,14 +85,15 @@ fn unnamed_records(scenario: &ScenarioResult) -> Vec<&str> {
 }
 
 /// Returns each distinct sentence, sorted, with the guarantees whose scenarios have it.
+/// `sentences_of` picks the sentences from a scenario.
 fn by_sentence<'g, 'v>(
     guarantees: &'g [Guarantee<'v>],
-    sentences: fn(&ScenarioResult) -> Vec<&str>,
+    sentences_of: fn(&ScenarioResult) -> Vec<&str>,
 ) -> Lines<'g, 'v> {
     let mut grouped = BTreeMap::<&str, Vec<_>>::new();
     for guarantee in guarantees {
         let distinct: BTreeSet<&str> =
-            guarantee.scenarios.iter().copied().flat_map(sentences).collect();
+            guarantee.scenarios.iter().copied().flat_map(sentences_of).collect();
         for sentence in distinct {
             grouped.entry(sentence).or_default().push(guarantee);
         }

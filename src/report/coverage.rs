@@ -1,10 +1,11 @@
-//! Which sections of the user's documents have a guarantee, in words and as JSON.
+//! Reports which sections of the user's Markdown documents are covered by a guarantee, in words and
+//! as JSON. A guarantee is a promise about a system that scenarios test.
 
 use super::style::plural;
 use crate::plan::spec::{Coverage, Markdown, Section};
 use serde_json::{Value, json};
 
-/// `12 sections, 3 without a guarantee`.
+/// Counts the sections of a document, such as `12 sections, 3 without a guarantee`.
 pub(super) fn summary(document: &Markdown) -> String {
     let uncovered =
         (0..document.sections.len()).filter(|index| document.is_uncovered(*index)).count();

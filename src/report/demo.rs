@@ -1,5 +1,9 @@
 //! Narrates a run of `demo` for viewers who do not read YAML: the guarantee, the fault, its effect
 //! on clients, and the result.
+//!
+//! A demo runs its scenarios one at a time, and each is a "scene". [`Narrator`] turns progress
+//! events into lines that stay on the screen. Its "frame" is the part below them that is redrawn:
+//! the current step, a chart of the clients' writes, and the image pulls.
 
 use super::{
     Event, Screen, Style,
@@ -59,6 +63,7 @@ pub struct Narrator {
     explained: Vec<&'static str>,
     /// Whether the current step injects a fault.
     step_is_fault: bool,
+    /// Whether a fault has been announced for the step that starts next.
     next_step_is_fault: bool,
     /// The text and start time of the current step.
     step: Option<(String, Instant)>,
@@ -111,19 +116,21 @@ impl Narrator {
 
     /// Ends the current step, and returns its lines.
     fn finish_step(&mut self, standing: Standing, now: Instant) -> Vec<String> {
-        let Some((text, since)) = self.step.take() else { return Vec::new() };
+        let Some((text, started_at)) = self.step.take() else { return Vec::new() };
         // A fault was already shown when its step began.
         if self.step_is_fault && standing == Standing::Holds {
             return Vec::new();
         }
 
         let (sign, paint) = sign(standing);
-        let start = format!("  {} ", self.style.paint(paint, sign));
-        let mut lines = self.style.paragraph(&start, None, &text);
+        let prefix = format!("  {} ", self.style.paint(paint, sign));
+        let mut lines = self.style.paragraph(&prefix, None, &text);
 
         // The time is left out where it does not fit.
-        let took = self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(since)));
+        let took =
+            self.style.paint(Paint::Quiet, seconds(now.saturating_duration_since(started_at)));
         if let Some(last) = lines.last_mut() {
+            // Two spaces separate the text from the time.
             let needed = Style::columns(last) + 2 + Style::columns(&took);
             if self.style.width.is_none_or(|width| needed <= width) {
                 *last = format!("{last}  {took}");
@@ -134,11 +141,12 @@ impl Narrator {
         lines
     }
 
-    /// A scenario finishes only after its cleanup, which is no part of its last step.
+    /// Returns when the scenario's last step ended, or `None` if that is not the current step. The
+    /// scenario itself finishes later, after its cleanup.
     fn end_of_last_step(&self, result: &ScenarioResult) -> Option<Instant> {
-        let (text, since) = self.step.as_ref()?;
+        let (text, started_at) = self.step.as_ref()?;
         let last = result.steps.last().filter(|last| last.text.ends_with(text.as_str()))?;
-        Some(*since + last.took)
+        Some(*started_at + last.took)
     }
 
     /// Starts a step. Only a fault gets its lines at once; other steps get them when they end.
@@ -151,8 +159,8 @@ impl Narrator {
             return Vec::new();
         }
 
-        let start = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
-        let mut lines = self.style.paragraph(&start, Some(Paint::Strong), &words);
+        let prefix = format!("  {} ", self.style.paint(Paint::Bad, "▼ Broken on purpose:"));
+        let mut lines = self.style.paragraph(&prefix, Some(Paint::Strong), &words);
         lines.extend(self.explain("      ", &words));
         lines
     }
@@ -220,8 +228,8 @@ impl Narrator {
                 } else {
                     strip_control_chars(&names.join(" "))
                 };
-                let start = format!("    {}, {when}:", strip_control_chars(&contents.holder));
-                let label = self.style.paint(Paint::Quiet, format!("{start:<36} "));
+                let caption = format!("    {}, {when}:", strip_control_chars(&contents.holder));
+                let label = self.style.paint(Paint::Quiet, format!("{caption:<36} "));
                 lines.extend(self.style.paragraph(&label, None, &names));
             }
         }
@@ -229,7 +237,8 @@ impl Narrator {
     }
 }
 
-/// The outcome of a scenario in one sentence, and its colour unless it has its own.
+/// Returns the colour and the text of one sentence on the outcome of a scenario. The colour is
+/// `None` if the text is coloured already.
 pub(super) fn conclusion(result: &ScenarioResult, style: &Style) -> (Option<Paint>, String) {
     let standing = result.outcome.standing();
     let reason = strip_control_chars(reason_of(result));
@@ -271,11 +280,11 @@ impl Screen for Narrator {
                 lines
             }
             Event::ClientsWrote { acknowledged, failed, ended, .. } => {
-                let change = self.clients.record(acknowledged, failed, now);
+                let outage_notice = self.clients.record(acknowledged, failed, now);
                 if ended {
                     self.clients = Clients::default();
                 }
-                match change {
+                match outage_notice {
                     Some(line) => vec![format!("      {}", self.style.paint(Paint::Warning, line))],
                     None => Vec::new(),
                 }
@@ -306,10 +315,10 @@ impl Screen for Narrator {
 
     fn frame(&self, now: Instant) -> Vec<String> {
         let mut lines = Vec::new();
-        if let Some((text, since)) = &self.step
+        if let Some((text, started_at)) = &self.step
             && !self.step_is_fault
         {
-            let elapsed = format!("{} s", now.saturating_duration_since(*since).as_secs());
+            let elapsed = format!("{} s", now.saturating_duration_since(*started_at).as_secs());
             lines.push(format!("  … {text}  {}", self.style.paint(Paint::Quiet, elapsed)));
         }
         if let Some(chart) = self.clients.line(now) {
@@ -356,17 +365,17 @@ impl Clients {
 
     /// Adds an empty bar for each interval that has begun, and drops the oldest bars.
     fn advance_to(&mut self, now: Instant) {
-        let mut began = *self.began.get_or_insert(now);
-        while self.bars.is_empty() || now.saturating_duration_since(began) >= BAR {
+        let mut bar_start = *self.began.get_or_insert(now);
+        while self.bars.is_empty() || now.saturating_duration_since(bar_start) >= BAR {
             if !self.bars.is_empty() {
-                began += BAR;
+                bar_start += BAR;
             }
             self.bars.push_back(0);
             if self.bars.len() > BARS {
                 self.bars.pop_front();
             }
         }
-        self.began = Some(began);
+        self.began = Some(bar_start);
     }
 
     /// Returns the chart of the last seconds and the current rate, or `None` if no writes have
@@ -376,6 +385,7 @@ impl Clients {
         const TOP_LEVEL: u64 = 7;
 
         let began = self.began?;
+        // Advance a copy, so that the chart moves on while no writes are reported.
         let mut current = Self { bars: self.bars.clone(), began: Some(began), ..Self::default() };
         current.advance_to(now);
         let mut bars = current.bars;

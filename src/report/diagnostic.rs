@@ -1,4 +1,9 @@
 //! Renders a numbered finding for a terminal: its title, text, source excerpt, evidence and fix.
+//!
+//! A finding is a problem that a check or a test found in the manifests. Findings with the same
+//! fault, such as in several overlays, form a [`FindingGroup`] and share one number. A "system" is
+//! a set of manifests under the name that the user gave. A hint is a minor finding, which is only
+//! counted by default.
 
 use super::{
     shared::{self, FindingGroup, FindingNumbers},
@@ -11,7 +16,7 @@ use crate::{
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use std::collections::BTreeSet;
 
-/// More locations than this share a paragraph.
+/// Up to this many further locations get a line each. More than that share a paragraph.
 const MOST_LINES: usize = 3;
 /// The indentation of everything below a heading.
 const INDENT: usize = 4;
@@ -40,7 +45,7 @@ pub(super) fn references_to(indices: &[usize], numbers: &FindingNumbers) -> Stri
 /// finding has no location.
 pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String> {
     let place = reported.finding.place.as_ref()?;
-    let (Some(line), Ok(number)) = (&reported.excerpt, usize::try_from(place.line)) else {
+    let (Some(line), Ok(line_number)) = (&reported.excerpt, usize::try_from(place.line)) else {
         return Some(strip_control_chars(&format!("  --> {place}")));
     };
 
@@ -50,7 +55,7 @@ pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String
     let indentation = line.len() - line.trim_start().len();
     let mark = AnnotationKind::Primary.span(indentation..line.len());
     let snippet = Snippet::source(line)
-        .line_start(number)
+        .line_start(line_number)
         .path(strip_control_chars(&place.file.display().to_string()))
         .annotation(mark);
 
@@ -58,13 +63,14 @@ pub(super) fn source(reported: &Reported, width: Option<usize>) -> Option<String
     Some(renderer.render(&[Group::with_level(Level::ERROR).element(snippet)]))
 }
 
-/// Renders all findings. A shared fault is shown once, under its number of [`shared::numbers`].
+/// Renders all findings. A fault that several findings share is shown once, under the number that
+/// [`shared::numbers`] gives it.
 pub(super) fn all(findings: &[Reported], style: &Style) -> String {
     let has_several_systems = findings.iter().any(|reported| reported.system != findings[0].system);
     shared::group(findings)
         .iter()
         .zip(1..)
-        .map(|(fault, number)| text(number, fault, has_several_systems, style))
+        .map(|(finding_group, number)| text(number, finding_group, has_several_systems, style))
         .collect()
 }
 
@@ -83,13 +89,13 @@ pub(super) fn hints(hints: &[Reported]) -> Option<String> {
         named.push("…");
     }
     let rules = strip_control_chars(&named.join(", "));
-    let them = if count == 1 { "it" } else { "them" };
-    Some(format!("{} ({rules}); --all-findings shows {them}", plural(count, "hint")))
+    let pronoun = if count == 1 { "it" } else { "them" };
+    Some(format!("{} ({rules}); --all-findings shows {pronoun}", plural(count, "hint")))
 }
 
-/// `[1] error[no-master]: Every Redis is a replica`.
-pub(super) fn heading(number: usize, fault: &FindingGroup<'_>, style: &Style) -> String {
-    let finding = &fault.first.finding;
+/// Renders the first line of a finding, such as `[1] error[no-master]: Every Redis is a replica`.
+pub(super) fn heading(number: usize, group: &FindingGroup<'_>, style: &Style) -> String {
+    let finding = &group.first.finding;
     format!(
         "[{number}] {}: {}",
         style.paint(paint(finding.severity), strip_control_chars(&finding.label())),
@@ -107,24 +113,26 @@ pub(super) fn one_line(heading: &str, place: Option<&Place>, style: &Style) -> S
     format!("{}\n", style.wrap(&line, 0, INDENT))
 }
 
-/// Renders the whole finding below an empty line.
+/// Renders the whole finding below an empty line. `show_system` adds the name of the finding's
+/// system to its subject.
 pub(super) fn text(
     number: usize,
-    fault: &FindingGroup<'_>,
-    names_system: bool,
+    group: &FindingGroup<'_>,
+    show_system: bool,
     style: &Style,
 ) -> String {
+    let max_evidence_lines = usize::MAX;
     format!(
         "\n{}\n{}",
-        style.wrap(&heading(number, fault, style), 0, INDENT),
-        body(fault, names_system, usize::MAX, style)
+        style.wrap(&heading(number, group, style), 0, INDENT),
+        body(group, show_system, max_evidence_lines, style)
     )
 }
 
 /// Returns the finding's text, prefixed with its subject unless it already begins with that.
-fn with_subject(reported: &Reported, names_system: bool) -> String {
+fn with_subject(reported: &Reported, show_system: bool) -> String {
     let text = &reported.finding.text;
-    let adds_system = names_system && !reported.finding.subject.ends_with(&reported.system);
+    let adds_system = show_system && !reported.finding.subject.ends_with(&reported.system);
     let subject = if adds_system {
         format!("{} in {}", reported.subject(), reported.system)
     } else {
@@ -140,14 +148,14 @@ fn with_subject(reported: &Reported, names_system: bool) -> String {
 /// Renders everything below the heading. Lines are wrapped only if a width is known, so that logs
 /// can be searched.
 pub(super) fn body(
-    fault: &FindingGroup<'_>,
-    names_system: bool,
-    most_evidence: usize,
+    group: &FindingGroup<'_>,
+    show_system: bool,
+    max_evidence_lines: usize,
     style: &Style,
 ) -> String {
-    let reported = fault.first;
+    let reported = group.first;
     let width = style.width.unwrap_or(usize::MAX);
-    let description = reported.display_text(&with_subject(reported, names_system));
+    let description = reported.display_text(&with_subject(reported, show_system));
     let mut lines = vec![format!("    {}", wrapped(&description, INDENT, width))];
 
     let excerpt_width = style.width.map(|width| width.saturating_sub(INDENT));
@@ -155,14 +163,14 @@ pub(super) fn body(
         lines.push(format!("    {}", excerpt.replace('\n', "\n    ")));
     }
 
-    let others = fault.other_locations();
-    if !others.is_empty() {
-        let separator = if others.len() > MOST_LINES { ", " } else { "\n" };
-        lines.push(named_row(reported, "also", &others.join(separator), style));
+    let other_locations = group.other_locations();
+    if !other_locations.is_empty() {
+        let separator = if other_locations.len() > MOST_LINES { ", " } else { "\n" };
+        lines.push(named_row(reported, "also", &other_locations.join(separator), style));
     }
 
     let mut finding = reported.finding.clone();
-    shorten_evidence(&mut finding.evidence, most_evidence);
+    shorten_evidence(&mut finding.evidence, max_evidence_lines);
     if let Some(citation) = &finding.citation {
         lines.push(named_row(reported, "document", &citation.to_string(), style));
     }
@@ -181,8 +189,9 @@ fn shorten_evidence(evidence: &mut Vec<String>, max_lines: usize) {
     }
 }
 
+/// Renders one labelled detail of a finding, such as its `fix`.
 fn named_row(reported: &Reported, name: &str, text: &str, style: &Style) -> String {
-    // YAML must keep its lines.
+    // The row `values` holds YAML, which must not be wrapped.
     let width = if name == "values" { usize::MAX } else { style.width.unwrap_or(usize::MAX) };
     format!(
         "    {}  {}",

@@ -1,5 +1,8 @@
-//! Describes the effects of a scenario's faults, such as a failover, an outage or lost writes, for
-//! the HTML report and for the terminal of a demo.
+//! Describes the effects of the faults that a scenario injected, such as a failover, an outage or
+//! lost writes. The HTML report and the terminal output of `demo` use these texts.
+//!
+//! The input is the scenario's [`History`]: a timeline of its faults, of what the servers did, and
+//! of the test clients' writes.
 
 use super::style::{plural, seconds};
 use crate::verdicts::{
@@ -29,24 +32,25 @@ pub(super) fn since_fault(history: &History, at: Duration) -> String {
     }
 }
 
-/// The faults and their effects in one sentence.
+/// Describes the faults and their effects in one sentence.
 pub(super) fn summary(history: &History) -> String {
     let mut parts = Vec::from_iter(faults(history));
     parts.extend(all(history));
     parts.join("; ")
 }
 
-/// One clause for each effect.
+/// Returns one clause for each effect: failover, outage, lost writes, two masters, and changed
+/// contents.
 pub(super) fn all(history: &History) -> Vec<String> {
     let mut effects = Vec::from_iter(failover(history));
     effects.extend(outage(history));
     effects.extend(loss(history));
-    if let Some(two) = &history.two_masters {
+    if let Some(two_masters) = &history.two_masters {
         effects.push(format!(
             "two masters: {} and {} both take writes for {}",
-            two.servers[0],
-            two.servers[1],
-            short(two.span.time())
+            two_masters.servers[0],
+            two_masters.servers[1],
+            short(two_masters.span.time())
         ));
     }
     effects.extend(history.contents.iter().map(before_and_after));
@@ -65,6 +69,7 @@ pub(super) fn has_expected_loss(result: &ScenarioResult) -> bool {
     is_clean && (has_lost_writes || has_lost_items)
 }
 
+/// Lists the injected faults in order, or returns `None` if there are none.
 fn faults(history: &History) -> Option<String> {
     let faults: Vec<&str> = history
         .events
@@ -84,18 +89,20 @@ fn faults(history: &History) -> Option<String> {
 /// Says how long the first failover took, or returns `None` if no failover followed a fault. If the
 /// fault was healed first, the text says that the failover waited for that.
 fn failover(history: &History) -> Option<String> {
-    let switch = history.events.iter().find(|event| event.kind == EventKind::SwitchMaster)?;
-    let earlier: Vec<_> = history.events.iter().filter(|event| event.at <= switch.at).collect();
+    let master_switch =
+        history.events.iter().find(|event| event.kind == EventKind::SwitchMaster)?;
+    let earlier: Vec<_> =
+        history.events.iter().filter(|event| event.at <= master_switch.at).collect();
     let fault = earlier.iter().rfind(|event| event.kind == EventKind::Fault)?;
     let healed =
         earlier.iter().rfind(|event| event.kind == EventKind::Healed && event.at > fault.at);
 
     let Some(healed) = healed else {
-        let delay = short(switch.at.saturating_sub(fault.at));
+        let delay = short(master_switch.at.saturating_sub(fault.at));
         return Some(format!("the Sentinels fail over after {delay}"));
     };
     let waited = short(healed.at.saturating_sub(fault.at));
-    let delay = short(switch.at.saturating_sub(healed.at));
+    let delay = short(master_switch.at.saturating_sub(healed.at));
     Some(format!(
         "there is no failover for {waited}, until {}; it follows {delay} later",
         healed.what
@@ -107,7 +114,8 @@ fn failover(history: &History) -> Option<String> {
 fn outage(history: &History) -> Option<String> {
     let Some(outage) = &history.outage else {
         let writes = history.writes.as_ref()?;
-        if writes.went_on.iter().any(|span| span.until > history.fault()) {
+        let wrote_after_fault = writes.went_on.iter().any(|span| span.until > history.fault());
+        if wrote_after_fault {
             return Some("clients are never without Redis".into());
         }
         return None;
@@ -125,7 +133,8 @@ fn outage(history: &History) -> Option<String> {
 
 /// Says how many acknowledged writes were lost, or returns `None` if no client wrote.
 fn loss(history: &History) -> Option<String> {
-    if !history.writes.as_ref()?.compared {
+    let was_read_back = history.writes.as_ref()?.compared;
+    if !was_read_back {
         return Some("the data was not read back".into());
     }
     let Some(loss) = history.loss.as_ref().filter(|loss| loss.writes > 0) else {

@@ -1,4 +1,8 @@
 //! The events that the executor sends to a progress display while a run goes on.
+//!
+//! A run has one or more rounds of scenarios. A scenario tests either a guarantee, which is a
+//! promise about a system, or a "survival event", such as a deleted pod. A mutant is a copy of the
+//! manifests with a deliberate mistake, which the scenarios should notice.
 
 use crate::{base::wait::Waiting, manifest::Place, targets::image_store, verdicts::ScenarioResult};
 

@@ -1,4 +1,5 @@
-//! Shows people the guarantees that the config file exempts.
+//! Renders the report section on the guarantees that the config file exempts from testing, for the
+//! terminal and for HTML.
 
 use super::style::{Paint, Style, strip_control_chars};
 use crate::config_file::Exemption;
@@ -6,10 +7,12 @@ use maud::Markup;
 
 const TITLE: &str = "Not tested: exempt";
 
+/// Describes an exemption, followed by its location in the config file.
 fn line(exemption: &Exemption) -> String {
     strip_control_chars(&format!("{exemption} ({})", exemption.place))
 }
 
+/// Renders the section for the terminal. It is empty if there are no exemptions.
 pub(super) fn text(exemptions: &[Exemption], style: &Style) -> String {
     if exemptions.is_empty() {
         return String::new();

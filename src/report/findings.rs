@@ -1,5 +1,10 @@
 //! Turns results into annotations on lines of the manifests, and renders them as GitHub workflow
 //! commands, as a GitLab Code Quality report or as SARIF.
+//!
+//! The results come from `verify` (a run), `check` (a prediction) or `gate` (a comparison of two
+//! versions). A "finding" is something that a rule found in the manifests. A "problem" is one
+//! numbered entry of the report, which groups the findings and failures with one cause. A "system"
+//! is a set of manifests under the name that the user gave.
 
 use super::{
     Compared, Predicted, RunReport,
@@ -31,18 +36,19 @@ pub(super) struct CiAnnotation {
     place: Place,
     /// Whether it makes the run fail.
     is_error: bool,
-    /// With the rule and the file, it identifies the finding from run to run.
+    /// The text that, together with the rule and the file, identifies the annotation from run to
+    /// run.
     identity: String,
 }
 
-/// Creates an annotation. Without a `place`, it is put on the file of `system`.
+/// Creates an annotation that does not fail the run. Without a `place`, it is put on the file of
+/// `system`.
 fn new_annotation(
     rule: &str,
     headline: &str,
     text: &str,
     place: Option<&Place>,
     system: &str,
-    is_error: bool,
 ) -> CiAnnotation {
     // Some consumers reject an annotation that has no location.
     let place = place.cloned().unwrap_or_else(|| Place::of_file(system));
@@ -51,7 +57,7 @@ fn new_annotation(
         headline: strip_control_chars(headline),
         text: strip_control_chars(text),
         place,
-        is_error,
+        is_error: false,
         identity: mask_numbered_words(&strip_control_chars(text)),
     }
 }
@@ -65,28 +71,30 @@ fn annotate_findings(
 ) -> Vec<CiAnnotation> {
     let mut annotations = Vec::new();
     for (index, reported) in findings.iter().enumerate() {
-        let Reported { finding: cause, system, .. } = reported;
+        let Reported { finding, system, .. } = reported;
         let title = headline(index, reported);
         let text = annotation_text(reported);
-        let place = cause.place.as_ref();
+        let place = finding.place.as_ref();
 
         // Consumers drop annotations that share a fingerprint, so several in one file are numbered.
         let above = count_similar_above(reported, findings);
-        let identity = format!("{}\n{above}", cause.subject);
+        let identity = format!("{}\n{above}", finding.subject);
 
-        // A warning fails a run only by `--require` or in a gate. That failure is a result of its
-        // own.
+        // A warning fails a run only by `--require` or in a gate. That failure gets an annotation
+        // of its own, under the general rule for losses.
         let fails_run = fails(index);
-        let is_required = fails_run && cause.severity == Severity::Warning && cause.id != SURVIVAL;
-        if is_required {
+        let is_failing_warning =
+            fails_run && finding.severity == Severity::Warning && finding.id != SURVIVAL;
+        if is_failing_warning {
             let first_line = text.lines().next().unwrap_or_default();
-            let mut failure = new_annotation(SURVIVAL, &title, first_line, place, system, true);
-            failure.identity = format!("{} {identity}", cause.id);
+            let mut failure = new_annotation(SURVIVAL, &title, first_line, place, system);
+            failure.is_error = true;
+            failure.identity = format!("{} {identity}", finding.id);
             annotations.push(failure);
         }
 
-        let is_error = fails_run && !is_required;
-        let mut annotation = new_annotation(&cause.id, &title, &text, place, system, is_error);
+        let mut annotation = new_annotation(&finding.id, &title, &text, place, system);
+        annotation.is_error = fails_run && !is_failing_warning;
         annotation.identity = identity;
         annotations.push(annotation);
     }
@@ -134,13 +142,15 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
     let headline = |_: usize, reported: &Reported| finding_headline(&problems, reported);
 
     let findings = &results.findings;
-    let required = causes_of_required_losses(run, findings);
+    let required_loss_causes = causes_of_required_losses(run, findings);
     let mut annotations = annotate_findings(findings, headline, |index| {
-        findings[index].finding.severity == Severity::Error || required.contains(&index)
+        findings[index].finding.severity == Severity::Error || required_loss_causes.contains(&index)
     });
 
-    // The error of a guarantee is reported with the guarantee.
-    if run.verdict.rows().next().is_none() {
+    // If the run tested only guarantees, an error that belongs to one is annotated with that
+    // guarantee below.
+    let has_survival_results = run.verdict.rows().next().is_some();
+    if !has_survival_results {
         annotations.retain(|annotation| !annotation.is_error);
         annotations.extend(annotate_findings(
             &run.verdict.errors_without_guarantee(),
@@ -162,19 +172,19 @@ pub(super) fn annotate_run(run: &RunReport) -> Vec<CiAnnotation> {
             &exemption.to_string(),
             Some(&exemption.place),
             &exemption.system,
-            false,
         ));
     }
 
+    // A scenario that passed only without a crashing container still fails the run.
     if let Some((scenario, cause)) = run.verdict.bypassed_fault() {
-        annotations.push(new_annotation(
+        let annotation = new_annotation(
             &scenario.guarantee,
             &scenario_headline(&problems, scenario),
             &cause.text,
             scenario.manifests.first(),
             &scenario.system,
-            true,
-        ));
+        );
+        annotations.push(CiAnnotation { is_error: true, ..annotation });
     }
     relative_to_repository(annotations)
 }
@@ -222,8 +232,8 @@ fn annotate_failure(reason: &Reason<'_, '_>, problems: &[ReportedProblem<'_, '_>
         &text,
         scenario.lines_to_edit().next(),
         &scenario.system,
-        true,
     );
+    annotation.is_error = true;
 
     for (name, text) in super::violation::rows(scenario) {
         if matches!(name, "document" | "cause" | "fix" | "caution" | "values") {
@@ -269,21 +279,21 @@ fn prefix_paths(folder: &Path, mut annotations: Vec<CiAnnotation>) -> Vec<CiAnno
 /// Returns the annotations for results that a change makes worse or that are bad without it,
 /// errors first. Events that change alike for one reason share an annotation.
 pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
-    let bad = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
+    let bad_outcomes = [Turn::Worse, Turn::Unknown, Turn::Gone, Turn::NewAndBad, Turn::AsBad];
     let (unexplained, explained): (Vec<&Change>, Vec<&Change>) =
-        compared.changes.turned(&bad).partition(|change| change.findings.is_empty());
+        compared.changes.turned(&bad_outcomes).partition(|change| change.findings.is_empty());
 
-    let mut failing: Vec<usize> = Vec::new();
+    let mut failing_findings: Vec<usize> = Vec::new();
     for change in explained {
         if change.turn.fails(compared.strict) {
-            failing.extend(&change.findings);
+            failing_findings.extend(&change.findings);
         }
     }
     let headlines = super::change::headlines(compared);
     let mut annotations = annotate_findings(
         &compared.changes.findings,
         |index, _| headlines[index].clone(),
-        |index| failing.contains(&index),
+        |index| failing_findings.contains(&index),
     );
 
     for group in unexplained.chunk_by(|first, second| have_same_reason(first, second)) {
@@ -291,7 +301,8 @@ pub(super) fn annotate_comparison(compared: &Compared) -> Vec<CiAnnotation> {
     }
     if let Some(error) = &compared.changes.error {
         let headline = "The change could not be tested";
-        annotations.push(new_annotation("gate", headline, &error.reason, None, ".", true));
+        let annotation = new_annotation("gate", headline, &error.reason, None, ".");
+        annotations.push(CiAnnotation { is_error: true, ..annotation });
     }
 
     annotations.sort_by_key(|annotation| !annotation.is_error);
@@ -317,16 +328,13 @@ fn annotate_changes(compared: &Compared, changes: &[&Change]) -> CiAnnotation {
         events.join(", "),
         super::change::describe_change(&compared.changes, first)
     );
-    new_annotation(
-        SURVIVAL,
-        title_of_turn(first.turn),
-        &text,
-        first.place.as_ref(),
-        &first.system,
-        first.turn.fails(compared.strict),
-    )
+    let title = title_of_turn(first.turn);
+    let annotation = new_annotation(SURVIVAL, title, &text, first.place.as_ref(), &first.system);
+    CiAnnotation { is_error: first.turn.fails(compared.strict), ..annotation }
 }
 
+/// Returns the headline for a `turn`, which says how a result of the change compares with that of
+/// the base.
 fn title_of_turn(turn: Turn) -> &'static str {
     match turn {
         Turn::Worse => "The change makes a result worse",
@@ -339,8 +347,8 @@ fn title_of_turn(turn: Turn) -> &'static str {
 
 /// Renders GitHub workflow commands. A job that prints them on its standard output gets
 /// annotations beside the lines.
-pub(super) fn github(findings: &[CiAnnotation]) -> String {
-    findings.iter().map(github_command).collect()
+pub(super) fn github(annotations: &[CiAnnotation]) -> String {
+    annotations.iter().map(github_command).collect()
 }
 
 fn github_command(annotation: &CiAnnotation) -> String {
@@ -361,8 +369,8 @@ fn escape_github_property(text: &str) -> String {
 }
 
 /// Renders a GitLab Code Quality report.
-pub(super) fn gitlab(findings: &[CiAnnotation]) -> String {
-    format!("{:#}\n", Value::Array(findings.iter().map(gitlab_issue).collect()))
+pub(super) fn gitlab(annotations: &[CiAnnotation]) -> String {
+    format!("{:#}\n", Value::Array(annotations.iter().map(gitlab_issue).collect()))
 }
 
 fn gitlab_issue(annotation: &CiAnnotation) -> Value {
@@ -379,8 +387,9 @@ fn gitlab_issue(annotation: &CiAnnotation) -> Value {
 }
 
 /// Renders a SARIF 2.1.0 log.
-pub(super) fn sarif(findings: &[CiAnnotation]) -> String {
-    let mut rules: Vec<&str> = findings.iter().map(|finding| finding.rule.as_str()).collect();
+pub(super) fn sarif(annotations: &[CiAnnotation]) -> String {
+    let mut rules: Vec<&str> =
+        annotations.iter().map(|annotation| annotation.rule.as_str()).collect();
     rules.sort_unstable();
     rules.dedup();
     let rules: Vec<Value> = rules.into_iter().map(|id| json!({ "id": id })).collect();
@@ -390,7 +399,7 @@ pub(super) fn sarif(findings: &[CiAnnotation]) -> String {
         "version": env!("CARGO_PKG_VERSION"),
         "rules": rules,
     });
-    let results: Vec<Value> = findings.iter().map(sarif_result).collect();
+    let results: Vec<Value> = annotations.iter().map(sarif_result).collect();
     let log = json!({
         "$schema": "https://json.schemastore.org/sarif-2.1.0.json",
         "version": "2.1.0",
@@ -413,10 +422,11 @@ fn sarif_result(annotation: &CiAnnotation) -> Value {
 }
 
 /// Returns a hash that stays the same in the next run, even if lines, times and counts differ.
-fn fingerprint(finding: &CiAnnotation) -> String {
+fn fingerprint(annotation: &CiAnnotation) -> String {
     const HEX_DIGITS: usize = 32;
 
-    let key = format!("{}\n{}\n{}", finding.rule, nearby(&finding.place.file), finding.identity);
+    let key =
+        format!("{}\n{}\n{}", annotation.rule, nearby(&annotation.place.file), annotation.identity);
     format!("{:x}", Sha256::digest(key))[..HEX_DIGITS].to_owned()
 }
 

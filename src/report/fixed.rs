@@ -1,5 +1,8 @@
-//! Renders the result of `fix` as text or JSON: the fixes, their diff, the findings that remain,
-//! and the verdicts before and after.
+//! Renders the result of the `fix` command as text or JSON: the fixes, their diff, the findings
+//! that remain, and the verdicts before and after.
+//!
+//! `fix` edits the manifests to remove findings, which are the problems that the tool found in
+//! them, and tests the manifests again.
 
 use super::{Format, Paint, Style, diagnostic, escape_ci_commands, json, style::plural, survival};
 use crate::verdicts::{Ending, Exit, Reported, Verdict, finding::Basis};
@@ -12,11 +15,12 @@ pub(crate) struct FixReport {
     pub(crate) fixes: Vec<VerifiedFix>,
     /// The findings that still fail the run.
     pub(crate) unfixed: Vec<Reported>,
-    /// Why each of them has no fix.
+    /// The reason why each remaining finding has no fix.
     pub(crate) dropped: Vec<NotFixed>,
     /// All applied fixes as a unified diff, without secrets.
     pub(crate) diff: String,
-    /// The run before the fixes, then the run after them.
+    /// The verdict and the exit status of the run before the fixes, then those of the run after
+    /// them.
     pub(crate) results: [(Verdict, Ending); 2],
     /// The files that were changed on disk.
     pub(crate) written: Vec<PathBuf>,
@@ -26,7 +30,8 @@ pub(crate) struct FixReport {
 #[derive(Debug, Serialize)]
 pub(crate) struct VerifiedFix {
     pub(crate) finding: Reported,
-    /// Why its rollout endangers existing data, and how to migrate. Empty if it is safe.
+    /// Why rolling out this fix endangers existing data, and how to migrate. Empty if the fix is
+    /// safe.
     pub(crate) migration: Vec<String>,
     /// Steps to take once before its rollout.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,29 +53,29 @@ pub(crate) struct NotFixed {
 pub(crate) const FIXED_FORMATS: &[Format<FixReport>] =
     &[Format { name: "text", render: text }, Format { name: "json", render: as_json }];
 
-pub(super) fn text(fixed: &FixReport, style: &Style) -> String {
+pub(super) fn text(fix_report: &FixReport, style: &Style) -> String {
     let mut out = String::new();
-    for fix in &fixed.fixes {
+    for fix in &fix_report.fixes {
         write_fix(&mut out, fix, style);
     }
 
-    if !fixed.diff.is_empty() {
-        out.extend(fixed.diff.lines().map(|line| format!("\n{}", escape_ci_commands(line))));
+    if !fix_report.diff.is_empty() {
+        out.extend(fix_report.diff.lines().map(|line| format!("\n{}", escape_ci_commands(line))));
         out.push('\n');
-        let [(before, _), (after, _)] = &fixed.results;
+        let [(before, _), (after, _)] = &fix_report.results;
         write_comparison(&mut out, before, after, style);
     }
 
-    if !fixed.unfixed.is_empty() {
+    if !fix_report.unfixed.is_empty() {
         let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, "Not fixed"));
-        out.push_str(&diagnostic::all(&fixed.unfixed, style));
+        out.push_str(&diagnostic::all(&fix_report.unfixed, style));
     }
-    for dropped in &fixed.dropped {
-        write_not_fixed(&mut out, dropped, &fixed.unfixed);
+    for dropped in &fix_report.dropped {
+        write_not_fixed(&mut out, dropped, &fix_report.unfixed);
     }
 
-    let files = describe_written_files(fixed);
-    let [before, after] = fixed
+    let files = describe_written_files(fix_report);
+    let [before, after] = fix_report
         .results
         .each_ref()
         .map(|(_, ending)| escape_ci_commands(&ending.summary_line(|words| words)));
@@ -81,7 +86,7 @@ pub(super) fn text(fixed: &FixReport, style: &Style) -> String {
 fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
     let VerifiedFix { finding: reported, migration, preparations, applied } = fix;
     let finding = &reported.finding;
-    let done = if finding.basis == Basis::Observed {
+    let success_label = if finding.basis == Basis::Observed {
         "fixed"
     } else {
         "changed for a prediction that no run has shown"
@@ -89,9 +94,9 @@ fn write_fix(out: &mut String, fix: &VerifiedFix, style: &Style) {
     let (paint, status) = if !*applied {
         (Paint::Warning, "left out, UNSAFE for existing data; add --unsafe to write it".to_owned())
     } else if migration.is_empty() {
-        (Paint::Good, done.to_owned())
+        (Paint::Good, success_label.to_owned())
     } else {
-        (Paint::Warning, format!("{done}, UNSAFE for existing data"))
+        (Paint::Warning, format!("{success_label}, UNSAFE for existing data"))
     };
 
     let _ = writeln!(
@@ -118,6 +123,7 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
     let new_findings = after.findings();
 
     for redis in &new_survivals {
+        // If there was only one Redis before, it is the counterpart even under another name.
         let mut old_rows = Vec::new();
         for old in &old_survivals {
             let is_same_redis = old.system == redis.system && old.redis == redis.redis;
@@ -136,22 +142,23 @@ fn write_comparison(out: &mut String, before: &Verdict, after: &Verdict, style: 
         let _ = writeln!(out, "\n{name}{system}: before → after");
 
         for row in survival::rows(redis, &new_findings) {
+            // A single row may stand for all events.
             let old_row = old_rows.iter().find(|old| old.event == row.event || old_rows.len() == 1);
-            let was = old_row.map_or("not tested", |old| &old.words);
-            let now = style.paint(row.paint, &row.words);
-            let _ = writeln!(out, "  {:20}  {was} → {now}", row.event);
+            let old_result = old_row.map_or("not tested", |old| &old.words);
+            let new_result = style.paint(row.paint, &row.words);
+            let _ = writeln!(out, "  {:20}  {old_result} → {new_result}", row.event);
         }
     }
 }
 
 /// Writes why a finding has no fix, and the dropped change or else the user's next step.
-fn write_not_fixed(out: &mut String, dropped: &NotFixed, unfixed: &[Reported]) {
-    let NotFixed { id, subject, reason, diff } = dropped;
+fn write_not_fixed(out: &mut String, not_fixed: &NotFixed, unfixed: &[Reported]) {
+    let NotFixed { id, subject, reason, diff } = not_fixed;
     let has_advice = unfixed
         .iter()
         .map(|reported| &reported.finding)
         .any(|finding| finding.id == *id && finding.subject == *subject && finding.fix.is_some());
-    let next = if !diff.is_empty() {
+    let next_step = if !diff.is_empty() {
         " This change was dropped:"
     } else if has_advice {
         " Make the change above by hand."
@@ -169,46 +176,46 @@ fn write_not_fixed(out: &mut String, dropped: &NotFixed, unfixed: &[Reported]) {
 
     let _ = writeln!(
         out,
-        "\n{}.{next}",
+        "\n{}.{next_step}",
         escape_ci_commands(&survival::translate_if_compose(compose_service.is_some(), &message))
     );
     out.extend(diff.lines().map(|line| format!("    {}\n", escape_ci_commands(line))));
 }
 
 /// Returns the sentence that says whether files were changed.
-fn describe_written_files(fixed: &FixReport) -> String {
-    let [_, (_, after)] = &fixed.results;
+fn describe_written_files(fix_report: &FixReport) -> String {
+    let [_before, (_verdict, after)] = &fix_report.results;
     if after.exit == Exit::Interrupted {
         return "No file was changed.".into();
     }
 
-    if fixed.diff.is_empty() {
-        let has_no_findings = fixed.unfixed.is_empty() && fixed.fixes.is_empty();
+    if fix_report.diff.is_empty() {
+        let has_no_findings = fix_report.unfixed.is_empty() && fix_report.fixes.is_empty();
         if has_no_findings && after.exit != Exit::Violated {
             return "No finding calls for a change.".into();
         }
         return "No file was changed.".into();
     }
 
-    if fixed.written.is_empty() {
+    if fix_report.written.is_empty() {
         "No file was changed; add --write.".into()
     } else {
-        format!("Wrote {}.", plural(fixed.written.len(), "file"))
+        format!("Wrote {}.", plural(fix_report.written.len(), "file"))
     }
 }
 
-fn as_json(fixed: &FixReport, _: &Style) -> String {
+fn as_json(fix_report: &FixReport, _: &Style) -> String {
     let [before, after] =
-        fixed.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
+        fix_report.results.each_ref().map(|(verdict, ending)| result_json(verdict, ending));
     let report = serde_json::json!({
         "schema": json::SCHEMA,
         "tool": json::tool(crate::base::build::VERSION),
         "exit": after["exit"],
-        "fixes": fixed.fixes,
-        "unfixed": fixed.unfixed,
-        "not_fixed": fixed.dropped,
-        "diff": fixed.diff,
-        "written": fixed.written,
+        "fixes": fix_report.fixes,
+        "unfixed": fix_report.unfixed,
+        "not_fixed": fix_report.dropped,
+        "diff": fix_report.diff,
+        "written": fix_report.written,
         "before": before,
         "after": after,
     });

@@ -17,7 +17,8 @@ use std::time::Duration;
 /// one is added.
 pub(super) const SCHEMA: u32 = 1;
 
-/// Writes the whole report.
+/// Renders the whole report. `coverage` says which sections of the user's documents have a
+/// guarantee.
 pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
     let verdict = &run.verdict;
     let results = ProblemInputs::new(verdict);
@@ -58,6 +59,8 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
         report["not_run"] = json!(not_run);
     }
 
+    // Add what the serialized types lack. A guarantee is blocked if it failed only by faults that
+    // it is not about. Its qualifiers are caveats, such as `without the container stats`.
     report["counts"]["blocked"] = verdict.blocked().into();
     for (index, guarantee) in verdict.guarantees().iter().enumerate() {
         let qualifiers = guarantee.qualifiers();
@@ -71,6 +74,8 @@ pub(super) fn render(run: &RunReport, coverage: &[Coverage]) -> String {
     format!("{report:#}\n")
 }
 
+/// Describes a problem: one numbered entry of the report, which groups the failures and findings
+/// with one cause.
 fn problem(problem: &ReportedProblem<'_, '_>) -> Value {
     let severity = match problem.urgency {
         Urgency::Blocker | Urgency::Error => "error",
@@ -93,8 +98,9 @@ fn problem(problem: &ReportedProblem<'_, '_>) -> Value {
     entry
 }
 
-/// Describes this program. If `version` is this build's, the package's version and the build's
-/// digest get a field each. A run that a caller of the library constructed has no known digest.
+/// Describes this program. If `version` is that of this build, the package's version and the
+/// build's digest get a field each. Another version comes from a caller of the library, and has no
+/// known digest.
 pub(super) fn tool(version: &str) -> Value {
     if version == build::VERSION {
         return json!({
@@ -106,6 +112,7 @@ pub(super) fn tool(version: &str) -> Value {
     json!({ "name": env!("CARGO_PKG_NAME"), "version": version })
 }
 
+/// Describes the exit code, with its name and its reason.
 pub(super) fn exit(ending: &Ending) -> Value {
     json!({ "code": ending.exit.code(), "name": ending.exit, "reason": ending.reason })
 }

@@ -1,5 +1,9 @@
 //! Renders results as JUnit XML, in the form that Jenkins (junit-10.xsd) and GitLab read: a suite
 //! for each feature, and a test case for each scenario.
+//!
+//! A scenario tests a guarantee of a system, or whether a Redis survives an event such as a deleted
+//! pod. A "finding" is something that a rule found in the manifests. A "problem" is one numbered
+//! entry of the report, which groups the findings and failures with one cause.
 
 use super::{
     Compared, Predicted, RunReport, Style,
@@ -33,8 +37,9 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
     }
 
     let build_errors = run.verdict.build_errors();
-    let others = run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
-    for reported in build_errors.iter().chain(others) {
+    let other_findings =
+        run.verdict.other_findings.iter().filter(|reported| !reported.finding.is_hint);
+    for reported in build_errors.iter().chain(other_findings) {
         let mut suite = TestSuite::new(reported.system.as_str());
         suite.add_test_case(finding_case(reported, &problems));
         report.add_test_suite(suite);
@@ -114,12 +119,13 @@ fn finding_case(reported: &Reported, problems: &[ReportedProblem<'_, '_>]) -> Te
 }
 
 /// Renders the report of `gate`: a case for each event of a Redis and for each guarantee.
-pub(super) fn change(compared: &Compared, _: &Style) -> String {
-    let changes = &compared.changes;
-    let mut suite = TestSuite::new(format!("{} compared with {}", compared.head, compared.base));
-    let headlines = super::change::headlines(compared);
+pub(super) fn change(comparison: &Compared, _: &Style) -> String {
+    let changes = &comparison.changes;
+    let mut suite =
+        TestSuite::new(format!("{} compared with {}", comparison.head, comparison.base));
+    let headlines = super::change::headlines(comparison);
     for change in &changes.changes {
-        suite.add_test_case(change_case(change, compared, &headlines));
+        suite.add_test_case(change_case(change, comparison, &headlines));
     }
 
     for reason in &changes.undecided {
@@ -135,12 +141,13 @@ pub(super) fn change(compared: &Compared, _: &Style) -> String {
 }
 
 /// Returns the test case for one compared result. `headlines` has an entry for each finding.
-fn change_case(change: &Change, compared: &Compared, headlines: &[String]) -> TestCase {
-    let changes = &compared.changes;
-    let fails = change.turn.fails(compared.strict);
+fn change_case(change: &Change, comparison: &Compared, headlines: &[String]) -> TestCase {
+    let changes = &comparison.changes;
+    let fails = change.turn.fails(comparison.strict);
+    let is_undecided = change.turn.is_open();
     let mut status = if fails {
         Status::non_success(Failure)
-    } else if change.turn.is_open() {
+    } else if is_undecided {
         Status::skipped()
     } else {
         Status::success()
@@ -285,6 +292,7 @@ fn scenario_output(
     problems: &[ReportedProblem<'_, '_>],
 ) -> Vec<String> {
     let mut output = Vec::new();
+    // A scenario that tested only the applications says nothing about the data.
     if let Some(survival) = &scenario.survival
         && !survival.details.only_workers
     {
@@ -305,6 +313,7 @@ fn scenario_output(
     output
 }
 
+/// Creates a test case. `output` becomes its `system-out`.
 fn case(class: &str, name: &str, status: Status, output: &[String]) -> TestCase {
     let mut case = TestCase::new(name, status);
     case.set_classname(class);
@@ -332,6 +341,7 @@ fn details(scenario: &ScenarioResult, step: &str, message: &str) -> String {
     clippy::expect_used,
     reason = "writing to memory cannot fail, and the expression is a constant"
 )]
+/// Serializes the report, and adjusts the XML for the tools that read it.
 fn xml(report: &Report) -> String {
     let xml = report.to_string().expect("XML");
 
@@ -342,10 +352,10 @@ fn xml(report: &Report) -> String {
     let xml = xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}");
 
     // `classname` and `type` come first in released reports, which scripts may search as text.
-    let second_attribute =
+    let misplaced_attribute =
         regex::Regex::new(r#"(<[a-z]+)( [a-z]+="[^"]*")( (?:classname|type)="[^"]*")"#)
             .expect("an expression");
-    second_attribute.replace_all(&xml, "$1$3$2").into_owned()
+    misplaced_attribute.replace_all(&xml, "$1$3$2").into_owned()
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Lists the scenarios that `--keep` leaves running, with the commands for inspecting them.
+//! Lists the scenarios that `--keep` leaves running after a run, with the commands for inspecting
+//! them. The flag keeps scenarios that did not hold, so that the user can debug them.
 
 use super::{
     Style,
@@ -21,7 +22,7 @@ pub struct KeptScenarios {
     pub process: Option<i32>,
 }
 
-/// The released name.
+/// The name of [`KeptScenarios`] in earlier releases.
 pub use self::KeptScenarios as Staying;
 
 /// A scenario that is left running.
@@ -33,7 +34,7 @@ pub struct InspectableScenario {
     pub ways: Vec<InspectionCommand>,
 }
 
-/// The released name.
+/// The name of [`InspectableScenario`] in earlier releases.
 pub use self::InspectableScenario as Stay;
 
 /// A command for inspecting a scenario that is left running.
@@ -45,14 +46,14 @@ pub struct InspectionCommand {
     pub command: Result<String, String>,
 }
 
-/// The released name.
+/// The name of [`InspectionCommand`] in earlier releases.
 pub use self::InspectionCommand as Way;
 
 /// Renders the scenarios that are left running, how to inspect them and how to end them.
 #[must_use]
-pub fn staying_text(staying: &KeptScenarios, style: &Style) -> String {
+pub fn staying_text(kept: &KeptScenarios, style: &Style) -> String {
     let mut out = String::new();
-    let KeptScenarios { scenarios, let_go, most, process } = staying;
+    let KeptScenarios { scenarios, let_go: taken_down, most: max_kept, process: pid } = kept;
     if scenarios.is_empty() {
         let why = "--keep keeps what did not hold and has begun to run; there is no such \
                    scenario, and nothing is left running";
@@ -60,9 +61,9 @@ pub fn staying_text(staying: &KeptScenarios, style: &Style) -> String {
         return out;
     }
 
-    let stay = if scenarios.len() == 1 { "stays" } else { "stay" };
+    let verb = if scenarios.len() == 1 { "stays" } else { "stay" };
     let title = format!(
-        "{} {stay} up, for you to look at from another terminal",
+        "{} {verb} up, for you to look at from another terminal",
         plural(scenarios.len(), "scenario")
     );
     let _ = writeln!(out, "\n{}", style.paint(Paint::Strong, title));
@@ -71,18 +72,18 @@ pub fn staying_text(staying: &KeptScenarios, style: &Style) -> String {
     }
     out.push('\n');
 
-    if *let_go > 0 {
+    if *taken_down > 0 {
         let _ = writeln!(
             out,
-            "{let_go} more did not hold and {} taken down: --keep keeps {most} at most, and one \
-             repetition of each; --guarantee chooses",
-            if *let_go == 1 { "was" } else { "were" }
+            "{taken_down} more did not hold and {} taken down: --keep keeps {max_kept} at most, \
+             and one repetition of each; --guarantee chooses",
+            if *taken_down == 1 { "was" } else { "were" }
         );
     }
 
-    let kill = process.map(|process| format!(", or kill -TERM {process}")).unwrap_or_default();
+    let kill_hint = pid.map(|pid| format!(", or kill -TERM {pid}")).unwrap_or_default();
     let how_to_end = format!(
-        "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill}; the \
+        "They run on as they would in a cluster, probes included. Ctrl-C ends them{kill_hint}; the \
          exit code stays."
     );
     let _ = writeln!(out, "{}", style.paint(Paint::Strong, how_to_end));
@@ -91,7 +92,7 @@ pub fn staying_text(staying: &KeptScenarios, style: &Style) -> String {
 
 /// Writes a scenario's outcome, and a line for each of its commands.
 fn write_scenario(out: &mut String, scenario: &InspectableScenario, style: &Style) {
-    let InspectableScenario { result, ways } = scenario;
+    let InspectableScenario { result, ways: commands } = scenario;
     let (sign, paint) = sign(result.outcome.standing());
     let _ = writeln!(
         out,
@@ -102,9 +103,13 @@ fn write_scenario(out: &mut String, scenario: &InspectableScenario, style: &Styl
         failure_suffix(result)
     );
 
-    let widest = ways.iter().map(|way| way.shows.chars().count()).max().unwrap_or_default();
-    for InspectionCommand { shows, command } in ways {
-        let label = style.paint(Paint::Quiet, format!("{shows:widest$}"));
+    let label_width = commands
+        .iter()
+        .map(|inspection| inspection.shows.chars().count())
+        .max()
+        .unwrap_or_default();
+    for InspectionCommand { shows: caption, command } in commands {
+        let label = style.paint(Paint::Quiet, format!("{caption:label_width$}"));
         // A command is never cut, so that it can be copied.
         let text = match command {
             Ok(command) => strip_control_chars(command),

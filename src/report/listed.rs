@@ -1,4 +1,5 @@
-//! Renders the result of `list`. Its description of a deployment is also used by `check`.
+//! Renders the result of the `list` command: the deployments with a Redis that were found in the
+//! user's files. The report of `check` describes a deployment in the same way.
 
 use super::{Format, Paint, Style, command_line, escape_ci_commands, json, remarks::SAME};
 use crate::{
@@ -24,7 +25,7 @@ pub(crate) struct ListedDeployment {
     pub(super) path: String,
     pub(super) kind: String,
     pub(super) redis: Vec<String>,
-    /// The overlays that give the same Redis.
+    /// The other overlays that render the same Redis.
     pub(super) same: Vec<String>,
     /// The parts that cannot run, each with the reason.
     untested: Vec<String>,
@@ -49,7 +50,7 @@ impl ListedDeployment {
         Self::with_options(deployment, &[])
     }
 
-    /// `options` are appended to the deployment's `verify` command.
+    /// Describes a deployment. `options` are appended to the deployment's `verify` command.
     fn with_options(deployment: &DiscoveredDeployment, options: &[String]) -> Self {
         let DiscoveredDeployment { name, candidate, loaded, redis, same, .. } = deployment;
         let untested = match loaded {
@@ -84,7 +85,7 @@ impl ListedDeployment {
     /// Adds the use of each Redis, and the connections that are external or partly unknown.
     pub(crate) fn describe_applications(
         &mut self,
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         roles: &Roles,
         applications: &ApplicationAnalysis,
         config: &Config,
@@ -92,14 +93,15 @@ impl ListedDeployment {
     ) {
         self.uses.clear();
         for redis in &roles.redis {
-            if let Some(workload) = set.get(&redis.server.id.workload)
+            if let Some(workload) = index.get(&redis.server.id.workload)
                 && let Some(purpose) = config.usage(applications, redis).purpose
             {
                 self.uses.push(redactor.text(&format!("{} is {purpose}", workload.subject())));
             }
         }
+        // `Named` means that the name of a file, folder or profile shows the purpose.
         for redis in &roles.redis {
-            if let Some(workload) = set.get(&redis.server.id.workload)
+            if let Some(workload) = index.get(&redis.server.id.workload)
                 && workload.development() == Some(Development::Named)
             {
                 self.uses.push(format!("{} is for development or tests", workload.subject()));
@@ -117,6 +119,7 @@ impl ListedDeployment {
         }
     }
 
+    /// Returns the deployment's heading, such as
     /// `deploy/prod (kustomization): StatefulSet shop/redis`.
     pub(super) fn title(&self, style: &Style) -> String {
         let redis = if self.redis.is_empty() {
@@ -133,12 +136,13 @@ impl ListedDeployment {
     }
 }
 
-/// A remark on the overlays that did not run; `None` if there are none.
-pub(crate) fn same_redis(name: &str, same: &[DeploymentCandidate]) -> Option<String> {
-    if same.is_empty() {
+/// Returns a sentence that names the `overlays` that did not run, because they render the same
+/// Redis as the deployment `name`. Returns `None` if there are none.
+pub(crate) fn same_redis(name: &str, overlays: &[DeploymentCandidate]) -> Option<String> {
+    if overlays.is_empty() {
         return None;
     }
-    let names: Vec<String> = same.iter().map(DeploymentCandidate::name).collect();
+    let names: Vec<String> = overlays.iter().map(DeploymentCandidate::name).collect();
     Some(format!("{name} {SAME} {}", names.join(", ")))
 }
 
@@ -150,7 +154,8 @@ pub(crate) struct DeploymentList {
 }
 
 impl DeploymentList {
-    /// `options` are the arguments that every command needs.
+    /// Lists the deployments of the inventory. `options` are the arguments that every command
+    /// needs.
     pub(crate) fn new(inventory: &Inventory, options: &[String]) -> Self {
         let deployments = inventory
             .deployments

@@ -1,5 +1,8 @@
-//! The sign, word and colour for the outcome of a guarantee, a scenario or an event. The terminal
-//! and the HTML report share them.
+//! The symbol, word and colour that show an outcome. The terminal and the HTML report share them.
+//!
+//! The outcome is that of a scenario, of a guarantee (a promise that scenarios test) or of a test
+//! event such as a deleted pod. A mark refines a [`Standing`], the status that the run computes, by
+//! what else the scenarios observed.
 
 use super::style::Paint;
 use crate::verdicts::{
@@ -11,12 +14,17 @@ use maud::{Markup, html};
 /// An outcome as reports show it. The variants are in the order of the HTML report's summary bar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OutcomeMark {
+    /// A scenario failed.
     Violated,
+    /// The test itself failed, so there is no result.
     NoVerdict,
+    /// The scenarios failed only because of faults that their guarantee is not about.
     Blocked,
     /// Writes are lost, but the manifests do not promise to keep them.
     Loses,
+    /// The scenarios passed, but there is a finding or Redis stays down.
     Warning,
+    /// Nothing failed, but a part could not be tested.
     InPart,
     /// Not tested, which fails the run.
     Undecided,
@@ -42,23 +50,23 @@ impl OutcomeMark {
     pub(super) fn for_scenarios(standing: Standing, scenarios: &[&ScenarioResult]) -> Self {
         let events: Vec<&Survival> =
             scenarios.iter().filter_map(|scenario| scenario.survival.as_deref()).collect();
-        let loses = events
+        let loses_writes = events
             .iter()
             .any(|event| event.fate == Fate::Loses || event.lost_in_flight().is_some());
-        let warns = events.iter().copied().any(Survival::stays_down)
+        let has_warning = events.iter().copied().any(Survival::stays_down)
             || scenarios.iter().any(|scenario| !scenario.findings.is_empty());
-        // The scenario of an event that the manifests rule out passes.
-        let untested = events.iter().filter(|event| event.is_untested()).count();
+        // If the manifests rule an event out, its scenario passes without having tested it.
+        let untested_count = events.iter().filter(|event| event.is_untested()).count();
         let is_blocked = scenarios
             .iter()
             .all(|scenario| scenario.is_blocked() || scenario.outcome.standing() != standing);
 
         match standing {
             Standing::Violated if is_blocked => Self::Blocked,
-            Standing::Holds if loses => Self::Loses,
-            Standing::Holds if untested == scenarios.len() => Self::NotTested,
-            Standing::Holds if untested > 0 => Self::InPart,
-            Standing::Holds if warns => Self::Warning,
+            Standing::Holds if loses_writes => Self::Loses,
+            Standing::Holds if untested_count == scenarios.len() => Self::NotTested,
+            Standing::Holds if untested_count > 0 => Self::InPart,
+            Standing::Holds if has_warning => Self::Warning,
             _ => Self::from_standing(standing),
         }
     }
@@ -90,7 +98,7 @@ impl OutcomeMark {
         }
     }
 
-    /// The words after a number: `3 hold`.
+    /// Returns the words that follow a count, as in `3 hold`.
     pub(super) fn counted(self, count: usize) -> &'static str {
         match self {
             Self::Holds if count > 1 => "hold",
@@ -117,8 +125,10 @@ impl OutcomeMark {
         }
     }
 
-    /// The sign in a coloured circle. Screen readers skip it, so its word must stand beside it.
+    /// Renders the symbol in a coloured circle. Screen readers skip it, so its word must stand
+    /// beside it.
     pub(super) fn sign(self) -> Markup {
-        html! { span class={ "sign " (self.class()) } aria-hidden="true" { (self.symbol().0) } }
+        let (symbol, _colour) = self.symbol();
+        html! { span class={ "sign " (self.class()) } aria-hidden="true" { (symbol) } }
     }
 }

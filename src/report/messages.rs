@@ -4,6 +4,9 @@
 //! The protocol describes a scenario three times: as a node of a Gherkin document, as a "pickle"
 //! (the scenario compiled for running) and as a test case. These refer to each other by ids, which
 //! are built here from the positions of the document, the guarantee, the scenario and the step.
+//!
+//! A guarantee is a promise about a system, written as a Gherkin `Rule`. A document is the list of
+//! the guarantees of one feature.
 
 use super::{RunReport, Style};
 use crate::verdicts::{Guarantee, Outcome, ScenarioResult};
@@ -50,7 +53,7 @@ struct MessageCase<'v> {
 
 /// Renders the whole run. The style does not apply to this format.
 pub(super) fn render(run: &RunReport, _: &Style) -> String {
-    let began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
+    let run_began = crate::base::time::read(&run.started).unwrap_or(UNIX_EPOCH);
     let guarantees = run.verdict.guarantees();
     let mut messages = vec![meta(run)];
 
@@ -69,12 +72,12 @@ pub(super) fn render(run: &RunReport, _: &Style) -> String {
         }
     }
 
-    messages.push(json!({ "testRunStarted": { "timestamp": timestamp(began) } }));
+    messages.push(json!({ "testRunStarted": { "timestamp": timestamp(run_began) } }));
     messages.extend(cases.iter().copied().map(test_case));
     for case in cases {
-        messages.extend(execution(run, case, began));
+        messages.extend(execution(run, case, run_began));
     }
-    messages.push(run_finished(run, began));
+    messages.push(run_finished(run, run_began));
 
     messages.iter().map(|message| format!("{message}\n")).collect()
 }
@@ -89,22 +92,22 @@ fn meta(run: &RunReport) -> Value {
     } })
 }
 
-fn run_finished(run: &RunReport, began: SystemTime) -> Value {
+fn run_finished(run: &RunReport, run_began: SystemTime) -> Value {
     let ending = run.exit();
     let mut lines = vec![ending.reason];
     lines.extend(run.verdict.exemptions.iter().map(ToString::to_string));
     json!({ "testRunFinished": {
-        "timestamp": timestamp(began + run.took),
+        "timestamp": timestamp(run_began + run.took),
         "success": ending.exit.code() == 0,
         "message": lines.join("\n"),
     } })
 }
 
 /// Gives ids to the guarantees and scenarios of the document with this number.
-fn rules<'v>(number: usize, document: &[Guarantee<'v>]) -> Vec<MessageRule<'v>> {
+fn rules<'v>(document_number: usize, document: &[Guarantee<'v>]) -> Vec<MessageRule<'v>> {
     let mut rules = Vec::new();
     for (rule_number, guarantee) in document.iter().enumerate() {
-        let id = format!("{number}/{rule_number}");
+        let id = format!("{document_number}/{rule_number}");
         let mut cases = Vec::new();
         for (case_number, &scenario) in guarantee.scenarios.iter().enumerate() {
             let id = format!("{id}/{case_number}");
@@ -223,6 +226,7 @@ fn gherkin_scenario(case: &MessageCase<'_>) -> Value {
     } })
 }
 
+/// Returns a Gherkin location that is `lines_below` the scenario's first line.
 fn location(scenario: &ScenarioResult, lines_below: usize) -> Value {
     json!({ "line": scenario.place.line.max(1) + lines_below as u64, "column": 1 })
 }
@@ -313,7 +317,8 @@ fn steps(scenario: &ScenarioResult) -> Vec<MessageStep<'_>> {
 
     let (status, message) = match &scenario.outcome {
         Outcome::Passed => ("PASSED", String::new()),
-        // Broken is not passed, and FAILED is the only status that all tools count as a failure.
+        // `Broken` means that the test itself failed. It must not pass, and FAILED is the only
+        // status that all tools count as a failure.
         Outcome::Failed { message, .. } | Outcome::Broken { message, .. } => {
             ("FAILED", message.clone())
         }

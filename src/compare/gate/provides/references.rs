@@ -1,6 +1,11 @@
 //! Finds the objects and keys that Redis or its clients refer to, and that the change takes away.
 //!
-//! A run can miss these, because it makes up a stand-in for an object that no file has.
+//! This is one of the checks of `gate` that read only the files. `gate` compares two versions of a
+//! repository: the base (`old`) and the change (`new`). A server is a Redis or a Sentinel. Each
+//! result is a [`PredictedLoss`]: something that the base provides and the change does not.
+//!
+//! A test run can miss these losses, because it generates a substitute for any object that no file
+//! defines.
 
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
@@ -57,8 +62,8 @@ impl<'v> ReferenceResolver<'v> {
             return Some(object);
         }
 
-        let maker = self.makers.get(key).filter(|maker| !maker.keeps_secret)?;
-        self.view.index.manifests.objects.get(maker.index)
+        let generator = self.makers.get(key).filter(|generator| !generator.keeps_secret)?;
+        self.view.index.manifests.objects.get(generator.index)
     }
 
     /// Whether a file has the object, or an operator makes it.
@@ -69,10 +74,11 @@ impl<'v> ReferenceResolver<'v> {
     /// Whether the manifests show if this TLS file exists.
     fn knows(&self, file: &TlsFile) -> bool {
         self.view.index.get(&file.holder).is_some()
-            || self.makers.get(&file.holder).is_some_and(|maker| maker.lists(&file.entry))
+            || self.makers.get(&file.holder).is_some_and(|generator| generator.lists(&file.entry))
     }
 
-    /// Whether the object has the key that the reference needs. `None` if no file has the object.
+    /// Whether the referenced object has the key that the reference needs. Returns `None` if the
+    /// manifests say nothing about the object.
     fn meets(&self, reference: &WorkloadReference) -> Option<bool> {
         reference.is_met(&self.view.index, &self.makers)
     }
@@ -88,6 +94,7 @@ fn reference_in_field(
     let pointer = format!("{}/{field}", workload.pod_spec());
     let name = object.str_at(&pointer).filter(|name| *name != "default")?;
 
+    // A PriorityClass is cluster-scoped.
     let namespace = if kind == "PriorityClass" { "" } else { object.namespace() };
     let to = ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() };
     Some(WorkloadReference {
@@ -98,7 +105,7 @@ fn reference_in_field(
     })
 }
 
-/// Decides which references matter for Redis. Anything else that a client needs decides nothing.
+/// Decides which references matter for Redis. The other references of a client are ignored.
 struct RedisRelevance<'r> {
     base: &'r DeploymentView<'r>,
     /// The objects that a server refers to in either version.
@@ -121,6 +128,8 @@ impl<'r> RedisRelevance<'r> {
         Self { base: old.view, used_by_servers, settings }
     }
 
+    /// Whether a server uses the referenced object too, or a name shows that the reference is about
+    /// Redis: the name of the object, of a key in it, or of the variable that gets the value.
     fn matters(&self, reference: &WorkloadReference) -> bool {
         let WorkloadReference { to, entry, variable, .. } = reference;
         if self.used_by_servers.contains(to) || mentions_redis(&to.name) {
@@ -160,6 +169,7 @@ pub(super) fn losses(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     losses
 }
 
+/// Returns a loss for each reference that matters for Redis and that the change breaks.
 fn broken_references<'v>(
     pair: &DeploymentPair<'_>,
     old: &ReferenceResolver<'v>,
@@ -180,6 +190,7 @@ fn broken_references<'v>(
             let missing = match new.meets(&reference) {
                 Some(true) => None,
                 Some(false) => missing_key(old, new, workload, &reference),
+                // In the remaining cases, the new manifests lack the whole object.
                 None if is_made_elsewhere(pair, &reference.to) => None,
                 None if old.meets(&reference).is_some() => removed_object(pair, old, &reference.to),
                 None => redirected_reference(old, new, workload, &reference.to),
@@ -213,6 +224,7 @@ fn missing_key(
     let WorkloadReference { to, entry, .. } = reference;
     let is_same = |other: &WorkloadReference| other.to == *to && other.entry == *entry;
     let is_lost = match old.meets(reference) {
+        // The base had the key.
         Some(true) => true,
         // The reference was broken in the base already.
         Some(false) if old.references(workload).iter().any(is_same) => false,
@@ -272,24 +284,24 @@ fn redirected_reference(
     workload: &ObjectKey,
     key: &ObjectKey,
 ) -> Option<MissingReference> {
-    let before = old.references(workload);
-    let after = new.references(workload);
-    if before.iter().any(|reference| reference.to == *key) {
+    let old_references = old.references(workload);
+    let new_references = new.references(workload);
+    if old_references.iter().any(|reference| reference.to == *key) {
         return None;
     }
 
-    let dropped = before
+    let replaced = old_references
         .iter()
         .filter(|reference| reference.to.kind == key.kind && old.meets(reference).is_some())
-        .find(|reference| after.iter().all(|kept| kept.to != reference.to))?;
+        .find(|reference| new_references.iter().all(|kept| kept.to != reference.to))?;
 
     // A Secret may leave the files on purpose, as with the `existingSecret` of a chart.
-    let severity = if key.kind == "Secret" && new.meets(dropped).is_none() {
+    let severity = if key.kind == "Secret" && new.meets(replaced).is_none() {
         Severity::Warning
     } else {
         Severity::Untested
     };
-    let description = format!("{key}, which is in no file, in the place of {}", dropped.to);
+    let description = format!("{key}, which is in no file, in the place of {}", replaced.to);
     let fix = "Correct the name. If something else creates the object, make sure that it exists \
                before the rollout.";
     Some(MissingReference { severity, description, fix })
@@ -326,8 +338,8 @@ fn removed_object(
 
 /// Returns a loss for each server that needs a TLS file that no manifest has.
 ///
-/// A run generates a certificate under any name. That proves nothing for a new name, or for a
-/// certificate that the change removes.
+/// A test run generates any missing certificate, whatever its name is. So a passing run proves
+/// nothing for a new name, or for a certificate that the change removes.
 fn unproven_certificates(
     pair: &DeploymentPair<'_>,
     old: &ReferenceResolver<'_>,
@@ -336,7 +348,7 @@ fn unproven_certificates(
     let old_servers = pair.old.roles.servers();
     let old_files: BTreeSet<TlsFile> =
         old_servers.flat_map(|server| TlsFile::for_server(&pair.old.index, server)).collect();
-    let is_removed = |holder: &ObjectKey| {
+    let is_removed_by_change = |holder: &ObjectKey| {
         old.has(holder) && !new.has(holder) && !is_made_elsewhere(pair, holder)
     };
 
@@ -345,7 +357,7 @@ fn unproven_certificates(
         let unproven = TlsFile::for_server(&pair.new.index, server)
             .into_iter()
             .filter(|file| !new.knows(file))
-            .find(|file| !old_files.contains(file) || is_removed(&file.holder));
+            .find(|file| !old_files.contains(file) || is_removed_by_change(&file.holder));
         let Some(TlsFile { holder, entry, .. }) = unproven else { continue };
 
         let workload = &server.id.workload;
@@ -357,15 +369,15 @@ fn unproven_certificates(
         let place = server.id.place.clone();
         let loss =
             PredictedLoss::new(REFERENCE_MISSING, Severity::Untested, workload, place, text, fix);
-        losses.push(PredictedLoss { stops_redis: is_removed(&holder), ..loss });
+        losses.push(PredictedLoss { stops_redis: is_removed_by_change(&holder), ..loss });
     }
     losses
 }
 
 /// Returns a loss for each object whose namespace is only assumed after the change.
 ///
-/// A run assumes the servers' namespace for an object that they need. That proves nothing if the
-/// base did not rely on it.
+/// If servers need an object that states no namespace, a test run puts it into their namespace. So
+/// a passing run proves nothing, unless the base relied on the same assumption.
 fn unstated_namespaces(pair: &DeploymentPair<'_>) -> Vec<PredictedLoss> {
     let objects = &pair.new.index.manifests.objects;
     if !objects.iter().any(Object::is_needed_in_server_namespace) {

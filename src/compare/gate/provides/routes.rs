@@ -1,8 +1,12 @@
 //! Finds the routes to a Redis that the change closes, or that lead to other data after it.
 //!
-//! A route is a port of a Service, or a port that Compose publishes. Its clients need not be in the
-//! repository. [`super::clients`] checks those that are, and [`super::policies`] the network
-//! policies.
+//! This is one of the checks of `gate` that read only the files. `gate` compares two versions of a
+//! repository: the base (`old`) and the change (`new`). Each result is a [`PredictedLoss`]:
+//! something that the base provides and the change does not.
+//!
+//! A route is a port of a Service, or a port that Compose publishes. The clients of a route need
+//! not be in the repository. [`super::clients`] checks the clients that are, and
+//! [`super::policies`] checks the network policies.
 
 use super::view::{DeploymentPair, DeploymentView};
 use crate::{
@@ -21,19 +25,22 @@ use crate::{
     },
 };
 
+/// The sentence that a finding ends with if the files cannot show that clients use the new address.
 const NO_CLIENT: &str =
     "No client of this Redis is in these files, so nothing shows that they follow.";
 
 /// Returns the ports of Services that lead to a Redis, its replicas, its Sentinels or its proxies.
 pub(super) fn routes_to(view: &DeploymentView<'_>, redis: &Redis) -> Vec<ServicePort> {
-    let servers: Vec<_> = peers(&view.roles, redis).into_iter().map(|(server, _)| server).collect();
+    // The Redis itself, and each Redis and Sentinel that may belong to it.
+    let servers: Vec<_> =
+        peers(&view.roles, redis).into_iter().map(|(server, _is_sentinel)| server).collect();
 
     let mut routes = Vec::new();
     for server in &servers {
         routes.extend(server.services.iter().cloned());
     }
     for server in &servers {
-        routes.extend(server.pod_services(&view.index).into_iter().map(|(_, route)| route));
+        routes.extend(server.pod_services(&view.index).into_iter().map(|(_pod, route)| route));
     }
     for proxy in &view.proxies {
         if servers.iter().any(|server| proxy.backends.contains(&server.id.workload)) {
@@ -71,7 +78,8 @@ impl ComparedRedis<'_> {
         PredictedLoss::new(WAY_CLOSED, severity, &id.workload, place, text, fix)
     }
 
-    /// Returns the connections that reach this Redis in the base.
+    /// Returns the connections that reach this Redis in the base. A connection has a `dial`, which
+    /// describes its destination, only if a test can try it.
     pub(super) fn old_connections(&self) -> impl Iterator<Item = &AppConnection> {
         self.usage.connections.iter().filter(|connection| connection.dial.is_some())
     }
@@ -85,29 +93,30 @@ impl ComparedRedis<'_> {
         new_usage.connections.iter().all(|connection| connection.dial.is_none())
     }
 
-    /// Returns a loss if a Redis of Compose listens on another port and has no known client. In
-    /// Compose, clients name the port on which Redis listens.
+    /// Returns a loss if the Redis of a Compose project listens on another port after the change,
+    /// and has no known client. Compose clients connect straight to the port on which Redis
+    /// listens.
     pub(super) fn changed_port(&self) -> Option<PredictedLoss> {
-        let before = known_port(self.old)?;
-        let after = known_port(self.new)?;
-        if before == after || !self.has_no_client() {
+        let old_port = known_port(self.old)?;
+        let new_port = known_port(self.new)?;
+        if old_port == new_port || !self.has_no_client() {
             return None;
         }
 
-        let text = format!("Redis listens on port {after} in place of {before}. {NO_CLIENT}");
+        let text = format!("Redis listens on port {new_port} in place of {old_port}. {NO_CLIENT}");
         let fix = "Give all clients the new port, and then accept this finding.";
         Some(self.loss(Severity::Untested, None, text, fix))
     }
 
     /// Returns a loss for each route of the base that no longer leads to this Redis.
     pub(super) fn lost_routes(&self, routes_to_any_redis: &[ServicePort]) -> Vec<PredictedLoss> {
-        let before = routes_to(&self.pair.old, self.old);
-        let after = routes_to(&self.pair.new, self.new);
-        let keeps_a_route = before.iter().any(|route| has_route(&after, route));
+        let old_routes = routes_to(&self.pair.old, self.old);
+        let new_routes = routes_to(&self.pair.new, self.new);
+        let keeps_a_route = old_routes.iter().any(|route| has_route(&new_routes, route));
 
         let mut losses = Vec::new();
-        for route in &before {
-            if has_route(&after, route) || self.pair.is_moved(&route.key) {
+        for route in &old_routes {
+            if has_route(&new_routes, route) || self.pair.is_moved(&route.key) {
                 continue;
             }
 
@@ -161,11 +170,11 @@ impl ComparedRedis<'_> {
         } else {
             format!("{key} is removed")
         };
-        let keep = "Keep it until all clients use the new address.";
+        let keep_route_advice = "Keep it until all clients use the new address.";
 
         if let Some(client) = self.stranded_client(route) {
             let text = format!("{removal}, and {client} still connects to it.");
-            return self.loss(Severity::Error, place, text, keep);
+            return self.loss(Severity::Error, place, text, keep_route_advice);
         }
 
         if let Some(call) = self.stranded_command(route) {
@@ -186,11 +195,11 @@ impl ComparedRedis<'_> {
         }
 
         let text = format!("{removal}. Clients outside these files that use it lose Redis.");
-        self.loss(Severity::Warning, place, text, keep)
+        self.loss(Severity::Warning, place, text, keep_route_advice)
     }
 
-    /// Returns a warning for each closed route from other machines. They are only warnings, because
-    /// closing one is often the purpose of a change.
+    /// Returns a warning for each route that other machines can no longer reach. These are only
+    /// warnings, because closing such a route is often the purpose of a change.
     pub(super) fn unpublished_ports(&self) -> Vec<PredictedLoss> {
         let DeploymentPair { old, new, .. } = self.pair;
         let fix = "Make sure that no client on another machine uses it.";
@@ -234,11 +243,11 @@ impl ComparedRedis<'_> {
         None
     }
 
-    /// Returns a command that still has the address of this closed route after the change. It
-    /// prefers one that certainly connects.
+    /// Returns a container command that still has the address of this closed route after the
+    /// change. A command that certainly connects is preferred.
     pub(super) fn stranded_command(&self, route: &ServicePort) -> Option<&HostCall> {
         let service = self.pair.new.index.get(&route.key);
-        // An alias passes every port on.
+        // An ExternalName Service is a DNS alias, so it works for every port.
         if service.is_some_and(|service| service.str_at("/spec/type") == Some("ExternalName")) {
             return None;
         }
@@ -315,7 +324,7 @@ fn known_port(redis: &Redis) -> Option<u16> {
     if redis.server.config.has_unknown_lines() {
         return None;
     }
-    let (port, _) = redis.server.entrance();
+    let (port, _tls) = redis.server.entrance();
     Some(port)
 }
 
@@ -333,16 +342,17 @@ fn lost_external_address<'o>(
     new: &Object,
     route: &ServicePort,
 ) -> Option<&'o str> {
-    let kind =
-        old.str_at("/spec/type").filter(|kind| ["NodePort", "LoadBalancer"].contains(kind))?;
+    let old_type = old
+        .str_at("/spec/type")
+        .filter(|old_type| ["NodePort", "LoadBalancer"].contains(old_type))?;
     let keeps_type = new
         .str_at("/spec/type")
-        .is_some_and(|new_kind| new_kind == kind || new_kind == "LoadBalancer");
+        .is_some_and(|new_type| new_type == old_type || new_type == "LoadBalancer");
     let keeps_node_port = match old.at(&format!("{}/nodePort", route.pointer)) {
         Some(number) => new.items_at("/spec/ports").any(|(_, port)| port["nodePort"] == *number),
         None => true,
     };
-    if keeps_type && keeps_node_port { None } else { Some(kind) }
+    if keeps_type && keeps_node_port { None } else { Some(old_type) }
 }
 
 fn uses_route(connection: &AppConnection, route: &ServicePort) -> bool {
@@ -352,19 +362,21 @@ fn uses_route(connection: &AppConnection, route: &ServicePort) -> bool {
 
 /// Whether it is certain that the selector of a Service matches no pod.
 fn selects_nothing(view: &DeploymentView<'_>, service: &Object) -> bool {
-    let wanted = &service.json["spec"]["selector"];
-    let Some(labels) = wanted.as_object().filter(|labels| !labels.is_empty()) else { return false };
+    let pod_selector = &service.json["spec"]["selector"];
+    let Some(labels) = pod_selector.as_object().filter(|labels| !labels.is_empty()) else {
+        return false;
+    };
 
-    // A controller adds the name of a pod as a label. And a pod with rights may add labels itself,
-    // such as `role: master`.
+    // Some labels are not in the manifests. A controller adds the pod's name as a label, and a pod
+    // with RBAC permissions may add labels itself, such as `role: master`.
     let selects_pod_name = labels.keys().any(|name| name.contains("kubernetes.io/pod-"));
-    let pods_have_rights = !view.index.of_kind("RoleBinding", service.namespace()).is_empty();
-    if selects_pod_name || pods_have_rights {
+    let pods_may_edit_labels = !view.index.of_kind("RoleBinding", service.namespace()).is_empty();
+    if selects_pod_name || pods_may_edit_labels {
         return false;
     }
 
     let workloads = view.index.manifests.workloads();
     !workloads
         .filter(|workload| workload.object.namespace() == service.namespace())
-        .any(|workload| selector::selects(wanted, workload.labels()))
+        .any(|workload| selector::selects(pod_selector, workload.labels()))
 }

@@ -1,5 +1,8 @@
-//! Indexes both versions of a deployment for the checks, and matches each Redis of the base with
-//! the one that it becomes.
+//! Indexes both versions of a deployment, and matches each old Redis with the new one that it
+//! becomes.
+//!
+//! `gate` compares two versions of a repository: the base (`old`) and the change (`new`). The
+//! checks in the parent module use these views to find what the change takes away.
 
 use crate::{
     compare::gate::{applied_objects::AppliedObjects, side::ComparedSide, state::DeploymentState},
@@ -16,8 +19,10 @@ use std::cell::OnceCell;
 pub(super) struct DeploymentView<'s> {
     pub(super) state: &'s DeploymentState,
     pub(super) index: ObjectIndex<'s>,
+    /// The containers that run Redis or Sentinel.
     pub(super) roles: Roles,
     pub(super) proxies: Vec<Proxy>,
+    /// Tells which objects the deployment tool deletes when another version is applied.
     pub(super) applied: AppliedObjects,
     config: Config,
     /// The result of [`Self::calls`], computed on first use.
@@ -44,9 +49,11 @@ impl<'s> DeploymentView<'s> {
     pub(super) fn calls(&self) -> &[HostCall] {
         let containers =
             self.index.manifests.workloads().flat_map(|workload| workload.containers());
-        let others = containers.filter(|container| !self.is_server(container));
+        let other_containers = containers.filter(|container| !self.is_server(container));
         self.calls.get_or_init(|| {
-            others.flat_map(|container| HostCall::for_container(&self.index, &container)).collect()
+            other_containers
+                .flat_map(|container| HostCall::for_container(&self.index, &container))
+                .collect()
         })
     }
 
@@ -75,7 +82,7 @@ impl<'s> DeploymentView<'s> {
 pub(super) struct DeploymentPair<'s> {
     pub(super) old: DeploymentView<'s>,
     pub(super) new: DeploymentView<'s>,
-    /// The workloads of the base that may lose their data.
+    /// The Redis workloads of the base that are caches, and so may lose their data.
     pub(super) caches: Vec<ObjectKey>,
     /// For each Redis of the change, its index in the base. `None` if it is new.
     counterparts: Vec<Option<usize>>,
@@ -98,7 +105,7 @@ impl<'s> DeploymentPair<'s> {
         self.counterparts
             .iter()
             .zip(&self.new.roles.redis)
-            .filter_map(|(old, new)| Some((&self.old.roles.redis[(*old)?], new)))
+            .filter_map(|(old_index, new)| Some((&self.old.roles.redis[(*old_index)?], new)))
     }
 
     /// Whether an object leaves this deployment for another file of the repository.
@@ -107,13 +114,14 @@ impl<'s> DeploymentPair<'s> {
             return false;
         }
 
-        let written = self.added.objects.iter().map(Object::key);
+        let defined_in_files = self.added.objects.iter().map(Object::key);
         let made_by_operators = SecretGenerator::find_all(self.added).into_keys();
-        written.chain(made_by_operators).any(|added| may_be_same_object(&added, key))
+        defined_in_files.chain(made_by_operators).any(|added| may_be_same_object(&added, key))
     }
 }
 
-/// An object that is read straight from its file may have no namespace, and is then in `default`.
+/// Whether an added object may be the one with this `key`. An object that is read straight from its
+/// file may have no namespace, and then counts as being in `default`.
 fn may_be_same_object(added: &ObjectKey, key: &ObjectKey) -> bool {
     let namespace_fits = added.namespace == key.namespace || added.namespace == "default";
     added.kind == key.kind && added.name == key.name && namespace_fits

@@ -1,5 +1,7 @@
-//! Finds the fields in which two versions of an object differ.
+//! Finds the fields in which two versions of an object differ, for the summary at the top of the
+//! report of `gate`.
 //!
+//! Each array of two holds the old version at the index [`BASE`] and the new one at [`CHANGE`].
 //! Items of a list are matched by their names, because overlays shift their positions.
 
 use crate::{
@@ -92,7 +94,8 @@ impl<'v> FieldEdit<'v> {
         }
     }
 
-    /// Returns the items of this list, if all of them are mappings.
+    /// Returns the items of this list, each in both versions. Returns no items unless all of them
+    /// are mappings.
     fn items(&self, old: &[Value], new: &[Value]) -> Vec<Self> {
         // Other lists are compared as a whole: one word of a command line says little.
         if !old.iter().chain(new).all(Value::is_object) {
@@ -103,14 +106,14 @@ impl<'v> FieldEdit<'v> {
 
     /// Returns the item of this list that has these positions in the two versions.
     fn item(&self, positions: [Option<usize>; 2]) -> Self {
-        let values = [BASE, CHANGE].map(|side| self.values[side]?.get(positions[side]?));
+        let values = [BASE, CHANGE].map(|version| self.values[version]?.get(positions[version]?));
         let any_position = positions[BASE].or(positions[CHANGE]).unwrap_or_default();
         let name = values[BASE].or(values[CHANGE]).and_then(name_of);
         let label = name.map_or_else(|| any_position.to_string(), str::to_owned);
 
-        let pointers = [BASE, CHANGE].map(|side| {
-            let position = positions[side].unwrap_or(any_position);
-            format!("{}/{position}", self.pointers[side])
+        let pointers = [BASE, CHANGE].map(|version| {
+            let position = positions[version].unwrap_or(any_position);
+            format!("{}/{position}", self.pointers[version])
         });
         Self {
             path: format!("{}[{label}]", self.path),
@@ -144,20 +147,23 @@ impl ItemMatch {
 /// added ones.
 fn match_items(old: &[Value], new: &[Value]) -> Vec<[Option<usize>; 2]> {
     let mut unmatched: Vec<usize> = (0..new.len()).collect();
-    let mut partners: Vec<Option<usize>> = vec![None; old.len()];
+    let mut new_positions: Vec<Option<usize>> = vec![None; old.len()];
     for reason in [ItemMatch::Equal, ItemMatch::SameName, ItemMatch::SamePosition] {
-        for (old_index, partner) in partners.iter_mut().enumerate() {
-            if partner.is_some() {
+        for (old_index, new_position) in new_positions.iter_mut().enumerate() {
+            if new_position.is_some() {
                 continue;
             }
             let is_match = |new_index: &usize| reason.holds(old, old_index, new, *new_index);
             if let Some(position) = unmatched.iter().position(is_match) {
-                *partner = Some(unmatched.remove(position));
+                *new_position = Some(unmatched.remove(position));
             }
         }
     }
 
-    let old_items = partners.into_iter().enumerate().map(|(index, partner)| [Some(index), partner]);
+    let old_items = new_positions
+        .into_iter()
+        .enumerate()
+        .map(|(index, new_position)| [Some(index), new_position]);
     let added_items = unmatched.into_iter().map(|index| [None, Some(index)]);
     old_items.chain(added_items).collect()
 }

@@ -1,7 +1,12 @@
 //! Says in a few lines what a change edits, each edit once.
 //!
-//! The report begins with these lines. An edit that several deployments share, as overlays do, gets
-//! one line that lists them all.
+//! The report of `gate` begins with these lines. An edit that several deployments share, as
+//! overlays do, gets one line that lists them all.
+//!
+//! A "side" is one of the two compared versions of the repository. Each array of two holds the base
+//! first and the change second. A "set" is the manifests under one name, in both versions. It is
+//! either a plain deployment or a "system": manifests that are tested against guarantees written in
+//! Gherkin.
 
 mod fields;
 mod objects;
@@ -30,6 +35,7 @@ const NO_EDIT: &str = "the same objects, with other clients, upgrade steps, guar
 #[derive(Default)]
 struct SummaryLine {
     edit: ObjectEdit,
+    /// The names of the edited objects, such as `Pod default/a`.
     subjects: Vec<String>,
     files: Vec<String>,
     deployments: Vec<String>,
@@ -49,15 +55,16 @@ pub(super) fn summarise(sides: &[ComparedSide<'_>; 2], sets: &[ComparedSet]) -> 
     let redactor = redactor_for(sides, &sets);
     let mut lines = Vec::new();
     for set in &sets {
-        let changed: Vec<&PathBuf> =
+        let changed_files: Vec<&PathBuf> =
             set.sources.iter().filter(|file| is_changed(sides, file)).collect();
         for edit in edits_of_set(set, &redactor) {
-            let file = edited_file(sides, &edit, &changed);
+            let file = edited_file(sides, &edit, &changed_files);
             add_edit(&mut lines, set, edit, file);
         }
     }
 
-    // The edit of a client, which only a system shows, explains why its deployments differ.
+    // Only a system shows the edits of clients. Such an edit explains why its deployments differ,
+    // so the vague line is not needed.
     if lines.iter().any(|line| line.is_of_system) {
         lines.retain(|line| line.edit.text != NO_EDIT);
     }
@@ -92,8 +99,9 @@ fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
             let new_objects = objects_to_compare(new, old);
             objects::edits(old_objects, new_objects, &new.redis, redactor)
         }
-        // A system may be declared for manifests that stay as they are.
+        // Only a system has `rules`. A change may declare a system without editing its manifests.
         _ if set.rules.is_some() => Vec::new(),
+        // A gap is a part that cannot be rendered or run. Without one, the Redis is really gone.
         [Some(old), None] if set.gaps[CHANGE].is_empty() => edit_for_each_redis(old, "removed"),
         [Some(old), None] => {
             edit_for_each_redis(old, "no longer rendered; see what was not tested")
@@ -120,7 +128,8 @@ fn edit_for_each_redis(state: &DeploymentState, outcome: &str) -> Vec<ObjectEdit
     edits
 }
 
-/// Returns the objects of the version `state` that Redis needs in either version.
+/// Returns the objects of one version, `state`, that Redis needs in this version or in the `other`
+/// one.
 fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> ManifestSet {
     // Guarantees may read any object.
     if state.has_guarantees {
@@ -135,19 +144,21 @@ fn objects_to_compare(state: &DeploymentState, other: &DeploymentState) -> Manif
     set
 }
 
+/// Whether the content of a file differs between the versions. `file` is relative to the root of
+/// the repository.
 fn is_changed(sides: &[ComparedSide<'_>; 2], file: &Path) -> bool {
     let [old, new] = sides.each_ref().map(|side| fs::read(side.version.top.join(file)).ok());
     old != new
 }
 
-/// Returns the file to name for an edit: the only changed one, such as the values of a chart, or
-/// else the changed file that has the field.
+/// Returns the file to name for an edit. If only one file has changed, such as the values of a
+/// chart, it is that one. Otherwise it is the changed file that has the edited field.
 fn edited_file(
     sides: &[ComparedSide<'_>; 2],
     edit: &ObjectEdit,
-    changed: &[&PathBuf],
+    changed_files: &[&PathBuf],
 ) -> Option<PathBuf> {
-    if let [only] = changed
+    if let [only] = changed_files
         && edit.origin.is_some()
     {
         return Some((*only).clone());
@@ -157,7 +168,7 @@ fn edited_file(
         .iter()
         .zip(&edit.places)
         .filter_map(|(side, place)| side.version.in_repository(&place.as_ref()?.file))
-        .rfind(|file| changed.contains(&file))
+        .rfind(|file| changed_files.contains(&file))
 }
 
 /// Adds an edit of a set to the line that has the same edit, or else to a new line.
@@ -182,7 +193,8 @@ fn add_edit(
     if let Some(file) = file {
         push_new(&mut line.files, file.display().to_string());
     }
-    // The manifests of a system are among the deployments too.
+    // The manifests of a system are also compared as plain deployments. A line lists only sets of
+    // one kind, so that it does not name the same manifests twice.
     if line.is_of_system == set.has_guarantees() {
         push_new(&mut line.deployments, name_with_switches(set));
     }
@@ -213,13 +225,16 @@ fn format_lines(lines: &[SummaryLine]) -> Vec<String> {
         remaining = others;
 
         let deployments = list_names(&first.deployments);
-        let shown =
+        let shown_count =
             if group.len() > MAX_LINES_PER_GROUP { MAX_LINES_PER_GROUP - 1 } else { group.len() };
-        for line in &group[..shown] {
+        for line in &group[..shown_count] {
             texts.push(format_line(line, &deployments));
         }
-        if shown < group.len() {
-            texts.push(format!("and {} more differences (in {deployments})", group.len() - shown));
+        if shown_count < group.len() {
+            texts.push(format!(
+                "and {} more differences (in {deployments})",
+                group.len() - shown_count
+            ));
         }
     }
     texts.iter().map(|text| text.replace('\n', " ")).collect()

@@ -1,7 +1,12 @@
-//! Describes the edits between two sets of objects, for the summary.
+//! Describes the edits between two sets of objects, for the summary at the top of the report of
+//! `gate`.
 //!
-//! It shows no secrets, and leaves out the differences that a tool derives from an edit, such as
-//! checksums and generated names.
+//! The descriptions show no secrets. They leave out the differences that a tool derives from an
+//! edit, such as checksums and generated names.
+//!
+//! Each array of two holds the old version at the index [`BASE`] and the new one at [`CHANGE`]. A
+//! Compose project arrives here as Kubernetes objects, so its edits are translated back into the
+//! terms of Compose.
 
 use super::{fields::FieldEdit, text};
 use crate::{
@@ -63,41 +68,43 @@ impl ObjectEdit {
     }
 }
 
-/// The sort key of an edit: edits of `redis` workloads come first, labels and annotations last.
+/// The sort key of an edit: edits of Redis workloads come first, labels and annotations last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct EditRank {
     is_of_metadata: bool,
     is_outside_redis: bool,
 }
 
-/// Describes each difference between the objects, in the order of [`EditRank`].
+/// Describes each difference between the objects, in the order of [`EditRank`]. `redis_workloads`
+/// names the workloads that run Redis.
 pub(super) fn edits(
     old: ManifestSet,
     new: ManifestSet,
-    redis: &BTreeSet<String>,
+    redis_workloads: &BTreeSet<String>,
     redactor: &Redactor,
 ) -> Vec<ObjectEdit> {
-    let is_of_compose = new.objects.iter().any(Object::is_of_compose);
-    let of_compose_only = compose_only_edits(&old, &new);
+    let is_compose_project = new.objects.iter().any(Object::is_of_compose);
+    let edits_of_compose_keys = compose_only_edits(&old, &new);
 
     let sets = [old, new].map(without_name_hashes);
     let indexes = sets.each_ref().map(ObjectIndex::new);
     let keys = differing_keys(&indexes);
-    let explains_checksums = keys.iter().any(|key| holds_entries(&key.kind));
+    let hides_checksums = keys.iter().any(|key| holds_entries(&key.kind));
 
     let mut ranked = Vec::new();
     for key in &keys {
         let objects = indexes.each_ref().map(|index| index.get(key));
         let Some(object) = objects[CHANGE].or(objects[BASE]) else { continue };
-        let Some(subject) = subject_of(object, is_of_compose) else { continue };
+        let Some(subject) = subject_of(object, is_compose_project) else { continue };
 
-        for field in written_fields(objects, explains_checksums) {
+        for field in written_fields(objects, hides_checksums) {
             let rank = EditRank {
                 is_of_metadata: field.pointers[CHANGE].contains("/metadata/"),
-                is_outside_redis: !redis.contains(&key.to_string()),
+                is_outside_redis: !redis_workloads.contains(&key.to_string()),
             };
-            for text in describe(object, &field, is_of_compose, redactor) {
-                let places = [BASE, CHANGE].map(|side| place_of_field(&field, objects[side], side));
+            for text in describe(object, &field, is_compose_project, redactor) {
+                let places =
+                    [BASE, CHANGE].map(|version| place_of_field(&field, objects[version], version));
                 let origin = Some((key.kind.clone(), object.place.clone()));
                 ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
             }
@@ -105,7 +112,7 @@ pub(super) fn edits(
     }
 
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().map(|(_, edit)| edit).chain(of_compose_only).collect()
+    ranked.into_iter().map(|(_, edit)| edit).chain(edits_of_compose_keys).collect()
 }
 
 /// Returns the keys of the objects that are added, removed or edited.
@@ -116,9 +123,9 @@ fn differing_keys([old, new]: &[ObjectIndex<'_>; 2]) -> BTreeSet<ObjectKey> {
 }
 
 /// Returns where a field is written in one version, or `None` if that version lacks it.
-fn place_of_field(field: &FieldEdit<'_>, object: Option<&Object>, side: usize) -> Option<Place> {
-    match (object, field.values[side]) {
-        (Some(object), Some(_)) => Some(object.place_of(&field.pointers[side])),
+fn place_of_field(field: &FieldEdit<'_>, object: Option<&Object>, version: usize) -> Option<Place> {
+    match (object, field.values[version]) {
+        (Some(object), Some(_)) => Some(object.place_of(&field.pointers[version])),
         _ => None,
     }
 }
@@ -156,13 +163,13 @@ fn holds_entries(kind: &str) -> bool {
 /// Gives generated ConfigMaps and Secrets, and the references to them, the names that their authors
 /// wrote.
 fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
-    let mut taken: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
+    let mut taken_keys: BTreeSet<ObjectKey> = set.objects.iter().map(Object::key).collect();
     let mut written_names = BTreeMap::new();
     for object in set.objects.iter().filter(|object| holds_entries(object.kind())) {
         let Some((stem, suffix)) = object.name().rsplit_once('-') else { continue };
         let is_hash = suffix.len() == HASH_LENGTH
             && suffix.chars().all(|letter| HASH_LETTERS.contains(letter));
-        if is_hash && taken.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
+        if is_hash && taken_keys.insert(ObjectKey { name: stem.to_owned(), ..object.key() }) {
             written_names.insert(object.name().to_owned(), stem.to_owned());
         }
     }
@@ -182,10 +189,10 @@ fn without_name_hashes(mut set: ManifestSet) -> ManifestSet {
     set
 }
 
-/// Returns the name under which the summary shows an object. Returns `None` for an object of a
-/// Compose project that stands for nothing in its file.
-fn subject_of(object: &Object, is_of_compose: bool) -> Option<String> {
-    if !is_of_compose || object.is_of_compose() {
+/// Returns the name under which the summary shows an object. Returns `None` for an object that was
+/// generated for a Compose project and has no counterpart in the Compose file.
+fn subject_of(object: &Object, is_compose_project: bool) -> Option<String> {
+    if !is_compose_project || object.is_of_compose() {
         return Some(object.subject());
     }
     match object.kind() {
@@ -198,8 +205,9 @@ fn subject_of(object: &Object, is_of_compose: bool) -> Option<String> {
 /// Returns the differences that an author made. An object that only one version has is one field
 /// without a path.
 ///
-/// If `explains_checksums`, a ConfigMap or Secret is edited too, so changed checksums are left out.
-fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Vec<FieldEdit<'_>> {
+/// `hides_checksums` leaves changed checksum annotations out. It is set if a ConfigMap or Secret is
+/// edited too, which explains them.
+fn written_fields(objects: [Option<&Object>; 2], hides_checksums: bool) -> Vec<FieldEdit<'_>> {
     let mut fields = match objects {
         [Some(old), Some(new)] => FieldEdit::differing(&old.json, &new.json),
         // The folder of a namespace is not always rendered.
@@ -210,14 +218,15 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
         }],
     };
 
-    // The volume that an image declares is in no file.
+    // The volume that an image declares is generated for a Compose service. No author wrote it.
     fields
         .retain(|field| !field.values.into_iter().flatten().any(|value| value == CONTAINER_LAYER));
-    // A bound file that only moved has not changed.
+    // This annotation holds the path of a bind-mounted file. A file that only moved is unchanged.
     fields.retain(|field| field.name != BOUND_PATH);
-    if explains_checksums {
+    if hides_checksums {
         fields.retain(|field| {
-            !field.path.contains("annotations.checksum") || field.values.contains(&None)
+            let is_added_or_removed = field.values.contains(&None);
+            !field.path.contains("annotations.checksum") || is_added_or_removed
         });
     }
     fields
@@ -228,7 +237,7 @@ fn written_fields(objects: [Option<&Object>; 2], explains_checksums: bool) -> Ve
 fn describe(
     object: &Object,
     field: &FieldEdit<'_>,
-    is_of_compose: bool,
+    is_compose_project: bool,
     redactor: &Redactor,
 ) -> Vec<String> {
     let verb = match field.values {
@@ -244,7 +253,7 @@ fn describe(
     let name = match compose_field(object, pointer) {
         Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
         Some(name) => return vec![format!(": {name} changed")],
-        None if is_of_compose && !pointer.starts_with("/data/") => {
+        None if is_compose_project && !pointer.starts_with("/data/") => {
             return vec![" is changed".into()];
         }
         None => redactor.text(short_path(&field.path)),

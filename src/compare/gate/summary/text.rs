@@ -1,4 +1,5 @@
-//! Describes the edit of a value or of a file in a few words, such as `appendonly yes → no`.
+//! Describes the edit of a value or of a file in a few words, such as `appendonly yes → no`. The
+//! summary at the top of the report of `gate` shows these descriptions.
 
 /// The number of characters after which a value is cut off.
 const MAX_CHARS: usize = 60;
@@ -70,21 +71,26 @@ fn common_end(old: &[&str], new: &[&str]) -> usize {
 /// Shows the words that differ, after the setting that they belong to: `--appendonly yes → no`.
 fn describe_edit(old: &[&str], new: &[&str]) -> String {
     let start = common_start(old, new);
-    let trailing = common_end(&old[start..], &new[start..]);
-    let old_end = old.len() - trailing;
-    let new_end = new.len() - trailing;
-    let before = &old[start..old_end];
-    let after = &new[start..new_end];
-    if start == 0 || (is_whole_option(before) && is_whole_option(after)) {
-        return format!("{} → {}", shown(before), shown(after));
+    let shared_at_end = common_end(&old[start..], &new[start..]);
+    let old_end = old.len() - shared_at_end;
+    let new_end = new.len() - shared_at_end;
+    let old_words = &old[start..old_end];
+    let new_words = &new[start..new_end];
+    if start == 0 || (is_whole_option(old_words) && is_whole_option(new_words)) {
+        return format!("{} → {}", shown(old_words), shown(new_words));
     }
 
+    // The context goes back to the last option, but by a few words at most.
     let last_option = old[..start].iter().rposition(|word| word.starts_with("--")).unwrap_or(0);
-    let context = last_option.max(start.saturating_sub(CONTEXT_WORDS));
-    if before.is_empty() || after.is_empty() {
-        return format!("{} → {}", shown(&old[context..old_end]), shown(&new[context..new_end]));
+    let context_start = last_option.max(start.saturating_sub(CONTEXT_WORDS));
+    if old_words.is_empty() || new_words.is_empty() {
+        return format!(
+            "{} → {}",
+            shown(&old[context_start..old_end]),
+            shown(&new[context_start..new_end])
+        );
     }
-    format!("{} {} → {}", shown(&old[context..start]), shown(before), shown(after))
+    format!("{} {} → {}", shown(&old[context_start..start]), shown(old_words), shown(new_words))
 }
 
 /// Whether the words need no context, because they are none or begin with an option.
