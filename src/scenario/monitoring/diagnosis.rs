@@ -2,6 +2,10 @@
 //!
 //! The cause may be a label matcher that selects no series, a `for` or an `interval` that is too
 //! long, a wrong `expr`, or a metric that no alert reads.
+//!
+//! The alerts are Prometheus rules from the manifests. They are tested against an
+//! `AlertSimulation`: made-up series that change at one moment. A chain is an alert together with
+//! the recording rules that it reads.
 
 use super::{AlertSimulation, Rule, Sample, Selector};
 use crate::manifest::Place;
@@ -50,7 +54,8 @@ pub(crate) fn wrong_labels<'s>(
     let mut mistakes = Vec::new();
     for (label, value) in selector.missed_labels(series) {
         let (actual, change) = match (label, value) {
-            // The simulation puts the name of the pod there, so its value cannot be suggested.
+            // The simulation uses the pod's name as `instance`, whereas a cluster uses its address.
+            // So the simulated value cannot be suggested.
             ("instance", _) => (
                 "the address of its pod as instance".to_owned(),
                 format!("In {owner}, match `pod` and not `instance`."),
@@ -85,7 +90,7 @@ pub(super) fn with_recordings<'r>(alert: &'r Rule, rules: &'r [Rule]) -> Vec<&'r
 
 /// Whether `rule` records a metric that the chain reads, and is not in the chain yet.
 fn is_missing_input(rule: &Rule, chain: &[&Rule]) -> bool {
-    if rule.is_alert || chain.iter().any(|known| std::ptr::eq(*known, rule)) {
+    if rule.is_alert || chain.iter().any(|member| std::ptr::eq(*member, rule)) {
         return false;
     }
     chain.iter().any(|reader| reads_metric(reader, &rule.name))
@@ -107,8 +112,8 @@ pub(crate) fn with_worst_case_delays(rules: &[Rule]) -> Vec<Rule> {
         .collect()
 }
 
-/// Returns the most seconds from a change until the alert fires. `None` unless a long `interval`
-/// adds to its `for`.
+/// Returns the longest time in seconds from a change until the alert fires. Returns `None` for a
+/// recording rule, and if no long `interval` adds to the alert's `for`.
 fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
     let intervals: BTreeSet<u64> = with_recordings(alert, rules)
         .iter()
@@ -130,7 +135,7 @@ fn worst_case_delay(alert: &Rule, rules: &[Rule]) -> Option<u64> {
 /// messages, and `longest_for` is the longest `for` that would fire in time.
 pub(crate) fn why_silent(
     rules: &[Rule],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     situation: &str,
     longest_for: Duration,
 ) -> Vec<AlertMistake> {
@@ -138,11 +143,11 @@ pub(crate) fn why_silent(
     for alert in rules.iter().filter(|rule| rule.is_alert) {
         let chain = with_recordings(alert, rules);
         let mut selectors = chain.iter().flat_map(|rule| &rule.selectors);
-        if !selectors.any(|selector| names_changed_metric(selector, course)) {
+        if !selectors.any(|selector| names_changed_metric(selector, simulation)) {
             continue;
         }
 
-        let mut alert_mistakes = wrong_labels_in_chain(&chain, course);
+        let mut alert_mistakes = wrong_labels_in_chain(&chain, simulation);
         if let Some(mistake) = too_slow(alert, rules, longest_for) {
             alert_mistakes.push(mistake);
         }
@@ -154,7 +159,7 @@ pub(crate) fn why_silent(
     }
 
     if mistakes.is_empty()
-        && let Some(mistake) = missing_alert(rules, course, situation)
+        && let Some(mistake) = missing_alert(rules, simulation, situation)
     {
         mistakes.push(mistake);
     }
@@ -162,24 +167,26 @@ pub(crate) fn why_silent(
 }
 
 /// Whether the selector names a metric that gets a new value, regardless of its labels.
-fn names_changed_metric(selector: &Selector, course: &AlertSimulation) -> bool {
-    course.series_with_new_value().any(|series| series.name() == selector.name())
+fn names_changed_metric(selector: &Selector, simulation: &AlertSimulation) -> bool {
+    simulation.series_with_new_value().any(|series| series.name() == selector.name())
 }
 
 /// Reports the wrong matchers of an alert and its recording rules.
-fn wrong_labels_in_chain(chain: &[&Rule], course: &AlertSimulation) -> Vec<AlertMistake> {
-    let reads_changed_series =
-        course.series_with_new_value().any(|series| chain.iter().any(|rule| rule.reads(series)));
+fn wrong_labels_in_chain(chain: &[&Rule], simulation: &AlertSimulation) -> Vec<AlertMistake> {
+    let reads_changed_series = simulation
+        .series_with_new_value()
+        .any(|series| chain.iter().any(|rule| rule.reads(series)));
 
     let mut mistakes = Vec::new();
     for rule in chain {
         for selector in &rule.selectors {
             // If the rules miss every series that changes, matching an unchanged one does not help.
-            let must_match_change = !reads_changed_series && names_changed_metric(selector, course);
+            let must_match_change =
+                !reads_changed_series && names_changed_metric(selector, simulation);
             let series: Vec<&Sample> = if must_match_change {
-                course.series_with_new_value().collect()
+                simulation.series_with_new_value().collect()
             } else {
-                course.series().collect()
+                simulation.series().collect()
             };
             mistakes.extend(wrong_labels(&rule.name, &rule.place, selector, series.into_iter()));
         }
@@ -189,10 +196,10 @@ fn wrong_labels_in_chain(chain: &[&Rule], course: &AlertSimulation) -> Vec<Alert
 
 /// Reports an alert whose `for`, or else whose `interval`, makes it fire too late.
 fn too_slow(alert: &Rule, rules: &[Rule], longest_for: Duration) -> Option<AlertMistake> {
-    if let Some((written, pending)) = alert.pending()
+    if let Some((for_as_written, pending)) = alert.pending()
         && pending > longest_for
     {
-        let reason = format!("it waits for {written}");
+        let reason = format!("it waits for {for_as_written}");
         let minutes = longest_for.as_secs() / 60;
         let change = format!("Lower the `for` of {} to {minutes}m.", alert.name);
         return Some(AlertMistake::for_late_alert(alert, &reason, Some(change)));
@@ -233,13 +240,13 @@ fn is_ratio_of_counters(rule: &Rule) -> bool {
 /// Reports that no alert reads a metric that shows the change. `None` if no series shows it.
 fn missing_alert(
     rules: &[Rule],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     situation: &str,
 ) -> Option<AlertMistake> {
-    let first_changed = course.series_with_new_value().next()?;
-    let signal = course
+    let first_changed = simulation.series_with_new_value().next()?;
+    let signal = simulation
         .series_with_new_value()
-        .find(|series| course.falls_to_zero(series))
+        .find(|series| simulation.falls_to_zero(series))
         .unwrap_or(first_changed);
 
     let metric = signal.name();
@@ -247,7 +254,7 @@ fn missing_alert(
     let query = if metric == "up" && !job.is_empty() {
         // Every target of Prometheus has `up`, so the query must name the job.
         format!("up{{job={job:?}}} == 0")
-    } else if course.falls_to_zero(signal) {
+    } else if simulation.falls_to_zero(signal) {
         format!("{metric} == 0")
     } else {
         metric.to_owned()

@@ -2,7 +2,8 @@
 //! target labels.
 //!
 //! A ServiceMonitor selects Services by their labels. One of its endpoints must name the Service
-//! port that leads to the exporter's container.
+//! port that leads to the exporter's container. The exporter is the `redis_exporter` in the
+//! manifests. All of this is read from the manifests; no Prometheus runs.
 
 use super::Labels;
 use crate::manifest::{
@@ -27,7 +28,8 @@ const ENDPOINT_SETTINGS: [EndpointSetting; 2] = [
     EndpointSetting { field: "scheme", default: "http", exporter_option: "tls-server-cert-file" },
 ];
 
-/// The way from a ServiceMonitor to an exporter.
+/// The route from a ServiceMonitor to an exporter. `'set` borrows from the manifests, and `'role`
+/// from the `Exporter`.
 struct ScrapeRoute<'set, 'role> {
     monitor: &'set Object,
     /// The entry of the monitor's `endpoints` that leads to the exporter.

@@ -108,11 +108,11 @@ impl<'q> QueryParser<'q> {
     }
 
     /// Builds the error message for the current position.
-    fn expected(&self, what: &str) -> String {
+    fn expected(&self, wanted: &str) -> String {
         let position = self.query.len() - self.rest.len() + 1;
         let excerpt: String = self.rest.chars().take(EXCERPT_LENGTH).collect();
         let excerpt = if excerpt.is_empty() { "its end" } else { &excerpt };
-        format!("expected {what} at character {position} ({excerpt})")
+        format!("expected {wanted} at character {position} ({excerpt})")
     }
 
     /// Consumes the token if it comes next. A keyword must be a whole word, in any case.
@@ -279,7 +279,7 @@ impl<'q> QueryParser<'q> {
     fn selector(&mut self) -> Result<(), String> {
         let start = self.rest;
         let mut name = self.eat_name().to_owned();
-        // Remembered here, because looking for a brace skips spaces that are not in the selector.
+        // The end is saved now, because looking for a brace also skips the spaces after the name.
         let mut after_selector = self.rest;
 
         let mut matchers = Vec::new();
@@ -306,7 +306,7 @@ impl<'q> QueryParser<'q> {
         let is_quoted = matches!(self.peek(), Some('"' | '\''));
         let label = if is_quoted { self.string()? } else { self.eat_name().to_owned() };
 
-        let comparison = if self.eat("=~") {
+        let condition = if self.eat("=~") {
             LabelCondition::Like(self.pattern()?)
         } else if self.eat("!~") {
             LabelCondition::Unlike(self.pattern()?)
@@ -323,7 +323,7 @@ impl<'q> QueryParser<'q> {
         if label.is_empty() {
             return Err(self.expected("a label"));
         }
-        Ok(SelectorItem::Matcher(Matcher { label, condition: comparison }))
+        Ok(SelectorItem::Matcher(Matcher { label, condition }))
     }
 
     /// A regular expression in quotes. As in Prometheus, it must match the whole value.

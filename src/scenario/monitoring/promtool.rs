@@ -23,7 +23,7 @@ pub enum AlertExpectation {
     Alarm(Duration),
 }
 
-/// The released name.
+/// The name under which [`AlertExpectation`] was released.
 pub use self::AlertExpectation as Expected;
 
 /// The reason why the alerts did not behave as expected.
@@ -35,7 +35,7 @@ pub enum AlertMismatch {
     Seen(String),
 }
 
-/// The released name.
+/// The name under which [`AlertMismatch`] was released.
 pub use self::AlertMismatch as Otherwise;
 
 /// Promtool gave no result.
@@ -91,11 +91,11 @@ impl Promtool {
     pub async fn test(
         &self,
         rules: &[Rule],
-        course: &AlertSimulation,
+        simulation: &AlertSimulation,
         expected: AlertExpectation,
     ) -> Result<Result<(), AlertMismatch>, PromtoolError> {
-        let rules_file = rules::promtool_rule_file(rules, course);
-        let test_file = unit_test(course, expected);
+        let rules_file = rules::promtool_rule_file(rules, simulation);
+        let test_file = unit_test(simulation, expected);
         let files = [(RULES_FILE, &rules_file), (TEST_FILE, &test_file)];
         let Err(output) = self.run(&["test", "rules", TEST_FILE], &files).await? else {
             return Ok(Ok(()));
@@ -148,22 +148,24 @@ impl Promtool {
 
 /// Builds the input of `promtool test rules`. At the expected time, it queries which alerts have
 /// fired.
-fn unit_test(course: &AlertSimulation, expected: AlertExpectation) -> Value {
+fn unit_test(simulation: &AlertSimulation, expected: AlertExpectation) -> Value {
     let (AlertExpectation::Silence(end) | AlertExpectation::Alarm(end)) = expected;
-    let watched = end.saturating_sub(course.watched_from).as_secs().max(1);
-    let fired = format!(
-        "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{watched}s]))"
+    // Alerts are watched for this long before `end`.
+    let seconds = end.saturating_sub(simulation.watched_from).as_secs().max(1);
+    let fired_query = format!(
+        "count by (alertname) (count_over_time(ALERTS{{alertstate=\"firing\"}}[{seconds}s]))"
     );
+    // Silence means that the query has no result. An alarm means that its count is above zero.
     let (query, samples) = match expected {
-        AlertExpectation::Silence(_) => (fired, json!([])),
+        AlertExpectation::Silence(_) => (fired_query, json!([])),
         AlertExpectation::Alarm(_) => {
-            (format!("count({fired}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
+            (format!("count({fired_query}) > bool 0"), json!([{ "labels": "{}", "value": 1 }]))
         }
     };
 
     let eval_time = format!("{}s", end.as_secs());
     let interval = format!("{}s", AlertSimulation::STEP.as_secs());
-    let input_series: Vec<Value> = course
+    let input_series: Vec<Value> = simulation
         .values()
         .map(|(series, values)| json!({ "series": series, "values": values }))
         .collect();

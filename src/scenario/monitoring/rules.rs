@@ -70,8 +70,8 @@ impl Rule {
         })
     }
 
-    /// Whether the query treats the client's hit rate as a percentage, as in `hit_rate < 70`. The
-    /// specification gives no unit for that metric.
+    /// Whether the query treats a client's cache hit rate as a percentage, as in `hit_rate < 70`.
+    /// The built-in example systems name that metric, but their specification gives no unit for it.
     pub(crate) fn expects_percent(&self, built_ins: BuiltIns) -> bool {
         let Some((left, right)) = self.query().split_once('<') else { return false };
         let reads_hit_rate =
@@ -94,8 +94,8 @@ impl Rule {
 
     /// Returns the alert's `for`, both as written and parsed. `None` if it is absent or invalid.
     pub(crate) fn pending(&self) -> Option<(&str, Duration)> {
-        let written = self.json["for"].as_str()?;
-        Some((written, parse_duration(written)?))
+        let as_written = self.json["for"].as_str()?;
+        Some((as_written, parse_duration(as_written)?))
     }
 
     /// Returns a copy of an alert with this `for`.
@@ -201,13 +201,14 @@ fn rule_files(config_map: &Object) -> Vec<RuleGroups> {
 }
 
 /// Builds a rule file for promtool from the rules that read a simulated or a recorded series. Other
-/// rules would react to series that are missing only from the simulation.
+/// rules are left out: their series are missing from the simulation, and they might fire for that
+/// reason alone.
 ///
 /// All rules are in one group, so that each sees what the earlier ones have recorded.
-pub(super) fn promtool_rule_file(rules: &[Rule], course: &AlertSimulation) -> Value {
+pub(super) fn promtool_rule_file(rules: &[Rule], simulation: &AlertSimulation) -> Value {
     let mut included: Vec<&Value> = Vec::new();
     for rule in rules {
-        if rule.selectors.iter().any(|selector| has_input(selector, rules, course)) {
+        if rule.selectors.iter().any(|selector| has_input(selector, rules, simulation)) {
             included.push(&rule.json);
         }
     }
@@ -215,9 +216,9 @@ pub(super) fn promtool_rule_file(rules: &[Rule], course: &AlertSimulation) -> Va
 }
 
 /// Whether a selector names a recorded metric, or matches a simulated series.
-fn has_input(selector: &Selector, rules: &[Rule], course: &AlertSimulation) -> bool {
+fn has_input(selector: &Selector, rules: &[Rule], simulation: &AlertSimulation) -> bool {
     let is_recorded = rules.iter().any(|rule| !rule.is_alert && rule.name == selector.name());
-    is_recorded || course.series().any(|series| selector.finds(series))
+    is_recorded || simulation.series().any(|series| selector.finds(series))
 }
 
 #[cfg(test)]

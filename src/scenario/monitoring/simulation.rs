@@ -1,8 +1,11 @@
 //! Simulates the time series with which alert rules are tested.
 //!
-//! A [`AlertSimulation`] holds the series that Prometheus would scrape from a master, its replicas
+//! An [`AlertSimulation`] holds the series that Prometheus would scrape from a master, its replicas
 //! and the cache's client: ten minutes of one state, then an hour of another. Promtool evaluates
 //! the rules against these series.
+//!
+//! A parameter `pods` has the target labels of each Redis pod, the master first. `built_ins` are
+//! the example systems that come with this program; they name the metrics of the cache's client.
 
 use super::{Sample, query::Labels};
 use crate::plan::built_in::BuiltIns;
@@ -11,7 +14,7 @@ use std::{collections::BTreeMap, str::FromStr, time::Duration};
 const OTHER_METRIC_HINT: &str = "For any other metric write `When the metric \"NAME\" is 600` and \
                                  `Then the alert \"NAME\" fires within 5 minutes`";
 
-/// A quantity for which an alert has a threshold, in the unit that features use.
+/// A quantity for which an alert has a threshold, in the unit that the steps of feature files use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
     /// Percent of `maxmemory`.
@@ -41,7 +44,7 @@ pub enum SimulatedFailure {
     Unlinked,
 }
 
-/// The released name.
+/// The name under which [`SimulatedFailure`] was released.
 pub use self::SimulatedFailure as Trouble;
 
 impl Measure {
@@ -82,8 +85,8 @@ impl FromStr for SimulatedFailure {
     type Err = String;
 
     fn from_str(words: &str) -> Result<Self, String> {
-        if let Some((_, trouble)) = Self::ALL.into_iter().find(|(name, _)| *name == words) {
-            return Ok(trouble);
+        if let Some((_, failure)) = Self::ALL.into_iter().find(|(name, _)| *name == words) {
+            return Ok(failure);
         }
         let names = Self::ALL.map(|(name, _)| name).join(", ");
         Err(format!("{words:?} is no trouble; the run simulates: {names}. {OTHER_METRIC_HINT}"))
@@ -149,7 +152,7 @@ pub struct AlertSimulation {
     pub(super) watched_from: Duration,
 }
 
-/// The released name.
+/// The name under which [`AlertSimulation`] was released.
 pub use self::AlertSimulation as Course;
 
 impl AlertSimulation {
@@ -165,7 +168,8 @@ impl AlertSimulation {
         Self { series: Vec::new(), time_after_change: Self::REST, watched_from: Self::CHANGE }
     }
 
-    /// Gives a series this value from the change on, or from the start.
+    /// Gives a series this value from the change on. If `from_start` is set, it also has the value
+    /// before the change.
     pub(crate) fn set_series(&mut self, sample: Sample, value: SeriesValue, from_start: bool) {
         let earlier_value = match self.series.iter().position(|series| series.sample == sample) {
             Some(index) => self.series.remove(index).before,
@@ -202,12 +206,13 @@ impl AlertSimulation {
     }
 
     /// Simulates a healthy Redis whose last pod then fails.
-    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], trouble: SimulatedFailure) -> Self {
-        let failed = SimulatedState { trouble: Some(trouble), ..HEALTHY };
+    pub(crate) fn failing(built_ins: BuiltIns, pods: &[Labels], failure: SimulatedFailure) -> Self {
+        let failed = SimulatedState { trouble: Some(failure), ..HEALTHY };
         Self::between(built_ins, pods, HEALTHY, failed)
     }
 
-    /// Simulates each failure at its worst. An alert that fires in none probably cannot fire.
+    /// Returns a simulation for each failure at its worst. An alert that fires in none of them
+    /// probably cannot fire at all.
     pub(crate) fn worst_cases(built_ins: BuiltIns, pods: &[Labels]) -> Vec<Self> {
         let overloaded = SimulatedState {
             memory_ratio: 1.1,
@@ -229,13 +234,14 @@ impl AlertSimulation {
         let with_one_replica = &pods[..pods.len().min(2)];
         let only_master = &pods[..pods.len().min(1)];
         for group in [pods, with_one_replica, only_master] {
-            for (_, trouble) in SimulatedFailure::ALL {
-                cases.push(Self::failing(built_ins, group, trouble));
+            for (_, failure) in SimulatedFailure::ALL {
+                cases.push(Self::failing(built_ins, group, failure));
             }
         }
         cases
     }
 
+    /// Simulates a change from the state `before` to the state `after`.
     fn between(
         built_ins: BuiltIns,
         pods: &[Labels],
@@ -406,15 +412,15 @@ impl SimulatedState {
     /// Adds the series of one pod. The first pod is the master, and a failure hits the last.
     fn add_pod_metrics(&self, scrape: &mut SimulatedScrape<'_>, index: usize, pod_count: usize) {
         let is_last = index + 1 == pod_count;
-        let trouble = if is_last { self.trouble } else { None };
+        let failure = if is_last { self.trouble } else { None };
 
-        let exporter_answers = trouble != Some(SimulatedFailure::Gone);
+        let exporter_answers = failure != Some(SimulatedFailure::Gone);
         scrape.add("up", &[], SeriesValue::from_bool(exporter_answers));
         if !exporter_answers {
             return;
         }
 
-        let redis_answers = trouble != Some(SimulatedFailure::Silent);
+        let redis_answers = failure != Some(SimulatedFailure::Silent);
         scrape.add("redis_up", &[], SeriesValue::from_bool(redis_answers));
         if !redis_answers {
             return;
@@ -424,7 +430,8 @@ impl SimulatedState {
         if index == 0 {
             self.add_master_metrics(scrape, pod_count - 1);
         } else {
-            self.add_replica_metrics(scrape, trouble.is_none());
+            let is_link_up = failure.is_none();
+            self.add_replica_metrics(scrape, is_link_up);
         }
     }
 

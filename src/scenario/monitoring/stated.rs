@@ -1,6 +1,7 @@
 //! Matches the selectors of each alert against the time series that a scenario's steps have stated.
 //!
-//! This shows which of the stated series an alert reads, and which other series it needs.
+//! A step such as `When the metric "NAME" is 600` states a series, and adds it to the simulation.
+//! This file finds which of the stated series an alert reads, and which other series it needs.
 
 use super::{AlertSimulation, Rule, Sample, Selector, diagnosis::with_recordings};
 
@@ -18,16 +19,16 @@ pub(crate) struct AlertInputs<'r> {
 
 impl<'r> AlertInputs<'r> {
     /// Returns the inputs of each alert among the rules.
-    pub(crate) fn all(rules: &'r [Rule], course: &AlertSimulation) -> Vec<Self> {
+    pub(crate) fn all(rules: &'r [Rule], simulation: &AlertSimulation) -> Vec<Self> {
         let alerts = rules.iter().filter(|rule| rule.is_alert);
-        alerts.map(|alert| Self::for_alert(alert, rules, course)).collect()
+        alerts.map(|alert| Self::for_alert(alert, rules, simulation)).collect()
     }
 
-    fn for_alert(alert: &'r Rule, rules: &'r [Rule], course: &AlertSimulation) -> Self {
+    fn for_alert(alert: &'r Rule, rules: &'r [Rule], simulation: &AlertSimulation) -> Self {
         let used_rules = with_recordings(alert, rules);
 
-        let mut found = Vec::new();
-        let mut missed = Vec::new();
+        let mut matched = Vec::new();
+        let mut unmatched = Vec::new();
         for selector in used_rules.iter().copied().flat_map(|rule| &rule.selectors) {
             // A recorded series is computed from others, so it is not an input.
             let is_recorded =
@@ -36,15 +37,15 @@ impl<'r> AlertInputs<'r> {
                 continue;
             }
 
-            if course.series().any(|series| selector.finds(series)) {
-                found.push(selector);
+            if simulation.series().any(|series| selector.finds(series)) {
+                matched.push(selector);
             } else {
-                missed.push(selector);
+                unmatched.push(selector);
             }
         }
 
         let fires_on_absence = used_rules.iter().any(|rule| rule.reacts_to_absence());
-        Self { alert, found, missed, fires_on_absence }
+        Self { alert, found: matched, missed: unmatched, fires_on_absence }
     }
 
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &'r Selector> {
@@ -62,21 +63,21 @@ impl<'r> AlertInputs<'r> {
         !self.found.is_empty() && !may_fire_on_missing_series
     }
 
-    /// Returns a selector for which the steps should have stated a value, but did not. They should
-    /// have if they state another input of the alert, or if they only left out the selector's
-    /// labels.
-    pub(crate) fn unstated_selector(&self, course: &AlertSimulation) -> Option<&'r Selector> {
+    /// Returns a selector for which the steps should have stated a series, but did not. That is the
+    /// case if they state another input of the alert, or if they state the selector's metric
+    /// without the labels that it asks for.
+    pub(crate) fn unstated_selector(&self, simulation: &AlertSimulation) -> Option<&'r Selector> {
         let has_stated_input = !self.found.is_empty();
         self.missed
             .iter()
             .copied()
-            .find(|selector| has_stated_input || only_lacks_labels(selector, course))
+            .find(|selector| has_stated_input || only_lacks_labels(selector, simulation))
     }
 }
 
 /// Whether the selector misses a stated series only because that series lacks some labels.
-fn only_lacks_labels(selector: &Selector, course: &AlertSimulation) -> bool {
-    let labels = selector.missed_labels(course.series());
+fn only_lacks_labels(selector: &Selector, simulation: &AlertSimulation) -> bool {
+    let labels = selector.missed_labels(simulation.series());
     !labels.is_empty() && labels.iter().all(|(_, value)| value.is_empty())
 }
 

@@ -1,7 +1,11 @@
-//! Decides whether a case runs again, and why.
+//! Decides whether a case (one scenario on one set of manifests) runs again, and why.
 //!
-//! A case is retried if our own load may have caused its failure, or if it can get further on
-//! repaired manifests. A retry can excuse a slow time, but it never hides lost writes.
+//! Cases run in rounds, and a retry runs in a later round. A case is retried if the load of our own
+//! parallel scenarios may have caused its failure, or if it can get further on a copy of the
+//! manifests in which a known fault is repaired. A retry can excuse a slow time, but it never hides
+//! lost writes.
+//!
+//! A result's `survival` holds the measurements of a built-in event, such as a deleted pod.
 
 use super::{Round, end::ScenarioEnd, load::Throttle};
 use crate::{
@@ -105,8 +109,9 @@ impl CaseAttempt {
 
     /// Removes and returns the attempts of the next round: those that allow the most jobs.
     pub(super) fn take_round(pending: &mut Vec<Self>) -> Vec<Self> {
-        let most_jobs = pending.iter().map(|attempt| attempt.jobs(usize::MAX)).max();
-        pending.extract_if(.., |attempt| Some(attempt.jobs(usize::MAX)) == most_jobs).collect()
+        let no_limit = usize::MAX;
+        let most_jobs = pending.iter().map(|attempt| attempt.jobs(no_limit)).max();
+        pending.extract_if(.., |attempt| Some(attempt.jobs(no_limit)) == most_jobs).collect()
     }
 
     /// Returns the maximum number of jobs in this attempt's round, given the limit of the whole
@@ -129,8 +134,8 @@ impl CaseAttempt {
     pub(super) fn merge_earlier_attempts(&self, result: &mut ScenarioResult) {
         let has_failed = matches!(result.outcome, Outcome::Failed { .. });
         let has_loss = result.survival.as_ref().is_some_and(|event| event.loses());
-        let is_bad_too = has_failed || has_loss;
-        if !is_bad_too && let Some(earlier_result) = &self.earlier.loss {
+        let has_failed_or_lost = has_failed || has_loss;
+        if !has_failed_or_lost && let Some(earlier_result) = &self.earlier.loss {
             restore_earlier_result(result, earlier_result);
         }
 
@@ -170,12 +175,12 @@ impl CaseAttempt {
             return Some(Retry::OnRepairedCopy);
         }
 
-        // Each repaired copy must show again which exporters crash, so it may take two more
-        // attempts.
+        // Each repair allows two more attempts: one on the new copy, which shows again which
+        // exporters crash, and one without those exporters.
         let repair_count = case.subject.starts.repaired_faults().len();
-        let is_first_on_copy = self.number <= 1 + 2 * repair_count;
+        let has_attempts_left = self.number <= 1 + 2 * repair_count;
         let has_crashing_exporter = end.failure.is_some() && world.has_crashing_exporter().await;
-        if has_crashing_exporter && is_first_on_copy {
+        if has_crashing_exporter && has_attempts_left {
             return Some(Retry::WithoutExporter);
         }
         None
@@ -194,7 +199,8 @@ fn restore_earlier_result(result: &mut ScenarioResult, earlier: &ScenarioResult)
     *result = restored;
 }
 
-/// Qualifies a pass, because it is unknown whether an earlier attempt lost writes.
+/// Limits what a pass proves, because it is unknown whether an earlier attempt lost writes. The
+/// result records this as an assumption.
 fn doubt_writes(result: &mut ScenarioResult, doubt: Doubt) {
     let assumption = Assumption::new(
         AssumptionKind::Repeated,
@@ -264,8 +270,8 @@ impl Retry {
         Some(Self::Alone { message: message.clone(), has_loss: false })
     }
 
-    /// Returns a retry for an event that ran beside other cases and would fail only by
-    /// `max-outage`.
+    /// Returns a retry for an event that ran beside other cases, and whose only fault is an outage
+    /// longer than the user's limit `max-outage`.
     pub(super) fn after_long_outage(round: &Round<'_>, result: &ScenarioResult) -> Option<Self> {
         if !round.is_crowded || result.outcome != Outcome::Passed {
             return None;

@@ -1,7 +1,9 @@
-//! Binds each step of a scenario to the function that implements it.
+//! Binds each step of a Gherkin scenario to the function that implements it.
 //!
-//! It also reports the steps that are undefined or ambiguous, and the team's step definitions that
-//! hide a built-in step.
+//! It also reports the steps that are undefined or ambiguous, and the user's definitions that hide
+//! a built-in step. A definition is a step that the user defines in a feature file as a list of
+//! other steps. So one step can have several lines: the line in the scenario, then one in each
+//! definition that leads to the step.
 
 use crate::{
     base::root::BaseFolder,
@@ -46,6 +48,7 @@ pub(super) fn bind(case: &Case) -> Result<Vec<BoundStep>, Outcome> {
 /// Returns `None` if the step is undefined, ambiguous or invalid.
 fn bind_step(step: &Step) -> Option<BoundStep> {
     match BoundStep::for_step(step) {
+        // `inspect` validates the step without running it.
         Ok(Some(bound)) if inspect(step).is_ok() => Some(bound),
         _ => None,
     }

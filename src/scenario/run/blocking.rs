@@ -2,6 +2,10 @@
 //!
 //! A scenario is blocked if another fault stopped it before it could test its own guarantee. For
 //! example, manifests that do not deploy block every scenario that needs a running Redis.
+//!
+//! A case is one scenario on one set of manifests. A variant is a changed version of the manifests,
+//! such as an overlay, and a mutant is a deliberate mistake in them. A repaired fault is one that
+//! the run has fixed in a copy of the manifests in order to get further.
 
 use super::side_checks::ScenarioDepth;
 use crate::{
@@ -42,6 +46,8 @@ pub(super) fn mark(cases: &[Case], results: &mut [ScenarioResult]) {
 
 /// Whether a failed case is blocked. `failures` holds all failed cases, including this one.
 fn is_blocked(case: &Case, result: &ScenarioResult, failures: &[FailedCase<'_>]) -> bool {
+    // A scenario with the tag `DEPLOYS` guarantees that the manifests start, so a failed start
+    // violates it. The tag `METRICS` does the same for an exporter that crashes.
     if case.tests_one_redis() || case.mutant.is_some() || case.is_tagged(DEPLOYS) {
         return false;
     }
@@ -93,10 +99,12 @@ fn spread_failed_deployments(cases: &[Case], results: &mut [ScenarioResult]) {
             continue;
         }
 
-        let deployment = result.clone();
-        for (other_case, other) in cases.iter().zip(results.iter_mut()) {
-            if other.system == deployment.system && follows_from(&deployment, other_case, other) {
-                copy_failure(&deployment, other);
+        let failed_deployment = result.clone();
+        for (other_case, other_result) in cases.iter().zip(results.iter_mut()) {
+            if other_result.system == failed_deployment.system
+                && follows_from(&failed_deployment, other_case, other_result)
+            {
+                copy_failure(&failed_deployment, other_result);
             }
         }
     }
@@ -121,18 +129,21 @@ fn follows_from(deployment: &ScenarioResult, case: &Case, result: &ScenarioResul
     let fault = deployment.cause.as_ref().map_or(message, |cause| &cause.text);
 
     match &result.outcome {
-        // A derived variant that does not start is skipped, because our change may be the cause.
+        // If a variant that we derive by editing the manifests does not start, its scenario is
+        // skipped, because our edit may be the cause.
         Outcome::Skipped { reason } => {
             mask_numbered_words(reason).contains(&mask_numbered_words(fault))
         }
-        // If the deployment does not start, a warning does not show an ignored recommendation.
+        // A warning usually means that a recommendation was ignored. If the scenario needs a
+        // deployment that does not start, the warning comes from that failure instead.
         Outcome::Passed => {
             let has_own_finding = result.findings.iter().any(|finding| !finding.repaired_in_copy);
             has_own_finding
                 && result.guarantee == deployment.guarantee
                 && ScenarioDepth::from_case(case) > ScenarioDepth::Reads
         }
-        // Only a step that waits for Redis itself asks the rules for the line at fault.
+        // Only a step that waits for Redis itself asks the diagnostic rules which manifest line is
+        // at fault. Other steps that meet the same crash need that line from the deployment.
         Outcome::Failed { .. } => {
             let is_same_crash = result.cause.as_ref().is_some_and(|cause| cause.text == fault);
             result.is_blocked() && is_same_crash && !ended_on_unchanged_manifests(case, result)

@@ -1,7 +1,9 @@
-//! Runs one attempt of one case, from an empty world to its result.
+//! Runs one attempt of one case (a scenario on one set of manifests), from start to result.
 //!
 //! The stages are: run the steps, decide whether to retry, collect the evidence, tear down the
-//! deployment and write the result.
+//! deployment and write the result. As in Cucumber, the `World` is the state that the steps share;
+//! it owns the deployment. A mutant is a deliberate mistake in the manifests. An assumption is a
+//! way in which the run differed from production.
 
 use super::{
     NOTHING_TO_CHANGE, Round, Runner,
@@ -56,19 +58,19 @@ impl Runner {
         case: &Case,
         round: &Round<'_>,
     ) -> Result<ScenarioResult, CaseAttempt> {
-        let places = &round.places;
+        let environments = &round.places;
         let index = attempt.index;
         if awaits_repair(case) {
-            return Err(self.postpone(attempt, case, places).await);
+            return Err(self.postpone(attempt, case, environments).await);
         }
 
         let began = Instant::now();
         let load = LoadMeter::start();
         self.emit(Event::ScenarioStarted { index });
         let mut world = match self.store.scenario(&case.guarantee, &case.slug(), case.repetition) {
-            Ok(evidence) => World::of(case.clone(), Arc::clone(places), evidence),
+            Ok(evidence) => World::of(case.clone(), Arc::clone(environments), evidence),
             Err(error) => {
-                return Ok(self.finish_without_evidence(index, case, places, error).await);
+                return Ok(self.finish_without_evidence(index, case, environments, error).await);
             }
         };
 
@@ -87,7 +89,8 @@ impl Runner {
             retry = None;
         }
         let is_last_attempt = retry.is_none();
-        let teardown = self.tear_down(case, places, &mut world, &mut end, is_last_attempt).await;
+        let teardown =
+            self.tear_down(case, environments, &mut world, &mut end, is_last_attempt).await;
 
         // Write the result.
         require_mutation(case, &world, &mut end);
@@ -121,14 +124,17 @@ impl Runner {
             return;
         }
 
-        let earned = tokio::select! {
+        let checked = tokio::select! {
             biased;
-            earned = watched(self.wait_reporter(index), final_checks::check_whole_run(case, world)) => earned,
+            checked = watched(
+                self.wait_reporter(index),
+                final_checks::check_whole_run(case, world),
+            ) => checked,
             () = self.cancel.cancelled() => {
                 Err(Failure::skipped("interrupted after the last step"))
             }
         };
-        match earned {
+        match checked {
             Ok(pass) => end.pass = pass,
             Err(failure) => end.fail(failure),
         }
@@ -179,15 +185,17 @@ impl Runner {
     async fn tear_down(
         &self,
         case: &Case,
-        places: &Environments,
+        environments: &Environments,
         world: &mut World,
         end: &mut ScenarioEnd,
         is_last_attempt: bool,
     ) -> Teardown<'_> {
-        if is_last_attempt
-            && self.keeping.try_reserve(case, &end.outcome, world.stands(), places.are_waited_for())
-        {
-            return Teardown::Kept;
+        if is_last_attempt {
+            let is_deployed = world.stands();
+            let blocks_others = environments.are_waited_for();
+            if self.keeping.try_reserve(case, &end.outcome, is_deployed, blocks_others) {
+                return Teardown::Kept;
+            }
         }
 
         if self.cancel.is_cancelled()
@@ -196,6 +204,7 @@ impl Runner {
             return Teardown::Postponed(worlds);
         }
 
+        // A failed teardown replaces the outcome, unless the scenario has already failed.
         end.outcome = world.leave(end.outcome.clone()).await;
         Teardown::Done
     }
@@ -216,9 +225,9 @@ impl Runner {
         &self,
         attempt: &CaseAttempt,
         case: &Case,
-        places: &Environments,
+        environments: &Environments,
     ) -> CaseAttempt {
-        release_unused_environment(places, case).await;
+        release_unused_environment(environments, case).await;
         self.emit(Event::StepStarted {
             index: attempt.index,
             text: Retry::OnRepairedCopy.status().to_owned(),
@@ -259,11 +268,11 @@ impl Runner {
         &self,
         index: usize,
         case: &Case,
-        places: &Environments,
+        environments: &Environments,
         error: EvidenceError,
     ) -> ScenarioResult {
         let outcome = without_evidence("", error);
-        release_unused_environment(places, case).await;
+        release_unused_environment(environments, case).await;
 
         let result = self.new_result(case, outcome, Instant::now());
         self.emit(Event::ScenarioFinished { index, result: Box::new(result.clone()) });
@@ -277,6 +286,7 @@ fn awaits_repair(case: &Case) -> bool {
     case.subject.starts.has_new_repairs() && case.mutant.is_none() && !case.reads_only_files()
 }
 
+/// Returns the outcome of a scenario whose evidence (its logs and other files) cannot be stored.
 fn without_evidence(step: &str, error: EvidenceError) -> Outcome {
     Outcome::Broken { step: step.to_owned(), message: format!("{:#}", anyhow::Error::from(error)) }
 }
@@ -297,11 +307,11 @@ fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assump
         world.stage.assumed.extend(finding.assumed.iter().cloned());
     }
 
-    if let Some(why) = &result.retried {
+    if let Some(reason) = &result.retried {
         world.stage.assumed.add(Assumption::harmless(
             AssumptionKind::Repeated,
             "attempt",
-            format!("the scenario ran again: {why}"),
+            format!("the scenario ran again: {reason}"),
         ));
     }
     assumed::records(&world.stage)
@@ -311,7 +321,8 @@ fn collect_assumptions(world: &mut World, result: &ScenarioResult) -> Vec<Assump
 /// advice for its failure.
 fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mut ScenarioResult) {
     let advice = end.failure.as_ref().map(|failure| world.advice(failure)).unwrap_or_default();
-    let old_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
+    let old_manifests_do_not_run = end.is_due_to(Circumstance::OldManifestsDoNotRun);
+    // The measurements do not count if a difference from production may have decided the verdict.
     if end.is_due_to(Circumstance::Assumption) {
         judge::discard_event(world);
     }
@@ -328,14 +339,15 @@ fn complete_result(case: &Case, world: &mut World, end: ScenarioEnd, result: &mu
     result.history = world.history().map(Box::new);
     result.survival = world.event_row(result).map(Box::new);
     if let Some(survival) = &mut result.survival {
-        survival.details.old_do_not_run = old_do_not_run;
+        survival.details.old_do_not_run = old_manifests_do_not_run;
     }
 
     result.assumed = collect_assumptions(world, result);
     violations::complete(case, result, advice);
 }
 
-/// Returns a note for each point in which the case's guarantee departs from its document.
+/// Returns a note for each point in which the case's guarantee differs from the specification
+/// document that it is based on.
 fn departures(case: &Case) -> Vec<String> {
     let guarantees = case.subject.system.documents.iter().flat_map(|document| &document.guarantees);
     guarantees

@@ -2,6 +2,10 @@
 //!
 //! Examples are an undefined step, and a step that names an object, a file or a variant that does
 //! not exist.
+//!
+//! A subject is one set of manifests under test, and a case is one scenario on it. A variant is a
+//! changed version of the manifests: an overlay, or one that this program derives by editing them.
+//! A definition is a step that the user has defined as a list of other steps.
 
 use super::{
     binding::{NeededObjects, format_problem, hiding_definitions, needed_objects},
@@ -83,8 +87,8 @@ struct DryRun<'a> {
     subject: &'a Subject,
     /// The team's own step definitions.
     definitions: &'a [Definition],
-    /// A cache, by the type and text of the step. The search for the most similar step is slow, and
-    /// a mistake is often copied.
+    /// The objects that each step needs, cached by the step's type and text. The search for the
+    /// step most similar to an undefined one is slow, and a mistake is often copied.
     needs_by_step: HashMap<(StepType, String), NeededObjects>,
     redactor: Redactor,
     /// The message of each mistake.
@@ -199,7 +203,7 @@ impl DryRun<'_> {
     async fn check_scenario(&mut self, case: &Case, manifests: Option<&Arc<ManifestSet>>) {
         let mut current_set = manifests.cloned();
         // Once a step may have added objects or files, none counts as missing.
-        let mut may_have_more = false;
+        let mut may_have_added_objects = false;
 
         for (index, step) in case.scenario.steps.iter().enumerate() {
             let lines = case.scenario.lines(index);
@@ -211,18 +215,18 @@ impl DryRun<'_> {
                 if kind == "variant" {
                     current_set = self.check_variant(case, &name, manifests, &lines).await;
                 } else if kind == "file" {
-                    if !may_have_more {
+                    if !may_have_added_objects {
                         self.check_file(&name, &lines);
                     }
                 } else if let Some(set) = &current_set {
-                    if !may_have_more && let Err(missing) = resolve(set, kind, &name) {
+                    if !may_have_added_objects && let Err(missing) = resolve(set, kind, &name) {
                         self.add_step_mistake(&lines, &missing.to_string());
                     } else if let Some(workload) = workload_not_started(case, set, kind, &name) {
                         self.add_step_mistake(&lines, &not_under_start(&workload));
                     }
                 }
             }
-            may_have_more |= Property::MayAddObjects.applies_to(step);
+            may_have_added_objects |= Property::MayAddObjects.applies_to(step);
         }
 
         self.check_refusals(case);
@@ -295,15 +299,15 @@ impl DryRun<'_> {
                 Ok(Some(set))
             }
             Variant::Overlay(_, Err(error)) => Err(format!("{:#}", anyhow::Error::new(error))),
-            Variant::Derived if derivable().any(|known| known == name) => Ok(None),
+            Variant::Derived if derivable().any(|derived| derived == name) => Ok(None),
             Variant::Derived => {
-                let known: Vec<String> = self
+                let variant_names: Vec<String> = self
                     .subject
                     .variant_names()
                     .into_iter()
                     .chain(derivable().map(str::to_owned))
                     .collect();
-                Err(format!("there is no variant {name}; there are: {}", known.join(", ")))
+                Err(format!("there is no variant {name}; there are: {}", variant_names.join(", ")))
             }
         }
     }
@@ -374,7 +378,8 @@ impl DryRun<'_> {
     }
 }
 
-/// Returns the workload that a step needs for this object, if the key `start` leaves it out.
+/// Returns the workload that a step needs for this object, if the key `start` in the config file
+/// keeps that workload from starting.
 fn workload_not_started(case: &Case, set: &ManifestSet, kind: &str, name: &str) -> Option<String> {
     let name = name.split(':').next()?;
     let left_out = case.excluded_workloads(set);

@@ -1,7 +1,10 @@
 //! Records how a scenario has ended.
 //!
 //! Running the steps creates the record, and each later stage may change it. At the end it is
-//! copied into the scenario's result.
+//! copied into the scenario's result. `case.rs` has those stages.
+//!
+//! A definition is a step that the user has defined as a list of other steps. A step's index counts
+//! the steps after all definitions are expanded.
 
 use super::final_checks::QualifiedPass;
 use crate::{
@@ -24,7 +27,7 @@ pub(super) struct ScenarioEnd {
     pub(super) last_step: Option<usize>,
     /// The lines that lead to the step that failed.
     failed_lines: Vec<StepLine>,
-    /// The qualifiers of the pass. Used only if the scenario passes.
+    /// The limits of what a pass proves. They are used only if the scenario passes.
     pub(super) pass: QualifiedPass,
 }
 

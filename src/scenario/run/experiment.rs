@@ -1,8 +1,10 @@
 //! Runs the experiments of `mutate`, which test whether scenarios notice a mistake in the
 //! manifests.
 //!
-//! Mutants and general mistakes are tried in the same three stages: a baseline on the unchanged
-//! manifests, a cheap first round, and a second round for whatever is still undecided.
+//! A mutant is a change that is written for one built-in example, and a general mistake can be made
+//! in any manifests. Both are tried in the same three stages: a baseline on the unchanged
+//! manifests, a cheap first round, and a second round for whatever is still undecided. A case is
+//! one scenario to run, and the fate of a change says whether a scenario noticed it.
 
 use crate::{
     report::Purpose,

@@ -15,8 +15,8 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// After a failed start, runs the checks that follow it, without the target. If the files violate
-/// one of them, the scenario ends at that check instead.
+/// After a failed start, runs the checks that follow the start, on the manifest files alone. If the
+/// files violate one of them, the scenario ends at that check instead.
 pub(super) async fn check_after_failed_start(
     case: &Case,
     world: &mut World,
@@ -43,7 +43,8 @@ pub(super) async fn check_after_failed_start(
     end.fail_at(&case.scenario, check_index, check_failure);
 }
 
-/// Records the failed start with the subject, because this may be the only scenario that saw it.
+/// Records the failed start in the history of the system under test (`case.subject`), because this
+/// may be the only scenario that saw it.
 fn record_failed_start(case: &Case, failure: &Failure, outcome: &Outcome) {
     let mut errors = failure.findings().to_vec();
     if errors.is_empty() {
@@ -58,14 +59,14 @@ fn record_failed_start(case: &Case, failure: &Failure, outcome: &Outcome) {
     }
 }
 
-/// Runs the `Then` steps from the index `first` on. Returns the index and the failure of the first
+/// Runs the `Then` steps from `first_index` on. Returns the index and the failure of the first
 /// one that is violated.
 async fn first_violation(
     scenario: &Scenario,
-    first: usize,
+    first_index: usize,
     world: &mut World,
 ) -> Option<(usize, Failure)> {
-    for index in first..scenario.steps.len() {
+    for index in first_index..scenario.steps.len() {
         // Any other kind of step may change what the checks after it are about.
         if scenario.steps.role(index) != StepType::Then {
             break;
@@ -76,6 +77,7 @@ async fn first_violation(
         let Err(failure) = step.call(world).await else { continue };
 
         let failure = explain(world, &step, failure).await;
+        // A check that is only a recommendation becomes a warning, and the search goes on.
         if failure.is_violation()
             && let Err(failure) = recommendations::warn_if_recommended(world, failure)
         {

@@ -1,7 +1,8 @@
 //! Decides whether a scenario really passes after all its steps have passed.
 //!
 //! Each step checks one narrow thing. The checks here are about the whole run. They may add
-//! warnings, qualify the pass or withdraw it.
+//! warnings, qualify the pass (limit what it proves) or withdraw it. An assumption is a way in
+//! which the run differed from production.
 
 use crate::{
     base::assumption::Assumption,
@@ -26,9 +27,11 @@ pub(super) struct QualifiedPass {
 
 /// Runs the checks on the whole run. An error means that the scenario does not pass.
 pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResult<QualifiedPass> {
+    // Fail if a task that the user's Rust steps started has panicked.
     world.check_own_tasks()?;
 
-    // If an exporter had to be left out, the user's own manifests do not deploy.
+    // If a crashing exporter had to be left out, the user's own manifests do not deploy. That fails
+    // the scenarios with the tag `DEPLOYS`, which guarantee that they do.
     let crash = world.stage.left_out_exporters().into_iter().next();
     if case.is_tagged(DEPLOYS)
         && let Some(crash) = &crash
@@ -47,13 +50,14 @@ pub(super) async fn check_whole_run(case: &Case, world: &mut World) -> StepResul
         }
     }
 
-    // A scenario proves nothing if its premise never occurred.
+    // A scenario proves nothing if one of its premises was not met. One premise is that the user's
+    // own code has connected to the deployment.
     world.require_own_code_connected();
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
 
-    // Qualify the pass if a member was not asked, or if the run relied on other assumptions.
+    // Qualify the pass if a server was not queried, or if the run relied on other assumptions.
     Box::pin(fault_caveats::qualify_pass(world)).await?;
     let qualifiers = assumed::check_pass_against_assumptions(&world.stage)?;
     Ok(QualifiedPass { qualifiers, crash })

@@ -1,6 +1,9 @@
 //! Predicts problems from the manifest files, before anything starts.
 //!
 //! The predictions only inform the user. They decide no verdict and no exit code.
+//!
+//! A subject is the set of manifests under test. A stand-in is a program on this machine that runs
+//! in place of a container image.
 
 use crate::{
     base::{
@@ -55,6 +58,7 @@ pub(crate) async fn obstacles(subject: &Subject, stand_ins: Option<&Programs>) -
     let Ok(set) = subject.manifests().await else { return Vec::new() };
 
     let mut lines = Vec::new();
+    // These objects may be a Redis, but cannot be run.
     for untested in subject.untested() {
         if !untested.needs_operator || stand_ins.is_some() {
             lines.push(format!("{}: {}", untested.place, untested.reason));
@@ -86,6 +90,7 @@ fn missing_config_files(set: &ManifestSet, roles: &Roles) -> Vec<String> {
         return Vec::new();
     }
 
+    // Add placeholders for what the manifests lack, then see which config files were made up.
     let completed = complete(set, &Surroundings { nodes: &[], classes: &[], has_disks: false });
     let completed_roles = Roles::of(&completed.set);
     completed_roles.servers().filter_map(|server| invented_config(roles, server)).collect()
@@ -99,10 +104,11 @@ fn workload_obstacles(workload: &Workload<'_>) -> Vec<String> {
         lines.push(format!("{place}: {reason}"));
     }
 
-    for ignored in workload.object.ignored_fields() {
-        let concerns_start = matches!(ignored.topic, VerdictTopic::Any | VerdictTopic::Start);
-        if ignored.effect == VerdictEffect::Decides && concerns_start {
-            lines.push(ignored.text);
+    for ignored_field in workload.object.ignored_fields() {
+        let concerns_start = matches!(ignored_field.topic, VerdictTopic::Any | VerdictTopic::Start);
+        let invalidates_verdict = ignored_field.effect == VerdictEffect::Decides;
+        if invalidates_verdict && concerns_start {
+            lines.push(ignored_field.text);
         }
     }
     lines
@@ -129,6 +135,7 @@ fn images_without_stand_in(
 ) -> Vec<String> {
     let mut lines = Vec::new();
     for container in workload.containers() {
+        // Besides the server's own container, its init containers and native sidecars must run.
         let is_needed = container.pointer == server.id.pointer || roles.is_awaited(&container);
         if !is_needed {
             continue;

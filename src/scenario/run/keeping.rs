@@ -2,6 +2,8 @@
 //!
 //! This implements `--keep`, but prints nothing. It also holds the deployments of interrupted
 //! scenarios until the report is written.
+//!
+//! A scenario's `World` owns its deployment. A scenario is broken if the test itself failed.
 
 use crate::{
     scenario::{
@@ -32,7 +34,7 @@ pub struct ScenarioKeeper {
     interrupted: Option<RefCell<Vec<World>>>,
 }
 
-/// The released name.
+/// The name under which [`ScenarioKeeper`] was released.
 pub use self::ScenarioKeeper as Keeping;
 
 /// Identifies a scenario across its repetitions.
@@ -50,7 +52,7 @@ pub struct KeptScenario {
     world: World,
 }
 
-/// The released name.
+/// The name under which [`KeptScenario`] was released.
 pub use self::KeptScenario as Kept;
 
 impl ScenarioKeeper {

@@ -1,7 +1,7 @@
 //! Measures whether the run waits for a processor, and starts fewer scenarios while it does.
 //!
-//! On `local`, the process that runs the steps is also kubelet, DNS and Service. When it waits,
-//! probes and elections time out.
+//! With the target `local`, the process that runs the steps also imitates the kubelet, DNS and
+//! Services. When it waits for a processor, probes and Sentinel elections time out.
 
 use std::{
     fs,

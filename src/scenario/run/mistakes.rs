@@ -3,7 +3,12 @@
 //! A general mistake, such as turning persistence off, can be made in any manifests. The first
 //! round checks whether Redis starts with each mistake, and whether the mistake takes effect. The
 //! second round runs every scenario under each mistake that is still undecided, and the targeted
-//! mutants.
+//! mutants, which each change the value that one check looks at.
+//!
+//! The baseline is the run of the unchanged manifests, and it is green if it passes. A reaction is
+//! how one guarantee behaved under one mistake. The fate of a mistake sums up all reactions: it is
+//! killed if a guarantee is violated, it survives if all hold, and it is stillborn if it only keeps
+//! Redis from starting or guarantees from being tested.
 
 use super::{
     NOTHING_TO_CHANGE,
@@ -32,7 +37,9 @@ use crate::{
 use cucumber::gherkin::{Step, StepType};
 use std::{collections::BTreeMap, sync::Arc};
 
+/// The reason why a general mistake is not made on a cluster that others use.
 const EXPOSES: &str = "it would expose Redis on an existing cluster; use another target";
+/// The reason why a targeted mutant is not deployed on a cluster that others use.
 const MAY_EXPOSE: &str =
     "a changed setting may expose Redis on an existing cluster; use another target";
 
@@ -73,11 +80,14 @@ enum StartOutcome {
     Fails(String),
     /// Redis runs with the settings that the mistake sets.
     WithTheSettings,
+    /// Redis runs, but a setting has another value than the mistake sets.
     WithOtherSettings,
+    /// The test itself failed, or did not run.
     Unknown,
 }
 
-/// The starts of one Redis without and with a mistake. Both are indices into the list of starts.
+/// The starts of one Redis without the mistake (`before`) and with it (`after`). Both are indices
+/// into `MistakeExperiment::starts`.
 struct StartComparison {
     before: usize,
     after: usize,
@@ -120,9 +130,13 @@ impl Experiment for MistakeExperiment {
         for prepared in &self.mistakes {
             let fate = self.fate_of_general(prepared, results, &guarantees);
             for guarantee in &mut guarantees {
-                let is_missed = self.should_have_noticed(guarantee, prepared.mistake, &fate);
-                guarantee.is_touched |= is_missed || run.mistakes.scope == MutationScope::Selected;
-                guarantee.misses_lost_data |= is_missed && self.has_unproven_data_check(guarantee);
+                let has_missed_mistake =
+                    self.should_have_noticed(guarantee, prepared.mistake, &fate);
+                // Only a touched guarantee is at fault if it holds under every mistake.
+                guarantee.is_touched |=
+                    has_missed_mistake || run.mistakes.scope == MutationScope::Selected;
+                guarantee.misses_lost_data |=
+                    has_missed_mistake && self.has_unproven_data_check(guarantee);
             }
             run.mistakes.results.push(self.mistake_result(&prepared.mistake.mutant, fate));
         }
@@ -189,9 +203,11 @@ impl MistakeExperiment {
     ) -> Vec<StartComparison> {
         let name = mistake.mutant.name;
         let mut comparisons = Vec::new();
-        for redis in one_redis_per_deployment(&self.roles) {
-            let Some(changed_redis) = changed.counterpart(&self.set, redis) else { continue };
-            let settings = (mistake.settings)(&self.roles, &self.roles.redis[redis]);
+        for redis_index in one_redis_per_deployment(&self.roles) {
+            let Some(changed_redis_index) = changed.counterpart(&self.set, redis_index) else {
+                continue;
+            };
+            let settings = (mistake.settings)(&self.roles, &self.roles.redis[redis_index]);
             let has_settings = !settings.is_empty();
 
             let title = if has_settings {
@@ -200,11 +216,11 @@ impl MistakeExperiment {
                 "unchanged: Redis starts".into()
             };
             let before = *unchanged_starts
-                .entry((redis, settings))
-                .or_insert_with(|| self.add_start(self.start_case(&title, redis, settings)));
+                .entry((redis_index, settings))
+                .or_insert_with(|| self.add_start(self.start_case(&title, redis_index, settings)));
 
             let title = format!("{name}: Redis starts with it");
-            let start = self.start_case(&title, changed_redis, settings);
+            let start = self.start_case(&title, changed_redis_index, settings);
             let after = self.add_start(Case { mutant: Some(&mistake.mutant), ..start });
 
             comparisons.push(StartComparison { before, after, has_settings });
@@ -219,7 +235,7 @@ impl MistakeExperiment {
     }
 
     /// Returns a case that starts this Redis and checks that it has these settings.
-    fn start_case(&self, title: &str, redis: usize, settings: RedisSettings) -> Case {
+    fn start_case(&self, title: &str, redis_index: usize, settings: RedisSettings) -> Case {
         let mut steps = vec![build_step("Given", StepType::Given, "Redis runs".to_owned())];
         for (name, value) in settings {
             let text = format!("the setting \"{name}\" of each master is \"{value}\"");
@@ -237,7 +253,7 @@ impl MistakeExperiment {
             guarantee: "start".into(),
             promise: title.into(),
             scenario,
-            redis: Some(redis),
+            redis: Some(redis_index),
             ..template.clone()
         }
     }
@@ -329,7 +345,7 @@ impl MistakeExperiment {
         let mutated = self.mutated_cases(results);
         let mut guarantees: Vec<Challenged> = Vec::new();
         for case in &self.cases {
-            if guarantees.iter().any(|known| belongs_to(case, &known.feature, &known.id)) {
+            if guarantees.iter().any(|listed| belongs_to(case, &listed.feature, &listed.id)) {
                 continue;
             }
 
@@ -387,7 +403,7 @@ impl MistakeExperiment {
         results: &ExperimentResults,
         guarantees: &[Challenged],
     ) -> MistakeFate {
-        // A mistake is harmless only if it is so for every Redis.
+        // A mistake is harmless only if there is such a reason for every Redis.
         let harmless_reasons: Option<Vec<&str>> =
             self.roles.redis.iter().map(prepared.mistake.harmless_reason).collect();
         let why_harmless = harmless_reasons.and_then(|reasons| reasons.first().copied());
@@ -442,7 +458,8 @@ impl MistakeExperiment {
             MistakeFate::Survived => {
                 cases.any(|case| targeted::checks_data(case) || targeted::checks_recovery(case))
             }
-            // A check of recovery may leave the data to the guarantee that noticed the mistake.
+            // Another guarantee noticed the mistake. One that only checks recovery may rely on
+            // that.
             MistakeFate::Killed { .. } => cases.any(targeted::checks_data),
             _ => false,
         }
@@ -505,6 +522,7 @@ fn one_redis_per_deployment(roles: &Roles) -> Vec<usize> {
     let mut masters_first: Vec<usize> = (0..roles.redis.len())
         .filter(|index| roles.redis[*index].server.replicas != Some(0))
         .collect();
+    // `false` sorts first, so servers that never become replicas come first.
     masters_first.sort_by_key(|index| roles.redis[*index].replicates);
 
     let mut chosen = Vec::new();
