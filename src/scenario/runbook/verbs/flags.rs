@@ -85,11 +85,16 @@ fn match_flag<'w>(word: &'w str, definition: &'static str) -> Option<FlagMatch<'
     Some(FlagMatch { long_name, takes_value: definition.ends_with('='), rest })
 }
 
-/// `verb` is empty for a flag that comes before the verb.
+/// Returns the error for a flag that the built-in `kubectl` lacks. `verb` is empty for a flag that
+/// comes before the verb.
 fn unknown_flag(word: &str, verb: &str) -> CallError {
     let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
-    let what = if verb.is_empty() { flag.to_owned() } else { format!("{flag} of kubectl {verb}") };
-    CallError::Unsupported { what, instead: String::from("leave it out, or do it in a step") }
+    let unsupported_flag =
+        if verb.is_empty() { flag.to_owned() } else { format!("{flag} of kubectl {verb}") };
+    CallError::Unsupported {
+        what: unsupported_flag,
+        instead: String::from("leave it out, or do it in a step"),
+    }
 }
 
 fn unknown_docker_flag(word: &str, command: &str) -> CallError {
@@ -209,7 +214,8 @@ impl Args {
         }
     }
 
-    /// Fails if a flag selects a cluster or a user. A runbook works on the target of its scenario.
+    /// Fails if a flag selects a cluster or a user. A runbook (the shell commands of a scenario)
+    /// may act only on the cluster that the scenario runs on.
     pub(super) fn refuse_foreign_clusters(&self) -> Result<(), CallError> {
         match self.flags.iter().find(|(name, _)| CLUSTER_FLAGS.contains(name)) {
             Some((name, _)) => Err(CallError::Unsupported {

@@ -1,4 +1,4 @@
-//! `kubectl get`.
+//! `get` of the built-in `kubectl`, which answers the shell commands of a scenario.
 
 use super::{
     CallError, ToolCall,
@@ -19,7 +19,8 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     }
     sort(&mut objects, &args)?;
 
-    let names_one_object = matches!(select::parse_query(&args.positional)?, ObjectQuery::Names(names) if names.len() == 1);
+    let query = select::parse_query(&args.positional)?;
+    let names_one_object = matches!(query, ObjectQuery::Names(names) if names.len() == 1);
     let is_only_object_missing = names_one_object && objects.is_empty();
     if !is_only_object_missing {
         match output_format.render(&objects, names_one_object)? {
@@ -34,6 +35,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     for error in &not_found {
         call.warn(error.to_string()).await?;
     }
+    // The errors have been printed, so only the exit code is left.
     if not_found.is_empty() { Ok(()) } else { Err(CallError::Silent(1)) }
 }
 
@@ -42,9 +44,10 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
 fn sort(objects: &mut [SelectedObject], args: &Args) -> Result<(), CallError> {
     if let Some(path) = args.value("sort-by") {
         let template = JsonPathTemplate::parse_relaxed(path).map_err(CallError::error)?;
-        objects.sort_by_cached_key(|live| template.render(&live.object).unwrap_or_default());
-    } else if objects.iter().all(|live| live.resource.kind == "Event") {
-        objects.sort_by_cached_key(|live| text(&live.object, "/lastTimestamp").to_owned());
+        objects
+            .sort_by_cached_key(|selected| template.render(&selected.object).unwrap_or_default());
+    } else if objects.iter().all(|selected| selected.resource.kind == "Event") {
+        objects.sort_by_cached_key(|selected| text(&selected.object, "/lastTimestamp").to_owned());
     }
     Ok(())
 }

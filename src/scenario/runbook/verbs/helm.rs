@@ -1,5 +1,6 @@
-//! The built-in `helm`. It passes commands that need no cluster, such as `template`, to the real
-//! Helm. It refuses all others, because the scenario has no releases.
+//! The built-in `helm`, which answers the shell commands of a scenario. It passes commands that
+//! need no cluster, such as `template`, to the real Helm. It refuses all others, because the
+//! scenario has no releases.
 
 use super::{CallError, ToolCall, create::run_without_cluster};
 use std::io::Write as _;

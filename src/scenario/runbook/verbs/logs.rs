@@ -1,4 +1,4 @@
-//! `kubectl logs`.
+//! `logs` of the built-in `kubectl`, which answers the shell commands of a scenario.
 
 use super::{
     CallError, ToolCall,
@@ -23,8 +23,9 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
             if args.value("tail").is_none() {
                 tail = Some(DEFAULT_TAIL_WITH_SELECTOR);
             }
-            let (selected, _) = select::find_objects(call, &args, &[String::from("pods")]).await?;
-            selected.into_iter().map(|live| live.object).collect()
+            let (selected, _not_found) =
+                select::find_objects(call, &args, &[String::from("pods")]).await?;
+            selected.into_iter().map(|pod| pod.object).collect()
         }
         ([pod], None) => vec![pods::find_pod(call, args.namespace(), pod).await?],
         ([pod, container], None) if args.value("container").is_none() => {

@@ -1,4 +1,5 @@
-//! Generates the page of the manual that lists the verbs and flags of the built-in tools.
+//! Generates the page of the manual that lists the verbs and flags of the built-in tools. These
+//! replace `kubectl`, `docker` and others in the shell commands of a scenario.
 
 use super::{BuiltInTool, RESTRICTED_FLAGS, RestrictedFlag, VERBS, docker, flags, helm};
 use std::fmt::Write as _;

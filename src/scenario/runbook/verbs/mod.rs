@@ -1,5 +1,9 @@
 //! Implements the verbs of the built-in `kubectl` and the other built-in tools, one verb per file.
 //!
+//! A runbook is a block of shell commands in a scenario. Its calls of `kubectl`, `docker` and
+//! `helm` do not start the real programs but end up here. The caller is the process that made the
+//! call, and the target is the cluster that the scenario runs on.
+//!
 //! Each verb prints what the real tool would print. A verb uses only the `Target` trait, so it
 //! behaves the same on every target.
 
@@ -71,7 +75,9 @@ pub(super) struct ToolCall {
     pub(super) input: mpsc::Receiver<Vec<u8>>,
     /// The target's report on the objects that the call applied.
     pub(super) applied: Applied,
+    /// The containers that the call has stopped, started or entered.
     pub(super) lifecycle: ContainerEffects,
+    /// The scenario's manifests and settings.
     pub(super) scope: ToolScope,
 }
 
@@ -204,8 +210,10 @@ pub(super) async fn run_tool(
 ) -> Result<(), CallError> {
     match BuiltInTool::named(program) {
         Some(BuiltInTool::Kubectl) => run_kubectl(call, words).await,
-        Some(BuiltInTool::Docker) => docker::run_docker(call, false, words).await,
-        Some(BuiltInTool::Compose) => docker::run_docker(call, true, words).await,
+        Some(tool @ (BuiltInTool::Docker | BuiltInTool::Compose)) => {
+            let is_compose = tool == BuiltInTool::Compose;
+            docker::run_docker(call, is_compose, words).await
+        }
         Some(BuiltInTool::Helm) => helm::run(call, words).await,
         Some(BuiltInTool::Sudo) => match without_sudo_flags(words) {
             [tool, arguments @ ..] if BuiltInTool::named(tool).is_some() => {

@@ -1,4 +1,5 @@
-//! `kubectl patch`, `label` and `annotate`: all three are merge patches.
+//! `patch`, `label` and `annotate` of the built-in `kubectl`, which answers the shell commands of a
+//! scenario. All three are merge patches.
 
 use super::{CallError, ToolCall, fields::texts, flags::Args, select};
 use serde_json::{Map, Value, json};
@@ -97,14 +98,14 @@ async fn patch_metadata(
     let changes = parse_changes(change_words);
     let overwrite = args.switch_or("overwrite", false).unwrap_or(false);
 
-    let selected = select::find_existing_objects(call, &args, object_words).await?;
-    for live in &selected {
+    let objects = select::find_existing_objects(call, &args, object_words).await?;
+    for selected in &objects {
         if !overwrite {
-            let current = texts(&live.object, &format!("/metadata/{field}"));
+            let current = texts(&selected.object, &format!("/metadata/{field}"));
             check_nothing_overwritten(&current, &changes)?;
         }
-        call.target.patch(&live.key(), &json!({ "metadata": { field: changes } })).await?;
-        call.print_line(format!("{} {outcome}", live.label())).await?;
+        call.target.patch(&selected.key(), &json!({ "metadata": { field: changes } })).await?;
+        call.print_line(format!("{} {outcome}", selected.label())).await?;
     }
     Ok(())
 }

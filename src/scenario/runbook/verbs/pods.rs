@@ -3,7 +3,7 @@
 
 use super::{
     CallError, ToolCall,
-    fields::{holds, list, name, number, text},
+    fields::{holds as has_true_condition, list, name, number, text},
     kinds,
     select::get_live_object,
 };
@@ -33,6 +33,7 @@ pub(super) async fn find_pod(
     let pod_selector = &named.object["spec"]["selector"];
     let mut pods = call.target.list("Pod", Some(namespace)).await?;
     pods.retain(|pod| match resource.kind {
+        // A Service's selector is a plain map of labels. That of a workload is a `LabelSelector`.
         "Service" => selector::selects(pod_selector, labels(pod)),
         "Job" => pod_belongs_to(pod, &named.key()),
         _ => selector::matches(pod_selector, labels(pod)),
@@ -45,7 +46,7 @@ pub(super) async fn find_pod(
 
 /// A sort key that puts ready pods first, then running ones, and orders equals by name.
 fn preference(pod: &Value) -> (bool, bool, String) {
-    let is_ready = holds(pod, "Ready");
+    let is_ready = has_true_condition(pod, "Ready");
     let is_running = text(pod, "/status/phase") == "Running";
     (!is_ready, !is_running, name(pod).to_owned())
 }
@@ -122,7 +123,7 @@ pub(super) fn display_status(pod: &Value) -> String {
 
     // A pod has not completed while another of its containers still runs.
     if status == "Completed" && containers.iter().any(is_running_and_ready) {
-        return String::from(if holds(pod, "Ready") { "Running" } else { "NotReady" });
+        return String::from(if has_true_condition(pod, "Ready") { "Running" } else { "NotReady" });
     }
     status
 }
@@ -153,7 +154,8 @@ fn init_status(pod: &Value) -> Option<String> {
     }
 }
 
-/// Whether an init container has neither succeeded nor, like a sidecar, counts as started.
+/// Whether the pod still waits for this init container. It does not if the container has succeeded,
+/// or if it is marked as started, as a running sidecar is.
 fn blocks_initialization(status: &Value) -> bool {
     let has_succeeded = status.pointer("/state/terminated").is_some()
         && number(status, "/state/terminated/exitCode") == 0;

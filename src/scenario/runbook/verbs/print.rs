@@ -62,7 +62,7 @@ impl OutputFormat {
             Self::Table { .. } => return Ok(None),
             Self::Json => pretty_json(&document()),
             Self::Yaml => yaml::to_yaml(&document()),
-            Self::Name => objects.iter().map(|live| live.label() + "\n").collect(),
+            Self::Name => objects.iter().map(|selected| selected.label() + "\n").collect(),
             Self::JsonPath(source, template) => {
                 template.render(&document()).map_err(|error| jsonpath_error(source, &error))?
             }
@@ -77,7 +77,7 @@ fn object_or_list(objects: &[SelectedObject], names_one_object: bool) -> Value {
         return only.object.clone();
     }
 
-    let items: Vec<_> = objects.iter().map(|live| live.object.clone()).collect();
+    let items: Vec<_> = objects.iter().map(|selected| selected.object.clone()).collect();
     json!({
         "apiVersion": "v1",
         "items": items,

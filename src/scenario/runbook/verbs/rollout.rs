@@ -1,4 +1,5 @@
-//! `kubectl rollout restart` and `rollout status`.
+//! `rollout restart` and `rollout status` of the built-in `kubectl`, which answers the shell
+//! commands of a scenario.
 
 use super::{
     CallError, ToolCall,
@@ -94,6 +95,7 @@ async fn follow_rollout(
 
     let last_message = Mutex::new(String::new());
     let poll = || poll_rollout(call, &key, watch, &last_message);
+    // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     let until = Until::within(timeout).on(call.target.changes());
     match until.met(format!("the roll-out of {key}"), poll).await {
         Err(CallError::TimedOut(_)) => Err(CallError::error("timed out waiting for the condition")),

@@ -1,5 +1,6 @@
-//! `kubectl run`: creates a bare pod for one command. It can print the command's output, and with
-//! `--rm` it deletes the pod afterwards.
+//! `run` of the built-in `kubectl`, which answers the shell commands of a scenario (a runbook). It
+//! creates a bare pod for one command. It can print the command's output, and with `--rm` it
+//! deletes the pod afterwards.
 
 use super::{
     CallError, ToolCall, apply,
@@ -47,6 +48,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
         )));
     }
 
+    // The pod is in no file, so messages about it name the command as its location.
     let place = Place::of_file(format!("kubectl run {name}"));
     let pod = Object::made(pod_manifest(&args, &key, image)?, place);
     let applied = call.target.apply(&[pod]).await?;
@@ -159,15 +161,16 @@ async fn terminated_log(
         pod: key.name.clone(),
         container: key.name.clone(),
     };
-    let previous = status_at_end.pointer("/state/terminated").is_none();
-    let mut log = call.target.logs(&container, previous).await?;
+    let is_from_previous_start = status_at_end.pointer("/state/terminated").is_none();
+    let mut log = call.target.logs(&container, is_from_previous_start).await?;
 
     // If the container was restarted in the meantime, we have read the log of the new process.
     let status_now = wait_for_status(call, key, timeout, "to be there", |_| true).await?;
     let was_restarted =
         number(&status_now, "/restartCount") > number(status_at_end, "/restartCount");
-    if !previous && was_restarted {
-        log = call.target.logs(&container, true).await?;
+    if !is_from_previous_start && was_restarted {
+        let previous = true;
+        log = call.target.logs(&container, previous).await?;
     }
     Ok(log)
 }
@@ -198,6 +201,7 @@ async fn wait_for_status(
     condition: fn(&Value) -> bool,
 ) -> Result<Value, CallError> {
     let poll = || poll_status(call, key, condition);
+    // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     let until = Until::within(timeout).on(call.target.changes());
     match until.met(format!("{key} {goal}"), poll).await {
         Err(CallError::TimedOut(timed_out)) => {

@@ -1,4 +1,4 @@
-//! `kubectl scale`.
+//! `scale` of the built-in `kubectl`, which answers the shell commands of a scenario.
 
 use super::{
     CallError, ToolCall,

@@ -2,7 +2,10 @@
 
 use super::{
     age,
-    fields::{format_pairs, holds, list, name, namespace, number, or_none, text, texts},
+    fields::{
+        format_pairs, holds as has_true_condition, list, name, namespace, number, or_none, text,
+        texts,
+    },
     jsonpath::format_json_value,
     pods::display_status,
     select::SelectedObject,
@@ -136,7 +139,7 @@ fn kind_specific_cells(kind: &str, object: &Value) -> Cells {
         }
         "Namespace" => vec![("STATUS", text_cell(object, "/status/phase"))],
         "Node" => {
-            let status = if holds(object, "Ready") { "Ready" } else { "NotReady" };
+            let status = if has_true_condition(object, "Ready") { "Ready" } else { "NotReady" };
             vec![("STATUS", status.to_owned())]
         }
         "PodDisruptionBudget" => vec![

@@ -130,7 +130,9 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     {
         for (resource, name) in names {
             let key = resource.key(args.namespace(), &name);
-            wait_or_report_timeout(call, &goal, resource, &key, "", timeout).await?;
+            // The uid matters only when waiting for a deletion.
+            let uid = "";
+            wait_or_report_timeout(call, &goal, resource, &key, uid, timeout).await?;
         }
     }
 
@@ -193,6 +195,7 @@ pub(super) async fn wait_for_object(
     uid: &str,
     timeout: Duration,
 ) -> Result<(), CallError> {
+    // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     Until::within(timeout)
         .on(call.target.changes())
         .met(key.to_string(), || poll_goal(call, goal, key, uid))

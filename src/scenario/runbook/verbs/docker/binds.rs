@@ -1,5 +1,8 @@
 //! Emulates the bind mounts of `docker run -v`. A pod cannot mount a folder of this machine, so the
 //! files are copied in before the command runs, and the changed ones are copied out afterwards.
+//!
+//! The user's Compose file may bind a folder of this machine as the data folder of Redis. That
+//! folder may hold real data, so a scenario must not write to it.
 
 use super::{
     super::{
@@ -168,10 +171,10 @@ fn contains_own_data(call: &ToolCall, local: &Path) -> bool {
     data_folders.iter().any(|folder| folder.exists() && resolve_links(folder).starts_with(local))
 }
 
-fn is_too_large(top: &Path) -> io::Result<bool> {
+fn is_too_large(root: &Path) -> io::Result<bool> {
     let mut bytes = 0;
     let mut files = 0;
-    let mut folders = vec![top.to_owned()];
+    let mut folders = vec![root.to_owned()];
 
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {

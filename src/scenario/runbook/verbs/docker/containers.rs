@@ -1,4 +1,7 @@
 //! Resolves the service and container names in a Docker command to the pods that stand for them.
+//!
+//! A scenario runs each Compose service as a Deployment, and each of its containers as a pod. The
+//! `written_name` of a service is its name in the Compose file, which Kubernetes may not allow.
 
 use super::super::{CallError, ToolCall, fields, flags::Args};
 use crate::{
@@ -46,8 +49,8 @@ impl ComposeContainer {
         fields::number(&self.pod, "/spec/securityContext/runAsUser")
     }
 
-    fn name_in_command(&self, naming: DockerNameKind) -> &str {
-        match naming {
+    fn name_in_command(&self, name_kind: DockerNameKind) -> &str {
+        match name_kind {
             DockerNameKind::Containers => &self.name,
             DockerNameKind::Services => self.service.written_name(),
         }
@@ -57,11 +60,11 @@ impl ComposeContainer {
 /// Returns the containers that the arguments name. Without a name, Compose acts on all containers.
 pub(super) async fn from_args(
     call: &ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<Vec<ComposeContainer>, CallError> {
     if args.positional.is_empty() {
-        return match naming {
+        return match name_kind {
             DockerNameKind::Services => all(call).await,
             DockerNameKind::Containers => Err(CallError::error("name at least one container")),
         };
@@ -69,7 +72,7 @@ pub(super) async fn from_args(
 
     let mut containers = Vec::new();
     for name in &args.positional {
-        containers.extend(named(call, naming, name, args).await?);
+        containers.extend(named(call, name_kind, name, args).await?);
     }
     Ok(containers)
 }
@@ -77,7 +80,7 @@ pub(super) async fn from_args(
 /// Returns the containers that match this name and `--index`. Fails if there are none.
 pub(super) async fn named(
     call: &ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     name: &str,
     args: &Args,
 ) -> Result<Vec<ComposeContainer>, CallError> {
@@ -86,11 +89,11 @@ pub(super) async fn named(
     let mut containers = all(call).await?;
     let known_names = containers
         .iter()
-        .map(|container| container.name_in_command(naming))
+        .map(|container| container.name_in_command(name_kind))
         .collect::<Vec<_>>()
         .join(", ");
 
-    containers.retain(|container| container.name_in_command(naming) == name);
+    containers.retain(|container| container.name_in_command(name_kind) == name);
     if let Some(index) = args.number("index")? {
         containers.retain(|container| container.number == index);
     }
@@ -98,9 +101,10 @@ pub(super) async fn named(
         return Ok(containers);
     }
 
-    // Docker itself fails for a removed container. Any other name is a limit of the scenario.
+    // For a container that was removed, fail as Docker would. Any other unknown name is refused,
+    // because it shows a limit of the scenario and no error of the script.
     for service in services(call).await? {
-        let has_name = match naming {
+        let has_name = match name_kind {
             DockerNameKind::Services => service.written_name() == name,
             DockerNameKind::Containers => service.container_name(1) == name,
         };

@@ -39,7 +39,7 @@ struct FileTransfer {
 /// Runs `docker cp` or `docker compose cp`.
 pub(super) async fn run(
     call: &ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let [from, to] = args.positional.as_slice() else {
@@ -67,7 +67,7 @@ pub(super) async fn run(
     };
 
     // An upload goes to all containers of a service. A download comes from the first.
-    let mut containers = containers::named(call, naming, name, args).await?;
+    let mut containers = containers::named(call, name_kind, name, args).await?;
     if transfer.direction == CopyDirection::Download {
         containers.truncate(1);
     }
@@ -170,8 +170,8 @@ impl FileTransfer {
         self.copy_modification_time(call, container, &destination).await
     }
 
-    /// Docker keeps the modification time of a file, and a script may use it to detect a stale
-    /// backup. Does nothing for a folder.
+    /// Gives the downloaded file the modification time of the original, as Docker does. A script
+    /// may use that time to detect a stale backup. Does nothing for a folder.
     async fn copy_modification_time(
         &self,
         call: &ToolCall,

@@ -7,14 +7,14 @@ use crate::manifest::Object;
 pub(super) fn needs(service: &Object, other: &Object) -> bool {
     service
         .compose_lifecycle()
-        .is_some_and(|life| life.depends_on.contains_key(other.written_name()))
+        .is_some_and(|lifecycle| lifecycle.depends_on.contains_key(other.written_name()))
 }
 
 /// Whether a restart of `service` also restarts `other`, because `other` depends on it with
 /// `restart: true`.
 pub(super) fn also_restarts(service: &Object, other: &Object) -> bool {
-    let Some(life) = other.compose_lifecycle() else { return false };
-    life.depends_on.get(service.written_name()).is_some_and(|dependency| dependency.restarts)
+    let Some(lifecycle) = other.compose_lifecycle() else { return false };
+    lifecycle.depends_on.get(service.written_name()).is_some_and(|dependency| dependency.restarts)
 }
 
 /// Appends to `services` each of the `candidates` that they pull in, directly or indirectly.
@@ -46,7 +46,7 @@ pub(super) fn startup_groups(mut services: Vec<Object>) -> Vec<Vec<Object>> {
             .cloned()
             .partition(|service| services.iter().any(|other| needs(service, other)));
 
-        // This takes a dependency cycle, which Compose refuses.
+        // This happens only with a dependency cycle, which Compose refuses.
         if startable.is_empty() {
             groups.push(waiting);
             break;

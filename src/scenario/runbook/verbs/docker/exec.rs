@@ -16,7 +16,7 @@ const WORDS_BEFORE_HOST: [&str; 3] = ["-h", "replicaof", "slaveof"];
 /// Runs `docker exec` or `docker compose exec`.
 pub(super) async fn exec(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let (name, command) = match args.positional.split_first() {
@@ -24,7 +24,7 @@ pub(super) async fn exec(
         _ => return Err(CallError::error("exec needs a container and a command")),
     };
 
-    let container = containers::named(call, naming, name, args).await?.remove(0);
+    let container = containers::named(call, name_kind, name, args).await?.remove(0);
     if !container.status().is_running() {
         return Err(CallError::error(format!("container {} is not running", container.name)));
     }
@@ -38,25 +38,26 @@ pub(super) async fn exec(
     }
 
     call.lifecycle.entered.push(container.service.key());
-    let output = execute(call, naming, args, &container.reference, command).await?;
+    let output = execute(call, name_kind, args, &container.reference, command).await?;
     forward_output(call, output).await
 }
 
 /// Runs a command with the input, terminal, working directory and variables that the flags give it.
 pub(super) async fn execute(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
     container: &ContainerRef,
     command: &[String],
 ) -> Result<ExecOutput, CallError> {
-    let is_interactive_by_default = naming == DockerNameKind::Services;
+    // `docker compose` takes service names, and unlike `docker` it forwards the input by default.
+    let is_interactive_by_default = name_kind == DockerNameKind::Services;
     let is_interactive = args.switch_or("interactive", is_interactive_by_default)?;
     let stdin = if is_interactive { call.read_stdin().await? } else { Vec::new() };
 
     // Compose ignores `-t`. It allocates a terminal only if its own output goes to one, and a
     // script cannot read such output.
-    let has_terminal = naming == DockerNameKind::Containers && args.switch_or("tty", false)?;
+    let has_terminal = name_kind == DockerNameKind::Containers && args.switch_or("tty", false)?;
     if has_terminal && !stdin.is_empty() {
         return Err(CallError::Message("the input device is not a TTY".into()));
     }
@@ -88,7 +89,7 @@ fn kubernetes_host<'a>(set: &'a ManifestSet, host: &'a str) -> &'a str {
 pub(super) async fn forward_output(call: &ToolCall, output: ExecOutput) -> Result<(), CallError> {
     call.write_stdout(output.stdout).await?;
     call.send_frame(FrameTag::Err, output.stderr).await?;
-    exit_code_to_result(output.code).map_err(|halt| CallError::Silent(halt.code()))
+    exit_code_to_result(output.code).map_err(|error| CallError::Silent(error.code()))
 }
 
 /// Returns the words to put before a command so that `--workdir` and `--env` take effect.

@@ -47,7 +47,8 @@ impl IdlePod {
         };
         let helper = Self { key: pod.key(), container, applied };
 
-        if !helper.applied.without_program.is_empty() {
+        let lacks_image = !helper.applied.without_program.is_empty();
+        if lacks_image {
             helper.remove(call).await?;
             return Err(CallError::HostProblem(format!(
                 "the image {image} is not available; name a program or an archive for it under \
@@ -55,6 +56,7 @@ impl IdlePod {
             )));
         }
 
+        // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
         Until::within(TIMEOUT)
             .on(call.target.changes())
             .met(format!("a container of {image}"), || helper.poll_process(call))

@@ -1,5 +1,9 @@
-//! Implements the Docker commands `stop`, `kill`, `start`, `restart` and `up`. A stopped container
-//! keeps its files and its volumes.
+//! Implements the Docker commands `stop`, `kill`, `start`, `restart` and `up` for the shell
+//! commands of a scenario (a runbook). A stopped container keeps its files and its volumes.
+//!
+//! The scenario runs each Compose service as a Deployment, and each container as a pod. Where that
+//! behaves differently from Docker, the call records an [`Assumption`] in `applied.assumed`, so
+//! that the verdict can allow for the difference.
 
 use super::{
     super::{CallError, ToolCall, flags::Args},
@@ -63,16 +67,16 @@ impl StopMethod {
 /// Runs `docker stop` or `docker compose stop`.
 pub(super) async fn stop(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let method = StopMethod::from_args(args)?;
-    if naming == DockerNameKind::Services {
+    if name_kind == DockerNameKind::Services {
         let services = select_services(call, args).await?;
         return stop_services(call, services, method).await;
     }
 
-    let containers = containers::from_args(call, naming, args).await?;
+    let containers = containers::from_args(call, name_kind, args).await?;
     stop_all(call, &containers, method).await?;
     print_names(call, &containers).await
 }
@@ -81,7 +85,7 @@ pub(super) async fn stop(
 /// whatever its restart policy.
 pub(super) async fn kill(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     if let Some(signal) = args.value("signal")
@@ -93,13 +97,13 @@ pub(super) async fn kill(
         ));
     }
 
-    if naming == DockerNameKind::Services {
+    if name_kind == DockerNameKind::Services {
         let services = select_services(call, args).await?;
         let containers = containers::for_services(call, &services).await?;
         return stop_all(call, &containers, StopMethod::Kill).await;
     }
 
-    let containers = containers::from_args(call, naming, args).await?;
+    let containers = containers::from_args(call, name_kind, args).await?;
     if let Some(stopped) = containers.iter().find(|container| !container.status().is_running()) {
         return Err(CallError::error(format!(
             "cannot kill container {}: it is not running",
@@ -113,11 +117,11 @@ pub(super) async fn kill(
 /// Runs `docker start` or `docker compose start`. Compose also starts the services' dependencies.
 pub(super) async fn start(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
-    if naming == DockerNameKind::Containers {
-        let containers = containers::from_args(call, naming, args).await?;
+    if name_kind == DockerNameKind::Containers {
+        let containers = containers::from_args(call, name_kind, args).await?;
         start_all(call, &containers, Order::Start).await?;
         return print_names(call, &containers).await;
     }
@@ -142,12 +146,12 @@ pub(super) async fn start(
 /// Runs `docker restart` or `docker compose restart`.
 pub(super) async fn restart(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let method = StopMethod::from_args(args)?;
-    if naming == DockerNameKind::Containers {
-        let containers = containers::from_args(call, naming, args).await?;
+    if name_kind == DockerNameKind::Containers {
+        let containers = containers::from_args(call, name_kind, args).await?;
         restart_all(call, &containers, method).await?;
         return print_names(call, &containers).await;
     }
@@ -320,6 +324,8 @@ async fn restart_all(
         // A cluster cannot keep a container stopped.
         Err(CallError::Target(TargetError::Unsupported(_))) => {
             for container in containers {
+                // The restart loses the container's files, which Docker would keep. `Helps` makes
+                // the report say that a pass may depend on this.
                 call.applied
                     .assumed
                     .extend(container.service.files_lost_on_cluster(VerdictEffect::Helps));
@@ -356,6 +362,7 @@ async fn create_containers(call: &ToolCall, service: &Object) -> Result<(), Call
     call.target.patch(&service.key(), &json!({ "spec": { "replicas": replicas } })).await?;
 
     let description = format!("the containers of {}", service.subject());
+    // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     Until::within(TIMEOUT)
         .on(call.target.changes())
         .met(description, || poll_created(call, service))
@@ -370,11 +377,7 @@ async fn create_containers(call: &ToolCall, service: &Object) -> Result<(), Call
 /// Checks whether each replica of the service has a container, or a reason why it cannot start.
 async fn poll_created(call: &ToolCall, service: &Object) -> Result<Look<()>, FaultError> {
     let pods = containers::pods_of(call, service).await?;
-    let count = pods
-        .iter()
-        .map(ContainerStatus::first_main)
-        .filter(|status| !status.id.is_empty() || status.obstacle(true, 0).is_some())
-        .count();
+    let count = pods.iter().map(ContainerStatus::first_main).filter(is_created_or_blocked).count();
 
     let replicas = &service.json["spec"]["replicas"];
     if *replicas == count {
@@ -384,14 +387,22 @@ async fn poll_created(call: &ToolCall, service: &Object) -> Result<Look<()>, Fau
     }
 }
 
+fn is_created_or_blocked(status: &ContainerStatus<'_>) -> bool {
+    let needs_image = true;
+    let tolerated_restarts = 0;
+    !status.id.is_empty() || status.obstacle(needs_image, tolerated_restarts).is_some()
+}
+
 /// Waits until the dependencies of these services meet their conditions in `depends_on`.
 pub(super) async fn await_conditions(
     call: &ToolCall,
     services: &[Object],
 ) -> Result<(), CallError> {
     let containers = containers::all(call).await?;
-    let dependencies =
-        services.iter().filter_map(Object::compose_lifecycle).flat_map(|life| life.depends_on);
+    let dependencies = services
+        .iter()
+        .filter_map(Object::compose_lifecycle)
+        .flat_map(|lifecycle| lifecycle.depends_on);
 
     for (name, dependency) in dependencies {
         for container in &containers {
@@ -414,7 +425,7 @@ async fn await_condition(
     container: &ComposeContainer,
     condition: DependencyCondition,
 ) -> Result<bool, CallError> {
-    let waited = await_container(
+    let wait_result = await_container(
         call.target.as_ref(),
         &container.reference,
         "meet its condition",
@@ -422,8 +433,9 @@ async fn await_condition(
         |status| is_decided(condition, status),
     )
     .await;
-    match waited {
+    match wait_result {
         Ok(()) => {}
+        // The wait has timed out.
         Err(FaultError::Unproved(_)) if condition == DependencyCondition::Healthy => {
             return Err(CallError::error(format!("container {} is unhealthy", container.name)));
         }
@@ -464,10 +476,10 @@ async fn await_port(call: &ToolCall, container: &ComposeContainer) -> Result<(),
         .map(|server| server.port);
     let Some(port) = port else { return Ok(()) };
 
-    let waited = Until::within(LISTEN_TIMEOUT)
+    let wait_result = Until::within(LISTEN_TIMEOUT)
         .met(format!("{} to listen", container.name), || poll_port(call, container, port))
         .await;
-    match waited {
+    match wait_result {
         // Docker's command succeeds even if the server then fails.
         Ok(()) | Err(TargetError::TimedOut(_) | TargetError::Missing(_)) => Ok(()),
         Err(error) => Err(error.into()),

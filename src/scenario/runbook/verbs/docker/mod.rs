@@ -1,7 +1,8 @@
 //! `docker` and `docker compose` for the services of a scenario. No call reaches a Docker daemon.
 //!
 //! The scenario runs each Compose service as a Deployment, and each of its containers as a pod.
-//! This module parses a runbook's command and dispatches it to the code that acts on those pods.
+//! This module parses a command of a runbook (the shell commands of a scenario) and dispatches it
+//! to the code that acts on those pods.
 
 mod binds;
 mod containers;
@@ -66,6 +67,7 @@ pub(super) const DOCKER_ONLY_FLAGS: &[&str] = &["volumes-from", "network", "time
 
 /// A parsed command line whose verb and flags are supported.
 struct DockerCommand {
+    /// `Services` for `docker compose`, and `Containers` for plain `docker`.
     naming: DockerNameKind,
     /// `docker` or `docker compose`.
     program: &'static str,
@@ -78,19 +80,21 @@ struct DockerCommand {
 impl DockerCommand {
     /// Parses the arguments of `docker`, or of `docker-compose` if `is_compose` is set.
     fn parse(is_compose: bool, words: &[String]) -> Result<Self, CallError> {
-        let (naming, words) = match words {
+        let (name_kind, words) = match words {
             _ if is_compose => (DockerNameKind::Services, words),
             [first, rest @ ..] if first == "compose" => (DockerNameKind::Services, rest),
             [first, rest @ ..] if first == "container" => (DockerNameKind::Containers, rest),
             _ => (DockerNameKind::Containers, words),
         };
-        let program = match naming {
+        let program = match name_kind {
             DockerNameKind::Services => "docker compose",
             DockerNameKind::Containers => "docker",
         };
 
-        let project_flags = if naming == DockerNameKind::Services && words != ["--version"] {
-            Args::parse_docker(program, words, COMPOSE_FLAGS, true)?
+        let project_flags = if name_kind == DockerNameKind::Services && words != ["--version"] {
+            // These flags end at the verb.
+            let takes_command = true;
+            Args::parse_docker(program, words, COMPOSE_FLAGS, takes_command)?
         } else {
             Args::from_positional(words)
         };
@@ -99,11 +103,11 @@ impl DockerCommand {
         };
 
         let name = format!("{program} {verb}");
-        let args = parse_verb_args(naming, &name, verb, verb_words)?;
-        refuse_flags_of_other_program(naming, &name, &args)?;
+        let args = parse_verb_args(name_kind, &name, verb, verb_words)?;
+        refuse_flags_of_other_program(name_kind, &name, &args)?;
 
         let verb = verb.clone();
-        let command = Self { naming, program, project_flags, verb, args };
+        let command = Self { naming: name_kind, program, project_flags, verb, args };
         command.refuse_unsupported_usage(&name)?;
         Ok(command)
     }
@@ -146,7 +150,7 @@ impl DockerCommand {
 
 /// Parses the words after the verb. `name` is the program with its verb, for messages.
 fn parse_verb_args(
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     name: &str,
     verb: &str,
     words: &[String],
@@ -154,11 +158,11 @@ fn parse_verb_args(
     if ["version", "--version"].contains(&verb) {
         return Ok(Args::default());
     }
-    if naming == DockerNameKind::Containers && ["up", "down"].contains(&verb) {
+    if name_kind == DockerNameKind::Containers && ["up", "down"].contains(&verb) {
         return Err(unknown_command(name));
     }
 
-    let overrides: &[(&str, &str)] = match naming {
+    let overrides: &[(&str, &str)] = match name_kind {
         DockerNameKind::Services => COMPOSE_OVERRIDES,
         DockerNameKind::Containers => &[],
     };
@@ -172,11 +176,11 @@ fn parse_verb_args(
 
 /// The real `docker` fails at a flag that only `docker compose` has, and the other way round.
 fn refuse_flags_of_other_program(
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     command: &str,
     args: &Args,
 ) -> Result<(), CallError> {
-    let (foreign_flags, other_program) = match naming {
+    let (foreign_flags, other_program) = match name_kind {
         DockerNameKind::Containers => (COMPOSE_ONLY_FLAGS, "docker compose"),
         DockerNameKind::Services => (DOCKER_ONLY_FLAGS, "docker"),
     };
@@ -211,7 +215,7 @@ pub(super) async fn run_docker(
     is_compose: bool,
     words: &[String],
 ) -> Result<(), CallError> {
-    let DockerCommand { naming, program, project_flags, verb, args } =
+    let DockerCommand { naming: name_kind, program, project_flags, verb, args } =
         DockerCommand::parse(is_compose, words)?;
 
     if !call.scope.set.objects.iter().any(Object::is_of_compose) {
@@ -223,17 +227,17 @@ pub(super) async fn run_docker(
     require_own_project(&call.scope.set.objects, &project_flags)?;
 
     match verb.as_str() {
-        "exec" => exec::exec(call, naming, &args).await,
-        "run" => Box::pin(run::run(call, naming, &args)).await,
-        "logs" => logs(call, naming, &args).await,
-        "cp" => copy::run(call, naming, &args).await,
-        "ps" => ps::run(call, naming, &args).await,
-        "stop" => lifecycle::stop(call, naming, &args).await,
-        "kill" => lifecycle::kill(call, naming, &args).await,
-        "start" => Box::pin(lifecycle::start(call, naming, &args)).await,
-        "restart" => Box::pin(lifecycle::restart(call, naming, &args)).await,
+        "exec" => exec::exec(call, name_kind, &args).await,
+        "run" => Box::pin(run::run(call, name_kind, &args)).await,
+        "logs" => logs(call, name_kind, &args).await,
+        "cp" => copy::run(call, name_kind, &args).await,
+        "ps" => ps::run(call, name_kind, &args).await,
+        "stop" => lifecycle::stop(call, name_kind, &args).await,
+        "kill" => lifecycle::kill(call, name_kind, &args).await,
+        "start" => Box::pin(lifecycle::start(call, name_kind, &args)).await,
+        "restart" => Box::pin(lifecycle::restart(call, name_kind, &args)).await,
         "up" => Box::pin(lifecycle::up(call, &args)).await,
-        "rm" => Box::pin(removal::rm(call, naming, &args)).await,
+        "rm" => Box::pin(removal::rm(call, name_kind, &args)).await,
         "down" => Box::pin(removal::down(call, &args)).await,
         // Scripts ask for the version to choose between `docker compose` and `docker-compose`.
         _ => call.print_line(format!("{program} of redis-conformance")).await,
@@ -279,21 +283,22 @@ impl From<FaultError> for CallError {
 }
 
 /// Runs `docker logs` or `docker compose logs`.
-async fn logs(call: &ToolCall, naming: DockerNameKind, args: &Args) -> Result<(), CallError> {
+async fn logs(call: &ToolCall, name_kind: DockerNameKind, args: &Args) -> Result<(), CallError> {
     // Docker treats any value that is not a count as `all`.
     let tail = args.value("tail").and_then(|tail| tail.parse().ok()).unwrap_or(usize::MAX);
     let has_prefix =
-        naming == DockerNameKind::Services && !args.switch_or("no-log-prefix", false)?;
+        name_kind == DockerNameKind::Services && !args.switch_or("no-log-prefix", false)?;
 
-    for container in containers::from_args(call, naming, args).await? {
+    for container in containers::from_args(call, name_kind, args).await? {
         // Docker has one log for all starts of a container. A target keeps only the last two.
         let restarts = container.status().restarts;
-        let mut log = if restarts > 0 {
-            call.target.logs(&container.reference, true).await?
-        } else {
-            Vec::new()
-        };
-        log.extend(call.target.logs(&container.reference, false).await?);
+        let mut log = Vec::new();
+        if restarts > 0 {
+            let previous = true;
+            log = call.target.logs(&container.reference, previous).await?;
+        }
+        let previous = false;
+        log.extend(call.target.logs(&container.reference, previous).await?);
         let log = String::from_utf8_lossy(&log);
 
         let line_count = log.lines().count();

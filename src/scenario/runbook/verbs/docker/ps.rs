@@ -22,7 +22,7 @@ const UNSUPPORTED_IN_NAME: [char; 6] = ['*', '[', '(', '|', '\\', '+'];
 /// Lists the containers that pass the filters, as a table or by the template of `--format`.
 pub(super) async fn run(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let services = containers::services_named(call, &args.positional).await?;
@@ -38,7 +38,7 @@ pub(super) async fn run(
     }
 
     let Some(template) = line_template(args)? else {
-        return call.write_stdout(render_table(&listed, naming)).await;
+        return call.write_stdout(render_table(&listed, name_kind)).await;
     };
     for container in &listed {
         call.print_line(render_line(template, container)?).await?;
@@ -65,8 +65,9 @@ fn line_template(args: &Args) -> Result<Option<&str>, CallError> {
     }
 }
 
-/// Records an assumption for each service beside Redis that has no container in the scenario. A
-/// script that looks for such a service fails through no fault of its own.
+/// Records an assumption (a difference between the run and production) for each service beside
+/// Redis that has no container in the scenario. A script that looks for such a service fails
+/// through no fault of its own, and the assumption can explain that failure.
 async fn record_missing_services(call: &mut ToolCall) -> Result<(), CallError> {
     let containers = containers::all(call).await?;
     let has_container = |service: &Object| {
@@ -194,8 +195,8 @@ fn render_line(template: &str, container: &ComposeContainer) -> Result<String, C
     Ok(line)
 }
 
-fn render_table(containers: &[ComposeContainer], naming: DockerNameKind) -> String {
-    let columns = match naming {
+fn render_table(containers: &[ComposeContainer], name_kind: DockerNameKind) -> String {
+    let columns = match name_kind {
         DockerNameKind::Containers => DOCKER_COLUMNS,
         DockerNameKind::Services => COMPOSE_COLUMNS,
     };

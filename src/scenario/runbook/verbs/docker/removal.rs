@@ -1,5 +1,8 @@
 //! Implements the Docker commands `rm` and `down`. Of a removed container, only its named volumes
 //! and bound folders remain.
+//!
+//! A scenario runs each Compose service as a Deployment and each named volume as a
+//! PersistentVolumeClaim, so removing containers means scaling to zero.
 
 use super::{
     super::{
@@ -45,10 +48,10 @@ pub(super) async fn down(call: &mut ToolCall, args: &Args) -> Result<(), CallErr
 /// Runs `docker rm` or `docker compose rm`.
 pub(super) async fn rm(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
-    let containers = containers_to_remove(call, naming, args).await?;
+    let containers = containers_to_remove(call, name_kind, args).await?;
 
     let mut services: Vec<Object> =
         containers.iter().map(|container| container.service.clone()).collect();
@@ -60,14 +63,14 @@ pub(super) async fn rm(
         ));
     }
 
-    let method = match naming {
+    let method = match name_kind {
         DockerNameKind::Containers => StopMethod::Kill,
         DockerNameKind::Services => StopMethod::Stop(None),
     };
     stop_all(call, &containers, method).await?;
     remove_containers(call, &services).await?;
 
-    if naming == DockerNameKind::Containers {
+    if name_kind == DockerNameKind::Containers {
         print_names(call, &containers).await?;
     }
     Ok(())
@@ -77,10 +80,10 @@ pub(super) async fn rm(
 /// has `--force`. Compose skips a running container unless it has `--stop`.
 async fn containers_to_remove(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<Vec<ComposeContainer>, CallError> {
-    if naming == DockerNameKind::Services {
+    if name_kind == DockerNameKind::Services {
         let services = select_services(call, args).await?;
         let mut containers = containers::for_services(call, &services).await?;
         if !args.switch_or("stop", false)? {
@@ -89,7 +92,7 @@ async fn containers_to_remove(
         return Ok(containers);
     }
 
-    let containers = containers::from_args(call, naming, args).await?;
+    let containers = containers::from_args(call, name_kind, args).await?;
     if !args.switch_or("force", false)?
         && let Some(running) = containers.iter().find(|container| container.status().is_running())
     {
@@ -114,6 +117,8 @@ async fn remove_containers(call: &mut ToolCall, services: &[Object]) -> Result<(
                  lacks it",
                 service.subject()
             );
+            // Record the difference from Docker. `Helps` makes the report say that a pass may
+            // depend on it.
             let assumption =
                 Assumption::new(AssumptionKind::LostFiles, VerdictEffect::Helps, file, message);
             call.applied.assumed.push(assumption);
@@ -139,13 +144,13 @@ fn project_claims(set: &ManifestSet) -> Vec<&Object> {
 
 /// Returns the names of the claims that stand for the external volumes of a service.
 fn external_claim_names(service: &Object) -> Vec<&str> {
-    let Some(life) = service.compose_lifecycle() else { return Vec::new() };
+    let Some(lifecycle) = service.compose_lifecycle() else { return Vec::new() };
     let pod_spec = &service.json["spec"]["template"]["spec"];
 
     let mut names = Vec::new();
     for mount in list(pod_spec, "/containers/0/volumeMounts") {
         let mount_path = text(mount, "/mountPath");
-        let is_external = life.external_volumes.iter().any(|target| target == mount_path);
+        let is_external = lifecycle.external_volumes.iter().any(|target| target == mount_path);
         if !is_external {
             continue;
         }
@@ -166,6 +171,7 @@ async fn recreate_claim(call: &ToolCall, claim: &Object) -> Result<(), CallError
     }
 
     call.target.delete(&key, None).await?;
+    // Polls whenever the cluster changes, until the result is `Look::Ready` or the time is up.
     Until::within(TIMEOUT)
         .on(call.target.changes())
         .met(format!("{key} to be deleted"), || poll_claim_deleted(call, &key))
