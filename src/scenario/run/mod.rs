@@ -1,9 +1,12 @@
 //! Runs cases: a scenario of a system, perhaps under a mutant, each in a world of its own; it
 //! judges only whether a mutant was noticed.
 //!
-//! A mutant is a deliberate mistake in the manifests, and a world is the state that the steps of
-//! one scenario share. Cases run concurrently, in rounds: a case that must be retried runs again in
-//! a later round.
+//! A system is a deployment under test. A mutant is a deliberate mistake in its manifests, and a
+//! world is the state that the steps of one scenario share. An environment is where the pods of a
+//! scenario run.
+//!
+//! Cases run concurrently, in rounds: a case that must be retried runs again in a later round. The
+//! weight of a case is the number of jobs, that is Redis and Sentinel pods, that it counts for.
 //!
 //! Cucumber matches the steps to their functions. The loop that runs them is our own, because a
 //! case is more than a scenario (`docs/decisions/0003-own-executor.md`).
@@ -119,6 +122,7 @@ impl Runner {
         let mut pending: Vec<CaseAttempt> = (0..cases.len()).map(CaseAttempt::first).collect();
         while !pending.is_empty() {
             let attempts = CaseAttempt::take_round(&mut pending);
+            // If manifests did not start in the last round, go on with their repaired copy.
             for case in cases {
                 case.subject.starts.adopt_repairs();
             }
@@ -136,6 +140,8 @@ impl Runner {
         let mut results: Vec<ScenarioResult> =
             finished.into_iter().map(|(_, result)| result).collect();
 
+        // A scenario is blocked if it failed only because the deployment has some other fault. Its
+        // guarantee then counts as not violated.
         blocking::mark(cases, &mut results);
         for (case, result) in cases.iter().zip(&mut results) {
             violations::withdraw_if_blocked(case, result);
@@ -189,6 +195,7 @@ impl Runner {
         round: &Round<'_>,
         on_result: OnResult<'_>,
     ) -> Vec<Option<Result<ScenarioResult, CaseAttempt>>> {
+        // The queue holds the index and the weight of each case that has not started.
         let mut waiting = VecDeque::from(order_on(cases, self.provider.can_remove_nodes()).await);
         let mut running = FuturesUnordered::new();
         let mut running_weight = 0;
@@ -229,14 +236,18 @@ impl Runner {
         results
     }
 
-    async fn skip_after_interruption(&self, case: &Case, places: &Environments) -> ScenarioResult {
-        release_unused_environment(places, case).await;
+    async fn skip_after_interruption(
+        &self,
+        case: &Case,
+        environments: &Environments,
+    ) -> ScenarioResult {
+        release_unused_environment(environments, case).await;
         let outcome = Outcome::Skipped { reason: "the run was interrupted".into() };
         self.new_result(case, outcome, Instant::now())
     }
 
     /// Creates the result of a case, with only its outcome and its times filled in.
-    fn new_result(&self, case: &Case, outcome: Outcome, began: Instant) -> ScenarioResult {
+    fn new_result(&self, case: &Case, outcome: Outcome, started_at: Instant) -> ScenarioResult {
         ScenarioResult {
             system: case.subject.system.name.clone(),
             feature: case.feature.clone(),
@@ -258,8 +269,8 @@ impl Runner {
             findings: Vec::new(),
             manifests: Vec::new(),
             fixtures: Vec::new(),
-            started: self.store.clock().elapsed().saturating_sub(began.elapsed()),
-            took: began.elapsed(),
+            started: self.store.clock().elapsed().saturating_sub(started_at.elapsed()),
+            took: started_at.elapsed(),
             evidence: None,
             history: None,
             survival: None,
@@ -269,13 +280,13 @@ impl Runner {
     }
 
     /// Returns a callback that reports what a step is waiting for, with secrets redacted.
-    fn wait_reporter(&self, index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
+    fn wait_reporter(&self, case_index: usize) -> impl Fn(Option<Waiting>) + Send + Sync + use<> {
         let events = self.events.clone();
         let redactor = self.store.redactor().clone();
         move |waiting| {
             let waiting =
                 waiting.map(|waiting| Waiting { what: redactor.text(&waiting.what), ..waiting });
-            emit(&events, Event::StepWaits { index, waiting });
+            emit(&events, Event::StepWaits { index: case_index, waiting });
         }
     }
 
@@ -283,17 +294,17 @@ impl Runner {
     /// returns, so that it can run beside the step in a `select!`.
     async fn follow_clients(
         &self,
-        index: usize,
+        case_index: usize,
         clients: Option<watch::Receiver<Progress>>,
     ) -> Infallible {
         if let Some(clients) = clients {
-            self.report_writes(index, clients).await;
+            self.report_writes(case_index, clients).await;
         }
         std::future::pending().await
     }
 
     /// Reports the clients' progress until its sender is dropped.
-    async fn report_writes(&self, index: usize, mut clients: watch::Receiver<Progress>) {
+    async fn report_writes(&self, case_index: usize, mut clients: watch::Receiver<Progress>) {
         let mut last_report: Option<Instant> = None;
         let mut is_closed = false;
         while !is_closed {
@@ -303,10 +314,11 @@ impl Runner {
             let is_due = last_report.is_none_or(|time| time.elapsed() >= PROGRESS_INTERVAL);
             if is_due || is_closed {
                 last_report = Some(Instant::now());
+                // `unknown` counts the writes that got no answer.
                 let Progress { acknowledged, refused, unknown, ended } =
                     *clients.borrow_and_update();
                 let failed = refused + unknown;
-                self.emit(Event::ClientsWrote { index, acknowledged, failed, ended });
+                self.emit(Event::ClientsWrote { index: case_index, acknowledged, failed, ended });
             }
         }
     }
@@ -317,8 +329,8 @@ impl Runner {
 }
 
 /// Releases the environment of a case that never started. Other cases may still be using it.
-async fn release_unused_environment(places: &Environments, case: &Case) {
-    if let Err(error) = places.give_back(case, None).await {
+async fn release_unused_environment(environments: &Environments, case: &Case) {
+    if let Err(error) = environments.give_back(case, None).await {
         tracing::warn!(%error, scenario = case.slug(), "a place stays up");
     }
 }

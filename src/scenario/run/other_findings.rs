@@ -1,6 +1,7 @@
-//! Adds the findings that no scenario reports to the verdict of a system.
+//! Adds the findings that no scenario reports to the verdict of a system under test (the subject).
 //!
-//! These are the findings of `check`, and the crashes that another fault has hidden.
+//! These are the predictions, which the command `check` derives from the manifests without running
+//! them, and the crashes at startup that another fault has hidden.
 
 use crate::{
     base::redact::Redactor,
@@ -24,17 +25,18 @@ pub(crate) async fn add_other_findings(
     redactor: &Redactor,
     is_whole_run: bool,
 ) {
-    let Ok(set) = subject.manifests().await else { return };
+    let Ok(manifests) = subject.manifests().await else { return };
     let system = &subject.system.name;
     let scenarios: Vec<&ScenarioResult> =
         verdict.scenarios.iter().filter(|scenario| scenario.system == *system).collect();
 
-    let mut known: Vec<Finding> =
+    let mut reported: Vec<Finding> =
         scenarios.iter().flat_map(|scenario| scenario.findings()).collect();
-    let start_errors = unreported_start_errors(subject, &scenarios, &known, redactor);
-    known.extend(start_errors.iter().cloned());
+    let start_errors = unreported_start_errors(subject, &scenarios, &reported, redactor);
+    reported.extend(start_errors.iter().cloned());
 
-    let mut predictions = unreported_predictions(subject, &set, &scenarios, &known, redactor).await;
+    let mut predictions =
+        unreported_predictions(subject, &manifests, &scenarios, &reported, redactor).await;
     for finding in &mut predictions {
         finding.accepted = reason_for_acceptance(subject, finding);
         if finding.accepted.is_some() || !is_whole_run {
@@ -43,24 +45,24 @@ pub(crate) async fn add_other_findings(
     }
 
     let mut excerpts = Excerpts::default();
-    let of_compose = set.objects.iter().any(Object::is_of_compose);
+    let is_compose = manifests.objects.iter().any(Object::is_of_compose);
     for mut finding in start_errors.into_iter().chain(predictions) {
         redact_finding(redactor, &mut excerpts, &mut finding);
         let excerpt = finding.excerpt.clone();
         verdict.other_findings.push(Reported {
-            of_compose,
-            names: ComposeNames::for_set(&set),
+            of_compose: is_compose,
+            names: ComposeNames::for_set(&manifests),
             ..Reported::new(finding, system, excerpt)
         });
     }
 }
 
 /// Returns the errors from starting the manifests that are neither the cause of a scenario's result
-/// nor among the `known` findings. Each is returned once.
+/// nor among the `reported` findings. Each is returned once.
 fn unreported_start_errors(
     subject: &Subject,
     scenarios: &[&ScenarioResult],
-    known: &[Finding],
+    reported: &[Finding],
     redactor: &Redactor,
 ) -> Vec<Finding> {
     let mut unreported: Vec<Finding> = Vec::new();
@@ -74,11 +76,11 @@ fn unreported_start_errors(
             continue;
         }
 
-        let is_known = known
+        let is_reported = reported
             .iter()
             .chain(&unreported)
             .any(|other| other.has_cause_of(&error) && other.place == error.place);
-        if !is_known {
+        if !is_reported {
             unreported.push(error);
         }
     }
@@ -89,20 +91,21 @@ fn unreported_start_errors(
 /// releases, the findings point at the chart values.
 async fn unreported_predictions(
     subject: &Subject,
-    set: &ManifestSet,
+    manifests: &ManifestSet,
     scenarios: &[&ScenarioResult],
-    known: &[Finding],
+    reported: &[Finding],
     redactor: &Redactor,
 ) -> Vec<Finding> {
-    let index = ObjectIndex::new(set);
-    let roles = Roles::of(set);
+    let index = ObjectIndex::new(manifests);
+    let roles = Roles::of(manifests);
     let applications = subject.applications().await;
-    set.teach_secrets(redactor);
+    manifests.teach_secrets(redactor);
     applications.register_secrets(redactor);
 
-    let is_of_guarantee =
+    let comes_from_guarantee =
         |finding: &Finding| scenarios.iter().any(|scenario| scenario.guarantee == finding.id);
-    let mut findings = not_yet_reported(subject.predictions().await, known, is_of_guarantee);
+    let mut findings =
+        not_yet_reported(subject.predictions().await, reported, comes_from_guarantee);
 
     for finding in &mut findings {
         let redis = rules::concerned_redis(&roles, finding).next();
@@ -128,19 +131,20 @@ fn reason_for_acceptance(subject: &Subject, finding: &Finding) -> Option<String>
     Some(acceptance.reason.clone())
 }
 
-/// Returns the predictions whose cause is not among the `known` findings.
+/// Returns the predictions whose cause is not among the `reported` findings.
 ///
-/// `is_of_guarantee` says whether a finding comes from a guarantee rather than from a rule. Such a
-/// finding covers a prediction on the same line, if that is the only prediction there.
+/// `comes_from_guarantee` says whether a finding comes from a violated guarantee rather than from a
+/// rule of `check`. Such a finding covers a prediction on the same line of the manifests, if that
+/// is the only prediction there.
 fn not_yet_reported(
     predictions: &[Finding],
-    known: &[Finding],
-    is_of_guarantee: impl Fn(&Finding) -> bool,
+    reported: &[Finding],
+    comes_from_guarantee: impl Fn(&Finding) -> bool,
 ) -> Vec<Finding> {
     let mut unreported = Vec::new();
     for predicted in predictions {
-        // The scenarios have tested what the files leave open. But no scenario enforces the policy
-        // of a network plugin.
+        // `Untested` marks what `check` cannot decide from the files. The scenarios have tested
+        // that since, except for connections: no scenario enforces the policy of a network plugin.
         let was_tested =
             predicted.severity == Severity::Untested && !rules::is_about_connection(predicted);
         if was_tested {
@@ -150,13 +154,13 @@ fn not_yet_reported(
         let is_alone_on_line = predicted.place.is_some()
             && predictions.iter().filter(|other| other.place == predicted.place).count() == 1;
         let covers_line = |other: &Finding| {
-            is_alone_on_line && is_of_guarantee(other) && other.place == predicted.place
+            is_alone_on_line && comes_from_guarantee(other) && other.place == predicted.place
         };
-        let is_known = known
+        let is_reported = reported
             .iter()
             .filter(|other| other.severity >= predicted.severity)
             .any(|other| other.has_cause_of(predicted) || covers_line(other));
-        if !is_known {
+        if !is_reported {
             unreported.push(predicted.clone());
         }
     }

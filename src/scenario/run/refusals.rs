@@ -1,6 +1,8 @@
-//! Predicts, for a dry run, why a real run would refuse a step that is defined.
+//! Predicts, for `verify --dry-run`, why a real run would refuse a step although the step is
+//! defined.
 //!
-//! It finds only the reasons that follow from the text of the scenario and its runbook.
+//! It finds only the reasons that follow from the text of the scenario and of its runbook, the
+//! shell blocks in the README of the manifests. A [`Property`] classifies a step by its text.
 
 use crate::{
     plan::spec::Property,
@@ -13,35 +15,36 @@ use crate::{
 use cucumber::gherkin::Step;
 use std::fs;
 
-/// Returns the reasons why a run would refuse the step with this index. Adds a remark to the
-/// subject for each thing that only a real run can find out.
-pub(super) fn refusals(case: &Case, index: usize) -> Vec<String> {
+/// Returns the reasons why a run would refuse the step at `step_index`. For each thing that only a
+/// real run can find out, adds a note to the report of the system under test.
+pub(super) fn refusals(case: &Case, step_index: usize) -> Vec<String> {
     let steps = &case.scenario.steps;
-    let step = &steps[index];
+    let step = &steps[step_index];
 
     let mut reasons = Vec::new();
-    if let Err(failure) = form::validate(steps, index) {
+    if let Err(failure) = form::validate(steps, step_index) {
         reasons.push(failure.to_string());
     }
 
     let needs_redis =
         Property::SendsRedisCommand.applies_to(step) || Property::InjectsFault.applies_to(step);
-    if needs_redis && steps[..index].iter().all(|earlier| Property::OnlyReads.applies_to(earlier)) {
+    let earlier_steps = &steps[..step_index];
+    if needs_redis && earlier_steps.iter().all(|earlier| Property::OnlyReads.applies_to(earlier)) {
         reasons.push("nothing was applied by an earlier step; begin with: Given Redis runs".into());
     }
 
     let calls = local_calls(case, step).unwrap_or_default();
-    if let Some(line) = case.scenario.lines(index).last() {
-        for unknown in calls.unknown {
-            case.subject.remark(format!("{}: a dry run cannot tell {unknown}", line.place));
+    if let Some(line) = case.scenario.lines(step_index).last() {
+        for question in calls.unknown {
+            case.subject.remark(format!("{}: a dry run cannot tell {question}", line.place));
         }
     }
     reasons.extend(calls.unsupported);
     reasons
 }
 
-/// Returns the programs that a step calls on this machine. Returns `None` if it runs no script, or
-/// if its runbook cannot be read, which the real run reports.
+/// Scans the script that a step runs on this machine for calls of `kubectl` and `docker`. Returns
+/// `None` if the step runs no script, or if its runbook cannot be read, which the real run reports.
 fn local_calls(case: &Case, step: &Step) -> Option<ScriptCalls> {
     let root = case.subject.config.root();
     if Property::RunsDocString.applies_to(step) {

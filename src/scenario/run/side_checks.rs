@@ -1,8 +1,9 @@
 //! Finds the guarantees for which only side checks could run.
 //!
-//! A side check is a scenario that does less than the guarantee's main one, such as reading the
-//! manifests instead of killing Redis. If the target cannot run the main scenario, the guarantee
-//! counts as not tested, even if its side checks pass.
+//! A guarantee is a Gherkin Rule with one or more scenarios. A side check is a scenario that does
+//! less than the guarantee's main one, such as reading the manifests instead of killing Redis. If
+//! the target (the local runtime or a cluster) cannot run the main scenario, the guarantee counts
+//! as not tested, even if its side checks pass.
 
 use crate::{
     plan::spec::Property,
@@ -48,10 +49,12 @@ pub(crate) fn mark_untried(cases: &[Case], results: &mut [ScenarioResult]) {
         let Outcome::Unsupported { capability, .. } = &result.outcome else { continue };
         let Some(passed_depth) = passed_depths.get(&GuaranteeKey::new(case)) else { continue };
 
+        // A variant only tests the guarantee in an additional way.
         let is_optional = case.is_tagged(VARIANT) || case.is_tagged(SIDE_CHECK);
         let needed_depth =
             if is_optional { ScenarioDepth::Reads } else { ScenarioDepth::from_case(case) };
         let is_replaced = passed_depth.is_some_and(|depth| depth >= needed_depth);
+        // No other scenario replaces one about metrics whose exporter program is missing.
         let lacks_exporter =
             case.is_tagged(METRICS) && matches!(capability, Capability::Program(_));
         if !is_replaced || lacks_exporter {

@@ -1,6 +1,9 @@
-//! Runs the steps of one scenario in order, until one fails.
+//! Runs the steps of one Gherkin scenario in order, until one fails.
 //!
-//! Each step is announced in the progress display and in the timeline of the evidence.
+//! Each step is announced in the progress display and in the timeline of the evidence, the files
+//! that a run keeps for diagnosis. The [`World`] is the state that the steps share. A definition is
+//! a step that a feature file composes from other steps. A recommendation is a check whose failure
+//! is only a warning.
 
 use super::{Runner, binding, end::ScenarioEnd};
 use crate::{
@@ -44,14 +47,14 @@ impl Runner {
             self.announce(case_index, scenario, step_index, world).await;
             world.advance_to_step(step_index);
 
-            let began = Instant::now();
+            let started_at = Instant::now();
             let Some(result) = self.call_step(case_index, step, world).await else {
                 end.outcome = Outcome::Skipped {
                     reason: format!("interrupted while: {}", scenario.step_as_written(step_index)),
                 };
                 break;
             };
-            end.record_step(scenario, step_index, began.elapsed());
+            end.record_step(scenario, step_index, started_at.elapsed());
             end.record_checks(check_summary::take_summaries(world));
 
             if let Err(failure) = result {
@@ -66,7 +69,8 @@ impl Runner {
 
     /// Whether the scenario failed only because it exceeded a time limit.
     ///
-    /// To find out, this runs the steps after the late one, so that a retry cannot hide a loss.
+    /// To find out, this runs the steps after the late one, so that a retry of the scenario cannot
+    /// hide a loss of data.
     pub(super) async fn is_only_late(
         &self,
         case_index: usize,
@@ -120,9 +124,12 @@ impl Runner {
         if starts_line && line_injects_fault(scenario, step_index) {
             self.emit(Event::FaultAnnounced { index: case_index });
         }
-        if !self.calm.is_zero() && Property::InjectsFault.applies_to(&scenario.steps[step_index]) {
+        let pause_before_fault = self.calm;
+        if !pause_before_fault.is_zero()
+            && Property::InjectsFault.applies_to(&scenario.steps[step_index])
+        {
             tokio::select! {
-                () = pause(self.calm) => {}
+                () = pause(pause_before_fault) => {}
                 never = self.follow_clients(case_index, world.clients()) => match never {},
             }
         }
@@ -161,9 +168,9 @@ impl Runner {
 
 /// Whether the line that begins with this step injects a fault. A line that uses a definition
 /// expands to several steps.
-fn line_injects_fault(scenario: &Scenario, first: usize) -> bool {
-    let mut steps_of_line = (first..scenario.steps.len())
-        .take_while(|index| *index == first || scenario.continues_previous_step(*index));
+fn line_injects_fault(scenario: &Scenario, first_step: usize) -> bool {
+    let mut steps_of_line = (first_step..scenario.steps.len())
+        .take_while(|index| *index == first_step || scenario.continues_previous_step(*index));
     steps_of_line.any(|index| Property::InjectsFault.applies_to(&scenario.steps[index]))
 }
 
@@ -181,7 +188,8 @@ fn end_of_draft(scenario: &Scenario) -> ScenarioEnd {
     end
 }
 
-/// Reassesses the failure in view of the stand-ins that ran, and adds the fix that its step names.
+/// Reassesses the failure, which may be due to a crashing exporter or to something that the run had
+/// to assume or replace. Also adds the fix that its step names.
 pub(super) async fn explain(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     with_fix(world, step, world.reassess_failure(failure)).await
 }
@@ -195,14 +203,16 @@ fn fail_or_warn(
     world: &mut World,
     end: &mut ScenarioEnd,
 ) -> ControlFlow<()> {
+    // A step that reads or deploys the unchanged manifests is never a mere recommendation.
     let is_required = Property::TakesManifestsAsWritten.applies_to(&scenario.steps[step_index]);
-    let warned = if is_required {
+    let after_warning = if is_required {
         Err(failure)
     } else {
         recommendations::warn_if_recommended(world, failure)
     };
 
-    match warned {
+    // `Ok` means that the failure was turned into a warning.
+    match after_warning {
         Ok(()) if scenario.steps.role(step_index) == StepType::Then => ControlFlow::Continue(()),
         // The remaining steps need what this one was to set up.
         Ok(()) => ControlFlow::Break(()),

@@ -1,7 +1,11 @@
-//! Creates a targeted mutant for each setting and field that a scenario checks.
+//! Creates a targeted mutant for each Redis setting and manifest field that a scenario checks.
 //!
-//! Such a mutant changes the value to one that the check must reject. This module also classifies
-//! what a scenario checks, which decides the general mistakes that it should notice.
+//! A mutant is a deliberate change to the manifests, with which the command `mutate` tests whether
+//! the scenarios notice it. A targeted mutant changes the checked value to one that the check (a
+//! `Then` step) must reject.
+//!
+//! This module also classifies what a scenario checks. That decides which of the general mutants,
+//! such as those that lose data, the scenario should notice.
 
 use crate::{
     manifest::{ManifestSet, Roles},
@@ -38,22 +42,23 @@ pub(crate) struct TargetedMutant {
 
 impl TargetedMutant {
     /// Returns the targeted mutants for all checks of these cases. Each has a unique name.
-    pub(crate) fn for_cases(cases: &[Case], set: &ManifestSet) -> Vec<Self> {
+    pub(crate) fn for_cases(cases: &[Case], manifests: &ManifestSet) -> Vec<Self> {
         let mut mutants: Vec<Self> = Vec::new();
         for case in cases {
             for check in checks(case) {
                 let last_request = steps_before(case, check.index)
                     .rfind(|step| Property::SendsRequest.applies_to(step));
-                let Some(change) = Counterexample::for_step(check.step, last_request) else {
+                let Some(counterexample) = Counterexample::for_step(check.step, last_request)
+                else {
                     continue;
                 };
 
-                // A variant is only rendered when its scenario runs, so the change cannot be tried
-                // on it here.
+                // Keep the mutant only if it changes something. A variant of the manifests is only
+                // rendered when its scenario runs, so the change cannot be tried on it here.
                 let uses_variant = last_named(case, check.index, "variant").is_some();
-                if uses_variant || change.apply(&mut set.clone()) {
-                    let name = unique_name(&change, &mutants);
-                    mutants.push(Self::new(name, change, case, check.index, set));
+                if uses_variant || counterexample.apply(&mut manifests.clone()) {
+                    let name = unique_name(&counterexample, &mutants);
+                    mutants.push(Self::new(name, counterexample, case, check.index, manifests));
                 }
             }
         }
@@ -67,40 +72,45 @@ impl TargetedMutant {
 
     fn new(
         name: String,
-        change: Counterexample,
+        counterexample: Counterexample,
         case: &Case,
         check_index: usize,
-        set: &ManifestSet,
+        manifests: &ManifestSet,
     ) -> Self {
-        let is_deployed = change.is_of_setting();
-        let mut changed =
-            if is_deployed { case.clone() } else { without_deployment(case, check_index, set) };
+        // Only a running server shows a changed setting.
+        let is_deployed = counterexample.is_of_setting();
+        let mut changed = if is_deployed {
+            case.clone()
+        } else {
+            without_deployment(case, check_index, manifests)
+        };
         Arc::make_mut(&mut changed.scenario).name = format!("{name}: {}", case.scenario.name);
 
-        let mutant = leak_mutant(name, change);
+        let mutant = leak_mutant(name, counterexample);
         changed.mutant = Some(mutant);
         Self { mutant, original: case.clone(), changed, is_deployed }
     }
 }
 
 /// Creates a mutant that is never freed, because a case holds its mutant until the program ends.
-fn leak_mutant(name: String, change: Counterexample) -> &'static Mutant {
-    let description = change.describe().leak();
-    let apply = move |set: &mut ManifestSet| change.apply(set);
+fn leak_mutant(name: String, counterexample: Counterexample) -> &'static Mutant {
+    let description = counterexample.describe().leak();
+    let apply = move |manifests: &mut ManifestSet| counterexample.apply(manifests);
     let mutant = Mutant {
         name: name.leak(),
         guarantee: "",
         what: description,
         change: Change::Computed(Box::leak(Box::new(apply))),
+        // A targeted mutant expects no particular failing step or message.
         killer: Killer { step: "", message: "" },
     };
     Box::leak(Box::new(mutant))
 }
 
 /// Returns a name for the change that none of the `existing` mutants has.
-fn unique_name(change: &Counterexample, existing: &[TargetedMutant]) -> String {
-    let prefix = if change.is_of_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
-    let stem = format!("{prefix}{}", slug(change.short_name(), MAX_SLUG_LENGTH));
+fn unique_name(counterexample: &Counterexample, existing: &[TargetedMutant]) -> String {
+    let prefix = if counterexample.is_of_setting() { SETTING_PREFIX } else { FIELD_PREFIX };
+    let stem = format!("{prefix}{}", slug(counterexample.short_name(), MAX_SLUG_LENGTH));
 
     let mut name = stem.clone();
     let mut number = 1;
@@ -113,7 +123,7 @@ fn unique_name(change: &Counterexample, existing: &[TargetedMutant]) -> String {
 
 /// Returns a case that runs only this one check, on the files. It deploys nothing, because a
 /// changed field may keep a pod from starting, or give it privileges.
-fn without_deployment(case: &Case, check_index: usize, set: &ManifestSet) -> Case {
+fn without_deployment(case: &Case, check_index: usize, manifests: &ManifestSet) -> Case {
     let given_text = match last_named(case, check_index, "variant") {
         Some(variant) => format!("the manifests of the variant \"{variant}\""),
         None => "the manifests".to_owned(),
@@ -126,14 +136,14 @@ fn without_deployment(case: &Case, check_index: usize, set: &ManifestSet) -> Cas
         Scenario { steps: steps.into(), tags: Vec::new(), ..case.scenario.as_ref().clone() };
 
     let named_redis =
-        last_named(case, check_index, "Redis").and_then(|name| index_of_redis(set, name));
+        last_named(case, check_index, "Redis").and_then(|name| index_of_redis(manifests, name));
     Case { scenario: Arc::new(scenario), redis: named_redis.or(case.redis), ..case.clone() }
 }
 
 /// Returns the index of the Redis whose workload has this name.
-fn index_of_redis(set: &ManifestSet, name: &str) -> Option<usize> {
-    Roles::of(set).redis.iter().position(|redis| {
-        set.get(&redis.server.id.workload).is_some_and(|workload| workload.is_called(name))
+fn index_of_redis(manifests: &ManifestSet, name: &str) -> Option<usize> {
+    Roles::of(manifests).redis.iter().position(|redis| {
+        manifests.get(&redis.server.id.workload).is_some_and(|workload| workload.is_called(name))
     })
 }
 
@@ -141,7 +151,8 @@ fn steps_before(case: &Case, index: usize) -> impl DoubleEndedIterator<Item = &S
     case.scenario.steps.with_roles().take(index).map(|(step, _)| step)
 }
 
-/// Returns the name of the last object of this kind that a step before this index names.
+/// Returns the name of the last thing of this kind, such as "Redis" or "variant", that a step
+/// before this index mentions.
 fn last_named<'c>(case: &'c Case, index: usize, kind: &str) -> Option<&'c str> {
     steps_before(case, index)
         .flat_map(Property::named_by)
@@ -172,13 +183,16 @@ fn checks(case: &Case) -> impl Iterator<Item = IndexedStep<'_>> {
     decisive_steps(case).filter(|indexed| indexed.role == StepType::Then)
 }
 
-/// Whether no manifests can make the scenario violate its guarantee.
+/// Whether no manifests can make the scenario violate its guarantee. A scenario with the tag
+/// `DEPLOYS` always checks something: that the manifests start.
 pub(super) fn checks_nothing(case: &Case) -> bool {
     !case.is_tagged(DEPLOYS) && decisive_steps(case).all(|indexed| is_always_true(indexed.step))
 }
 
+/// Whether the step only compares the name by which it has found its object.
 fn is_always_true(step: &Step) -> bool {
-    Counterexample::for_step(step, None).is_some_and(|change| change.is_impossible())
+    Counterexample::for_step(step, None)
+        .is_some_and(|counterexample| counterexample.is_impossible())
 }
 
 /// Whether the scenario requires that writes are kept.
@@ -192,6 +206,7 @@ fn requires_kept_writes(step: &Step) -> bool {
         && Property::ChecksWrites.first_argument(step) != Some("all")
 }
 
+/// Whether the scenario requires that Redis recovers.
 pub(super) fn checks_recovery(case: &Case) -> bool {
     checks(case).any(|check| Property::ChecksRecovery.applies_to(check.step))
 }

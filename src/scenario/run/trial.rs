@@ -1,8 +1,10 @@
-//! The experiment for one built-in mutant: chooses the scenarios that must notice it, and judges
-//! their results.
+//! Tests for the command `mutate` whether the scenarios notice one built-in mutant: chooses the
+//! scenarios that must notice it, and judges their results.
 //!
-//! A mutant is a deliberate mistake in the manifests. It is killed if a scenario fails at the step
-//! that the mutant names, with the expected message. Its fate follows from the results alone.
+//! A mutant is a deliberate mistake in the manifests. Its `killer` names the step that must fail
+//! and the expected message, and the mutant is killed if a scenario fails in that way. This
+//! outcome, its [`Fate`], follows from the results alone. The baseline is the same scenarios on the
+//! unchanged manifests, and a subject is a system under test.
 
 use super::experiment::{Experiment, ExperimentResults};
 use crate::{
@@ -52,9 +54,11 @@ impl Trial {
 
     /// Returns `None` if no scenario of the subject can kill the mutant.
     fn for_subject(mutant: &'static Mutant, subject: &Arc<Subject>) -> Option<Self> {
-        let baseline = Case::of(std::slice::from_ref(subject), 1, |guarantee, scenario| {
-            guarantee == mutant.guarantee && has_step_containing(scenario, mutant.killer.step)
-        });
+        let repetitions = 1;
+        let baseline =
+            Case::of(std::slice::from_ref(subject), repetitions, |guarantee, scenario| {
+                guarantee == mutant.guarantee && has_step_containing(scenario, mutant.killer.step)
+            });
         if baseline.is_empty() {
             return None;
         }
@@ -66,7 +70,8 @@ impl Trial {
             .rev()
             .map(|case| Case { mutant: Some(mutant), ..case.clone() })
             .collect();
-        // Quick scenarios go before slow ones, which may then never be needed.
+        // Quick scenarios go before slow ones, which may then never be needed. A scenario that
+        // disturbs the whole cluster is slow because it runs alone.
         mutated.sort_by_key(|case| (case.is_tagged("long"), case.manner() == Manner::Disturbs));
 
         Some(Self { mutant, system: subject.system.name.clone(), baseline, mutated })
@@ -111,8 +116,8 @@ impl Trial {
     /// mutant expects.
     fn fate_if_killed(&self, result: &ScenarioResult) -> Option<Fate> {
         let Outcome::Failed { step, message } = &result.outcome else { return None };
-        let killer = &self.mutant.killer;
-        if !step.contains(killer.step) || !message.contains(killer.message) {
+        let expected = &self.mutant.killer;
+        if !step.contains(expected.step) || !message.contains(expected.message) {
             return None;
         }
 
@@ -184,12 +189,14 @@ fn fate_if_not_killed(mutated: &[ScenarioResult]) -> Fate {
     let mut missing_capability = None;
     for result in mutated {
         match &result.outcome {
+            // `Stillborn` means that the mutated manifests never got as far as the guarantee.
             Outcome::Failed { step, message } if step.starts_with("Given ") => {
                 return Fate::Stillborn { reason: format!("{step}: {message}") };
             }
             Outcome::Broken { message, .. } if message == NOTHING_TO_CHANGE => {
                 return Fate::Stillborn { reason: message.clone() };
             }
+            // `Broken` means that the test itself failed, so there is no verdict.
             Outcome::Broken { .. } => return Fate::Broken { message: describe(&result.outcome) },
             Outcome::Unsupported { capability, reason } => {
                 missing_capability = Some(format!("{capability}: {reason}"));

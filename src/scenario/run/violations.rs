@@ -1,7 +1,10 @@
-//! Turns each violation into an error that the user can act on.
+//! Turns each violated guarantee into an error that the user can act on.
 //!
 //! The error names the section of the document that states the guarantee, what was observed, the
 //! line in the manifests and the fix.
+//!
+//! If the user's manifests do not build or start, the run may go on with a repaired copy of them.
+//! The errors that were repaired are reported here too.
 
 use crate::{
     scenario::{
@@ -15,8 +18,8 @@ use crate::{
     },
 };
 
-/// Completes the findings of a result. `advice` comes from the step that failed. A cause that a
-/// rule has found takes precedence over it.
+/// Completes the findings of a result. `advice` is the fix and the location that the failed step
+/// suggests. A cause that a diagnostic rule has found takes precedence over it.
 pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Advice) {
     map_to_original_lines(case, result, &mut advice);
 
@@ -27,6 +30,7 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
         advice = Advice { fix: error.fix.clone(), place: error.place.clone() };
     }
 
+    // `survival` is set if the scenario tested whether acknowledged writes survive.
     if result.survival.is_none() {
         add_advice(case, result, advice);
     }
@@ -42,9 +46,9 @@ pub(super) fn complete(case: &Case, result: &mut ScenarioResult, mut advice: Adv
 /// Maps each location from the repaired copy back to the user's files, which lack the lines that a
 /// repair has added.
 fn map_to_original_lines(case: &Case, result: &mut ScenarioResult, advice: &mut Advice) {
-    let finding_places = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
-    for place in finding_places.chain(&mut result.manifests).chain(&mut advice.place) {
-        *place = case.subject.starts.original_place(place.clone());
+    let finding_locations = result.findings.iter_mut().flat_map(|finding| &mut finding.place);
+    for location in finding_locations.chain(&mut result.manifests).chain(&mut advice.place) {
+        *location = case.subject.starts.original_place(location.clone());
     }
 }
 
@@ -101,9 +105,11 @@ fn is_reported_as_cause(result: &ScenarioResult, error: &Finding) -> bool {
     result.causes().any(|cause| cause.has_cause_of(error) && cause.place == error.place)
 }
 
-/// Removes the guarantee's own errors and all citations from a blocked result, because a blocked
-/// guarantee is not violated. Results of mutants stay as they are: a precondition may kill a
-/// mutant.
+/// Removes the guarantee's own errors and all citations from a blocked result. A result is blocked
+/// if another fault kept the scenario from testing its guarantee, which is then not violated.
+///
+/// Results under a mutant (a deliberate mistake in the manifests) stay as they are, because a
+/// failed precondition may be what detects the mutant.
 pub(super) fn withdraw_if_blocked(case: &Case, result: &mut ScenarioResult) {
     if !result.is_blocked() || case.mutant.is_some() {
         return;

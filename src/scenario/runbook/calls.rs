@@ -1,5 +1,8 @@
-//! Finds the calls of `kubectl` and `docker` in a script, and in the scripts that it names, without
-//! running them. This lets a run report unsupported calls before it starts a scenario.
+//! Finds the calls of `kubectl` and `docker` in a shell script, and in the scripts that it names,
+//! without running them.
+//!
+//! In a scenario, built-in tools replace both programs and support only some of their commands.
+//! This scan lets a run report unsupported calls before it starts a scenario.
 
 use super::verbs::{has_variable_verb, refusal_by_docker, refusal_by_kubectl};
 use std::{
@@ -59,6 +62,7 @@ impl ScriptCalls {
         Self { unsupported: Vec::from_iter(refusal), ..Self::default() }
     }
 
+    /// The result for a call that leaves a question which only running the script can answer.
     fn from_unknown(question: String) -> Self {
         Self { unknown: vec![question], ..Self::default() }
     }
@@ -74,6 +78,7 @@ struct CallScanner<'p> {
     root: &'p Path,
     /// The script's current directory, which `cd` changes. `None` if it is unknown.
     working_dir: Option<PathBuf>,
+    /// Whether `docker` is the machine's own program, which supports every call.
     has_real_docker: bool,
     /// Each file is scanned only once, because scripts may call each other.
     scanned_files: BTreeSet<PathBuf>,
@@ -84,13 +89,14 @@ impl CallScanner<'_> {
         let script = without_here_documents(script);
 
         let mut calls = ScriptCalls::default();
-        for command in split_commands(&mut script.chars(), None, 0) {
+        let depth = 0;
+        for command in split_commands(&mut script.chars(), None, depth) {
             let Some(words) = shlex::split(&command) else { continue };
             let prefix_count = words.iter().take_while(|word| is_prefix(word)).count();
             if let [program, arguments @ ..] = &words[prefix_count..] {
-                let in_command = self.scan_command(program, arguments);
-                calls.unsupported.extend(in_command.unsupported);
-                calls.unknown.extend(in_command.unknown);
+                let command_calls = self.scan_command(program, arguments);
+                calls.unsupported.extend(command_calls.unsupported);
+                calls.unknown.extend(command_calls.unknown);
             }
         }
         calls

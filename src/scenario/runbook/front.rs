@@ -1,5 +1,8 @@
-//! Offers the built-in `kubectl` outside a runbook, at a path that the user can call from any
-//! terminal of this machine. `verify --keep` prints that path.
+//! Offers the built-in `kubectl` to the user, at a path that works from any terminal of this
+//! machine. `verify --keep` prints that path.
+//!
+//! The built-in `kubectl` is this program under another name. It acts on a target, the environment
+//! in which a scenario's pods run. Otherwise only the shell blocks of runbooks use it.
 
 use super::{RunbookError, scope::ToolScope, server::ToolServer};
 use crate::{manifest::LoadOptions, targets::Target};
@@ -34,6 +37,7 @@ impl Front {
         name: &str,
         options: LoadOptions,
     ) -> Result<Self, RunbookError> {
+        // `NoRoom` is the error for a directory that cannot be prepared.
         let setup_error = |cause| RunbookError::NoRoom { room: parent_dir.to_owned(), cause };
 
         let program = std::env::current_exe().map_err(setup_error)?;

@@ -1,5 +1,8 @@
-//! Keeps a runbook away from the user's own Docker, cluster and Redis, even if it bypasses the
-//! built-in tools on its PATH, for example by calling `/usr/bin/kubectl`.
+//! Keeps the shell blocks of a runbook away from the user's own Docker, cluster and Redis.
+//!
+//! A block finds built-in tools on its PATH: replacements for `kubectl`, `docker` and others that
+//! act only on the scenario. This file handles a block that bypasses them, for example by calling
+//! `/usr/bin/kubectl`.
 //!
 //! There are three measures. Environment variables point Docker and Kubernetes clients to a port
 //! that refuses them. Bash functions redirect the Redis clients. On Linux, bind mounts hide the
@@ -50,6 +53,7 @@ struct InstalledTool {
 /// The isolation of one running block.
 pub(super) struct BlockIsolation {
     installed: Vec<InstalledTool>,
+    /// Set once a client has connected to the refusing port.
     has_refused: Arc<AtomicBool>,
     /// The task that refuses connections. Dropping the set stops it.
     _listener_task: JoinSet<()>,

@@ -1,9 +1,10 @@
-//! The client that runs when a runbook calls `kubectl` or another built-in tool, or when a user
-//! calls the `kubectl` of `verify --keep`. It sends its arguments to the harness and prints the
-//! answer.
+//! The client side of the built-in tools. This program acts as the client when it is started under
+//! the name `kubectl`, `docker` or similar: by a shell block of a runbook, or by a user after
+//! `verify --keep`.
 //!
-//! The client does not interpret the arguments, so that parsing, formatting and refusing are all
-//! done in the harness.
+//! The client sends its arguments over a Unix socket to the harness, the process that runs the
+//! scenario, and prints the answer. It does not interpret the arguments, so that parsing,
+//! formatting and refusing are all done in the harness.
 
 use super::{
     tools::BuiltInTool,

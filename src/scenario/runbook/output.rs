@@ -1,5 +1,5 @@
-//! A buffer of limited size for a program's output. It keeps the beginning and the end, and counts
-//! the bytes that it drops in between.
+//! A buffer of limited size for the output of a runbook's commands. It keeps the beginning and the
+//! end, and counts the bytes that it drops in between.
 
 use std::collections::VecDeque;
 

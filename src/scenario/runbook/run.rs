@@ -1,5 +1,8 @@
-//! Runs one block of a runbook under bash, with the built-in tools first on its PATH, and collects
+//! Runs one shell block of a runbook (a Markdown document for operators) under bash, and collects
 //! its output.
+//!
+//! The built-in tools come first on the block's PATH. They replace `kubectl`, `docker` and others,
+//! and act on the target: the environment in which the scenario's pods run.
 
 use super::{
     blocks::Block,
@@ -232,13 +235,13 @@ impl Runbook {
             Some(BlockIsolation::set_up(&mut command, &server).await.map_err(setup_error)?)
         };
         let mut child = self.spawn(&mut command, isolation.as_ref()).map_err(shell_error)?;
-        let group = BlockProcesses::led_by(&child);
+        let processes = BlockProcesses::led_by(&child);
 
         let mut readers = JoinSet::new();
         let stdout = child.stdout.take().map(|stream| capture(&mut readers, stream));
         let stderr = child.stderr.take().map(|stream| capture(&mut readers, stream));
-        let ended = wait_or_kill(&mut child, &group, limit).await.map_err(shell_error)?;
-        drop(group);
+        let ended = wait_or_kill(&mut child, &processes, limit).await.map_err(shell_error)?;
+        drop(processes);
         wait_for_remaining_output(&mut readers).await;
 
         let last_failed_line = read_line_number(&failed_line_file).await;
@@ -255,6 +258,8 @@ impl Runbook {
         })
     }
 
+    /// Starts the shell. With `isolation`, the folders in which the user's own Redis keeps its data
+    /// are protected from writes.
     fn spawn(
         &self,
         command: &mut Command,
@@ -345,16 +350,16 @@ impl Drop for BlockProcesses {
 /// Waits for the shell to exit. After `limit`, sends its group SIGTERM, and then SIGKILL if needed.
 async fn wait_or_kill(
     child: &mut Child,
-    group: &BlockProcesses,
+    processes: &BlockProcesses,
     limit: Duration,
 ) -> io::Result<Ended> {
     if let Some(status) = at_most(limit, "the end of the runbook's block", child.wait()).await {
         return status.map(code_or_signal);
     }
 
-    group.signal(Signal::SIGTERM);
+    processes.signal(Signal::SIGTERM);
     if timeout(GRACE, child.wait()).await.is_err() {
-        group.signal(Signal::SIGKILL);
+        processes.signal(Signal::SIGKILL);
         child.wait().await?;
     }
     Ok(Ended::OutOfTime(limit))

@@ -1,4 +1,7 @@
-//! Describes the part of a scenario that the commands of a block may act on.
+//! Describes the part of a scenario that the shell commands of a runbook may act on.
+//!
+//! Those commands call built-in tools: replacements for `kubectl` and `docker` that act on the
+//! target, the environment in which the scenario's pods run.
 
 use crate::manifest::{LoadOptions, ManifestSet, ObjectKey};
 use std::{
@@ -22,6 +25,7 @@ pub(crate) struct ToolScope {
 }
 
 impl ToolScope {
+    /// Returns the scope for use outside a scenario, in which `docker` knows no services.
     pub(super) fn without_manifests(options: LoadOptions) -> Self {
         Self {
             options,

@@ -1,5 +1,9 @@
-//! The harness's side of the built-in tools. It listens on a Unix socket in a private directory,
-//! and runs each call of `kubectl` or another tool on the target. Each call is one connection.
+//! The server side of the built-in tools, which replace `kubectl` and other programs in the shell
+//! blocks of a runbook.
+//!
+//! It listens on a Unix socket in a private directory. Each call of a tool is one connection. The
+//! server runs the call's verb, such as `apply`, on the target: the environment in which the
+//! scenario's pods run. `wire.rs` describes the frames that both sides exchange.
 
 use super::{
     kubectl::short_path,
@@ -38,6 +42,7 @@ const INPUT_QUEUE_LENGTH: usize = 4;
 /// One call of `kubectl`, or of another built-in tool, that a runbook made.
 #[derive(Clone, Debug)]
 pub struct KubectlCall {
+    /// The name by which the tool was called.
     pub(crate) program: String,
     /// The arguments, without the program's name.
     pub argv: Vec<String>,
@@ -51,6 +56,7 @@ pub struct KubectlCall {
     pub trouble: Option<Trouble>,
     /// The target's report on the objects that the call applied, if it applied any.
     pub applied: Applied,
+    /// The containers that the call stopped, started or ran a command in.
     pub(crate) lifecycle: ContainerEffects,
 }
 
@@ -70,8 +76,8 @@ impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unsupported(unsupported) => unsupported.fmt(f),
-            Self::NotCarriedOut(what) => {
-                write!(f, "{what} is not supported by the built-in kubectl")
+            Self::NotCarriedOut(verb_or_flag) => {
+                write!(f, "{verb_or_flag} is not supported by the built-in kubectl")
             }
             Self::Broken(causes) => f.write_str(causes),
         }
@@ -345,7 +351,9 @@ fn message_and_exit_code(result: &Result<(), CallError>) -> (String, u8) {
 /// Returns `None` for an error that counts as the runbook's own failure.
 fn into_trouble(error: CallError) -> Option<Trouble> {
     match error {
-        CallError::Unsupported { what, .. } => Some(Trouble::NotCarriedOut(what)),
+        CallError::Unsupported { what: verb_or_flag, .. } => {
+            Some(Trouble::NotCarriedOut(verb_or_flag))
+        }
         CallError::HostProblem(message) | CallError::Refused(message) => {
             Some(Trouble::Broken(message))
         }

@@ -1,5 +1,5 @@
-//! Lists the programs that this one replaces on a runbook's PATH, because the real ones would act
-//! on the user's own systems.
+//! Lists the programs that this one replaces on the PATH of a runbook's shell commands. The real
+//! ones would act on the user's own systems, and not on the scenario under test.
 
 use crate::base::products::FORKS;
 
@@ -46,6 +46,7 @@ impl BuiltInTool {
                 tools.push((name.to_owned(), tool));
             }
         }
+        // Redis and each of its forks, such as Valkey, have their own clients.
         for fork in FORKS {
             for client in ["cli", "benchmark"] {
                 tools.push((format!("{fork}-{client}"), Self::RedisClient));

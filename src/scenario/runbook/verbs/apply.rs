@@ -1,4 +1,6 @@
-//! `kubectl apply -k` and `apply -f`.
+//! Implements `kubectl apply -k` and `apply -f` for the built-in `kubectl` that runbooks call.
+//!
+//! It applies the objects to the target, the environment in which the scenario's pods run.
 
 use super::{
     CallError, ToolCall,
@@ -24,6 +26,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
         )));
     }
     let loaded = load_objects(call, &args).await?;
+    // The key `start` of the config file may exclude some workloads from the scenario.
     let to_apply = call.without_excluded(loaded)?;
 
     let mut live_before = Vec::new();
@@ -67,8 +70,8 @@ pub(super) async fn report_applied(call: &mut ToolCall, applied: Applied) -> Res
         );
         call.warn(warning).await?;
     }
-    for remark in &applied.remarks {
-        call.warn(format!("Warning: {remark}")).await?;
+    for note in &applied.remarks {
+        call.warn(format!("Warning: {note}")).await?;
     }
 
     call.applied = applied;
@@ -106,7 +109,7 @@ pub(super) async fn load_objects(
     args: &Args,
 ) -> Result<Vec<Object>, CallError> {
     let files: Vec<_> = args.values("filename").collect();
-    let mut set = match (args.value("kustomize"), files.as_slice()) {
+    let mut manifest_set = match (args.value("kustomize"), files.as_slice()) {
         (None, []) => return Err(CallError::error("must specify one of -f and -k")),
         (None, _) => load_files(call, args, &files).await?,
         (Some(folder), []) => {
@@ -116,11 +119,11 @@ pub(super) async fn load_objects(
     };
 
     if let Some(namespace) = args.value("namespace") {
-        for object in &mut set.objects {
+        for object in &mut manifest_set.objects {
             assign_namespace(object, namespace)?;
         }
     }
-    Ok(set.objects)
+    Ok(manifest_set.objects)
 }
 
 /// Moves an object whose manifest names no namespace into `namespace`. Fails if the manifest names
@@ -131,6 +134,7 @@ pub(super) fn assign_namespace(object: &mut Object, namespace: &str) -> Result<(
         return Ok(());
     }
 
+    // `places` has the location of each field that is written in the manifest.
     let is_defaulted = current == "default" && !object.places.contains_key("/metadata/namespace");
     if is_defaulted {
         object.json["metadata"]["namespace"] = json!(namespace);
@@ -161,20 +165,20 @@ async fn load_files(
     args: &Args,
     names: &[&str],
 ) -> Result<ManifestSet, CallError> {
-    let mut set = ManifestSet::default();
+    let mut manifest_set = ManifestSet::default();
     for name in names {
         for (file, bytes) in read_files(call, args, name).await? {
             let text = String::from_utf8(bytes)
                 .map_err(|_| CallError::error(format!("{} is no UTF-8 text", file.display())))?;
             let parsed = ManifestSet::parse(&text, &file).map_err(load_error)?;
-            set.objects.extend(parsed.objects);
+            manifest_set.objects.extend(parsed.objects);
         }
     }
 
-    if set.objects.is_empty() {
+    if manifest_set.objects.is_empty() {
         return Err(CallError::error("no objects passed to apply"));
     }
-    Ok(set)
+    Ok(manifest_set)
 }
 
 /// Returns the path and content of each file that one value of `-f` names. The value is a file, a

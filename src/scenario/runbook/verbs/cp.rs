@@ -1,5 +1,7 @@
-//! `kubectl cp`. It copies a file with `cat` in the container, and a folder with `tar` on both
-//! sides. `docker cp` uses the same functions.
+//! Implements `kubectl cp` for the built-in `kubectl` that runbooks call.
+//!
+//! It copies a file with `cat` in the container, and a folder with `tar` on both sides. The
+//! built-in `docker cp` uses the same functions.
 
 use super::{CallError, FrameTag, ToolCall, exec::exit_code_to_result, flags::Args, pods};
 use crate::targets::{ContainerRef, ExecOutput};

@@ -1,5 +1,8 @@
-//! `kubectl create` and `kubectl kustomize`. The real `kubectl` generates the manifests, without a
-//! cluster, and the target creates the objects.
+//! Implements `kubectl create` and `kubectl kustomize` for the built-in `kubectl` that runbooks
+//! call.
+//!
+//! The real `kubectl` generates the manifests, without a cluster. The objects are then created on
+//! the target, the environment in which the scenario's pods run.
 
 use super::{CallError, FrameTag, ToolCall, apply, flags::Args, kinds, select};
 use crate::{
@@ -34,6 +37,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
             return Err(already_exists(object));
         }
     }
+    // The key `start` of the config file may exclude some workloads from the scenario.
     call.check_not_excluded(&objects)?;
 
     let applied = call.target.apply(&objects).await?;
@@ -89,16 +93,17 @@ async fn job_from_cron_job(
 
 /// Has the real `kubectl` generate the objects of a command such as `create secret generic …`.
 async fn objects_from_flags(call: &ToolCall, args: &Args) -> Result<Vec<Object>, CallError> {
-    let mut words = args.raw.clone();
-    words.extend(["--dry-run=client", "--output=json"].map(String::from));
-    let output = run_real_kubectl(call, &words).await?;
+    let mut arguments = args.raw.clone();
+    arguments.extend(["--dry-run=client", "--output=json"].map(String::from));
+    let output = run_real_kubectl(call, &arguments).await?;
 
     let manifests = String::from_utf8_lossy(&output);
-    let mut set = ManifestSet::parse(&manifests, "kubectl create").map_err(CallError::error)?;
-    for object in &mut set.objects {
+    let mut manifest_set =
+        ManifestSet::parse(&manifests, "kubectl create").map_err(CallError::error)?;
+    for object in &mut manifest_set.objects {
         apply::assign_namespace(object, args.namespace())?;
     }
-    Ok(set.objects)
+    Ok(manifest_set.objects)
 }
 
 /// Passes the call to the real `kubectl` and prints its output. This is all that
@@ -109,13 +114,13 @@ pub(super) async fn pass_to_real_kubectl(call: &mut ToolCall, args: Args) -> Res
 }
 
 /// Runs the real `kubectl` without a cluster, and returns its standard output.
-async fn run_real_kubectl(call: &ToolCall, words: &[String]) -> Result<Vec<u8>, CallError> {
+async fn run_real_kubectl(call: &ToolCall, arguments: &[String]) -> Result<Vec<u8>, CallError> {
     let Some(program) = kubectl() else {
         let message =
             "this needs the real kubectl (no cluster), and none is on the PATH: install it";
         return Err(CallError::HostProblem(message.to_owned()));
     };
-    run_without_cluster(call, &program, words).await
+    run_without_cluster(call, &program, arguments).await
 }
 
 /// Runs a program of this machine in the caller's working directory, with an environment in which
@@ -123,11 +128,11 @@ async fn run_real_kubectl(call: &ToolCall, words: &[String]) -> Result<Vec<u8>, 
 pub(super) async fn run_without_cluster(
     call: &ToolCall,
     program: &Path,
-    words: &[String],
+    arguments: &[String],
 ) -> Result<Vec<u8>, CallError> {
     let mut command = Command::new(program);
     command
-        .args(words)
+        .args(arguments)
         .current_dir(&call.cwd)
         .env_remove("KUBERNETES_SERVICE_HOST")
         .env_remove("HELM_KUBEAPISERVER")

@@ -1,4 +1,5 @@
-//! `kubectl delete`: deletes objects by name, selector or file, and waits until they are gone.
+//! Implements `kubectl delete` for the built-in `kubectl` that runbooks call. It deletes objects by
+//! name, selector or file, and waits until they are gone.
 
 use super::{
     CallError, ToolCall, apply,
@@ -54,6 +55,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
     for error in &not_found {
         call.warn(error.to_string()).await?;
     }
+    // The errors are printed already, so only the exit code 1 is left to report.
     if not_found.is_empty() { Ok(()) } else { Err(CallError::Silent(1)) }
 }
 

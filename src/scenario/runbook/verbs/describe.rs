@@ -1,5 +1,10 @@
-//! `kubectl describe`. Pods and PersistentVolumeClaims get their usual sections, and any other
-//! object gets a dump of its fields. The object's events follow.
+//! Implements `kubectl describe` for the built-in `kubectl` that runbooks call.
+//!
+//! Pods and PersistentVolumeClaims get their usual sections, and any other object gets a dump of
+//! its fields. The object's events follow.
+//!
+//! `text`, `texts`, `list` and `number` read a string, a map of strings, an array and a number at a
+//! JSON pointer. A missing value reads as empty or 0.
 
 use super::{
     CallError, ToolCall, age,

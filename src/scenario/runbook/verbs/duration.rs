@@ -3,10 +3,10 @@
 use crate::base::time;
 use std::time::Duration;
 
-/// The longest time that `kubectl` waits. It also uses this in place of a negative duration.
+/// The longest time that `kubectl` waits. It also waits this long if the duration is negative.
 pub(super) const A_WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The units that Go accepts. Our own parser also accepts others, such as `min`, which `kubectl`
+/// The units that Go accepts. `time::duration` also accepts others, such as `min`, which `kubectl`
 /// refuses.
 const UNITS: [&str; 7] = ["ns", "us", "µs", "ms", "s", "m", "h"];
 

@@ -1,4 +1,8 @@
-//! The error of a call of a built-in tool, with the message and exit code of the real `kubectl`.
+//! The errors of the built-in tools, which replace `kubectl` and `docker` in the shell commands of
+//! a runbook. They have the messages and exit codes of the real `kubectl`.
+//!
+//! The target is the environment in which the scenario's pods run. It takes the place of the API
+//! server.
 
 use crate::{base::wait::TimedOut, targets::TargetError};
 
@@ -66,13 +70,16 @@ impl CallError {
 /// Words an error of the target as `kubectl` would.
 fn target_message(error: &TargetError) -> String {
     match error {
-        TargetError::Missing(what) => format!("Error from server (NotFound): there is no {what}"),
+        TargetError::Missing(missing) => {
+            format!("Error from server (NotFound): there is no {missing}")
+        }
         TargetError::Refused { reason, .. } => format!("Error from server (Invalid): {reason}"),
+        // An eviction was blocked.
         TargetError::Kept { reason, .. } => {
             format!("Error from server (TooManyRequests): {reason}")
         }
         TargetError::Unsupported(unsupported) => format!("error: {unsupported}"),
         TargetError::TimedOut(timed_out) => format!("error: {timed_out}"),
-        TargetError::Broken { doing, cause } => format!("error: {doing}: {cause:#}"),
+        TargetError::Broken { doing: action, cause } => format!("error: {action}: {cause:#}"),
     }
 }

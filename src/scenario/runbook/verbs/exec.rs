@@ -1,4 +1,4 @@
-//! `kubectl exec`.
+//! Implements `kubectl exec` for the built-in `kubectl` that runbooks call.
 
 use super::{CallError, FrameTag, ToolCall, flags::Args, pods};
 
@@ -9,6 +9,7 @@ pub(super) async fn run(call: &mut ToolCall, args: Args) -> Result<(), CallError
             "exec [POD] [COMMAND] is not supported anymore. Use exec [POD] -- [COMMAND] instead",
         ));
     };
+    // The command is the words after `--`.
     let command = args.command.as_deref().unwrap_or_default();
     if command.is_empty() {
         return Err(CallError::error("you must specify at least one command for the container"));

@@ -1,5 +1,5 @@
-//! Reads fields of API objects for display, with the placeholders that `kubectl` shows for missing
-//! values. It builds on `manifest::json`.
+//! Reads fields of Kubernetes objects for the output of the built-in `kubectl`, with the
+//! placeholders that the real one shows for missing values. It builds on `manifest::json`.
 
 use crate::manifest::json;
 pub(super) use crate::manifest::json::{holds, list, text, texts};
