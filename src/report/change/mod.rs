@@ -1,5 +1,10 @@
 //! Renders the result of `gate`, which compares two versions of the manifests: as text for the
 //! terminal, as a Markdown comment on a merge request, and as JSON.
+//!
+//! The base is the version before the change. A [`Change`] is one result in both versions, and its
+//! [`Turn`] says whether it got better or worse. It is the result either of an event (a built-in
+//! disruption) or of a guarantee (a Gherkin `Rule` of the user). A finding is a reported problem
+//! with its location and fix. A remark is a note that does not affect the verdict.
 
 mod left_out;
 mod overview;
@@ -42,12 +47,13 @@ const TO_ACCEPT: &str =
 const LONGEST_COMMENT: usize = 60_000;
 /// The extra space for the `accept` entries in a truncated comment.
 const LONGEST_ACCEPT: usize = 3000;
-/// Characters of a comment's heading.
+/// The maximum length of a comment's heading, in characters.
 const LONGEST_HEADING: usize = 300;
 
 /// The maximum width of the column of events. A longer list gets its own line.
 const MAX_LABEL_WIDTH: usize = 40;
-/// More entries of `accept` than this take one line each.
+/// The most entries of `accept` that are written in YAML's block style. If there are more, each
+/// takes one line.
 const MOST_BLOCKS: usize = 2;
 /// The most entries of `accept` that are shown in full. More would hide the result.
 const MOST_ENTRIES: usize = 8;
@@ -113,7 +119,9 @@ fn shown_findings(compared: &Compared) -> Vec<usize> {
     shown
 }
 
-/// Whether a scenario's finding adds nothing to the findings that are already `shown`.
+/// Whether a scenario's finding adds nothing to the findings that are already `shown`. That is so
+/// if an equal finding is shown, or if it is one of many broken guarantees and an error is shown
+/// that may explain them all.
 fn repeats_a_cause(changes: &Changes, reported: &Reported, shown: &[usize]) -> bool {
     let Reported { finding, system, .. } = reported;
     let guarantees: Vec<&Change> = changes
@@ -126,7 +134,8 @@ fn repeats_a_cause(changes: &Changes, reported: &Reported, shown: &[usize]) -> b
     }
 
     let mut earlier = shown.iter().map(|index| &changes.findings[*index].finding);
-    if guarantees.iter().any(|change| change.subject == finding.id) {
+    let is_broken_guarantee = guarantees.iter().any(|change| change.subject == finding.id);
+    if is_broken_guarantee {
         breaks_many(changes, system) && earlier.any(|other| other.severity == Severity::Error)
     } else {
         earlier.any(|other| is_same_finding(other, finding))
@@ -159,14 +168,14 @@ fn old_findings(Compared { changes, strict, .. }: &Compared) -> Option<String> {
         return None;
     }
 
-    let mut named: Vec<&str> = ids.iter().copied().take(MOST_IDS).collect();
+    let mut listed_ids: Vec<&str> = ids.iter().copied().take(MOST_IDS).collect();
     if ids.len() > MOST_IDS {
-        named.push("…");
+        listed_ids.push("…");
     }
     Some(format!(
         "As before the change: {} ({}). The JSON report has the details.",
         plural(count, "finding"),
-        named.join(", ")
+        listed_ids.join(", ")
     ))
 }
 
@@ -305,13 +314,14 @@ fn write_table(out: &mut String, table: &ChangeTable, style: &Style) {
         .max()
         .unwrap_or(0);
     for row in &table.rows {
-        let why = match row.why.as_str() {
+        let reason_suffix = match row.why.as_str() {
             "" => String::new(),
-            why if row.findings.is_empty() => format!(": {why}"),
+            reason if row.findings.is_empty() => format!(": {reason}"),
             references => format!(" {references}"),
         };
-        let words = strip_control_chars(&format!("{}{why}", row.result)).replace('\n', "\n    ");
-        let result = style.paint(paint(row.turn), words);
+        let result_text =
+            strip_control_chars(&format!("{}{reason_suffix}", row.result)).replace('\n', "\n    ");
+        let result = style.paint(paint(row.turn), result_text);
         // A long label gets its own line.
         let gap = if row.label.chars().count() > width { "\n    " } else { "  " };
         let _ = writeln!(out, "  {:width$}{gap}{result}", strip_control_chars(&row.label));
@@ -451,8 +461,8 @@ fn write_markdown_results(out: &mut String, compared: &Compared) {
 
     if !shown.is_empty() {
         out.push_str("\n<details><summary>Findings and fixes</summary>\n\n");
-        for (fault, number) in shared::group(&findings).iter().zip(1..) {
-            out.push_str(&markdown_finding(fault, number));
+        for (group, number) in shared::group(&findings).iter().zip(1..) {
+            out.push_str(&markdown_finding(group, number));
         }
         out.push_str("\n</details>\n");
     }
@@ -515,16 +525,17 @@ fn markdown_table(
     numbers: &FindingNumbers,
 ) -> String {
     let mut out = String::new();
-    let mut named = BTreeSet::new();
+    let mut titled_numbers = BTreeSet::new();
     for table in tables {
         for (index, row) in table.rows.iter().enumerate() {
             let name = if index == 0 { escape_markdown(&table.title()) } else { String::new() };
-            let words = escape_markdown(&row.result);
-            let words = if row.turn == Turn::Worse { format!("**{words}**") } else { words };
-            let why = reason_with_titles(row, findings, numbers, &mut named);
+            let result_text = escape_markdown(&row.result);
+            let result_text =
+                if row.turn == Turn::Worse { format!("**{result_text}**") } else { result_text };
+            let why = reason_with_titles(row, findings, numbers, &mut titled_numbers);
             let _ = writeln!(
                 out,
-                "| {name} | {} | {words} | {} |",
+                "| {name} | {} | {result_text} | {} |",
                 escape_markdown(&row.label),
                 escape_markdown(&why)
             );
@@ -537,18 +548,20 @@ fn markdown_table(
     }
 }
 
-/// A finding has its title and location in its first row, and only its number once it is `named`.
+/// Returns the text of a row's last column. A finding gets its title and location in the first row
+/// that cites it, and only its number in later rows. `titled_numbers` records the findings that
+/// have had their title.
 fn reason_with_titles(
     row: &ChangeRow,
     findings: &[Reported],
     numbers: &FindingNumbers,
-    named: &mut BTreeSet<usize>,
+    titled_numbers: &mut BTreeSet<usize>,
 ) -> String {
     let by_number: BTreeMap<usize, &Reported> =
         row.findings.iter().map(|position| (numbers[position], &findings[*position])).collect();
     let mut parts = Vec::new();
     for (number, reported) in by_number {
-        if named.insert(number) {
+        if titled_numbers.insert(number) {
             let place = reported
                 .finding
                 .place
@@ -563,16 +576,16 @@ fn reason_with_titles(
     if parts.is_empty() { row.why.clone() } else { parts.join(" ") }
 }
 
-fn markdown_finding(fault: &FindingGroup<'_>, number: usize) -> String {
-    let mut finding = fault.first.finding.clone();
+fn markdown_finding(group: &FindingGroup<'_>, number: usize) -> String {
+    let mut finding = group.first.finding.clone();
     let values = finding.fix.as_mut().and_then(|fix| fix.values.take());
     let mut out = format!(
         "* **{}**<br>{}",
-        escape_markdown(&shared::headline(fault.first, Some(&number))),
+        escape_markdown(&shared::headline(group.first, Some(&number))),
         escape_markdown(&finding.to_string())
     );
 
-    let others = fault.other_locations();
+    let others = group.other_locations();
     if !others.is_empty() {
         let _ = write!(out, "<br>Also {}", escape_markdown(&others.join(", ")));
     }
@@ -630,8 +643,8 @@ fn escape_markdown(text: &str) -> String {
 
     // A word joiner also keeps `www.` and `://` from starting a link.
     let mut unlinked = String::new();
-    for (at, letter) in safe.char_indices() {
-        let preceding = safe.get(at.saturating_sub(3)..at);
+    for (offset, letter) in safe.char_indices() {
+        let preceding = safe.get(offset.saturating_sub(3)..offset);
         if letter == '.' && preceding.is_some_and(|text| text.eq_ignore_ascii_case("www")) {
             unlinked.push('\u{2060}');
         }
@@ -641,8 +654,8 @@ fn escape_markdown(text: &str) -> String {
 }
 
 /// Makes text safe inside a code fence: it becomes one line that cannot close the fence.
-fn escape_for_fence(command: &str) -> String {
-    strip_control_chars(command).replace('\n', " ").replace("```", "'''")
+fn escape_for_fence(text: &str) -> String {
+    strip_control_chars(text).replace('\n', " ").replace("```", "'''")
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Writes the sentences about a comparison as a whole: the heading of its comment, and the list of
-//! tests that did not run.
+//! Writes the sentences about a `gate` comparison as a whole: the heading of its merge request
+//! comment, and the list of tests that did not run.
+//!
+//! A [`Change`] is the result of one guarantee or one event (a built-in disruption) before and
+//! after the change. Its [`Turn`] says whether it got better or worse.
 
 use super::tables::{describe_change, folder_list, row_label};
 use crate::{
@@ -19,10 +22,11 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     let (guarantees, events): (Vec<&Change>, Vec<&Change>) =
         changes.turned(&[Turn::Worse]).partition(|change| change.is_of_guarantee());
     let first_unblocked = guarantees.iter().find(|change| !changes.is_blocked(change));
-    let worse = if let Some(first) = first_unblocked.or(guarantees.first()) {
+    let regression = if let Some(first) = first_unblocked.or(guarantees.first()) {
         let others = guarantees.len() - 1;
         row_label(changes, first) + &and_more(others, &plural(others, "more guarantee"))
     } else if let Some(first) = events.iter().min_by_key(|change| !change.fate_got_worse()) {
+        // An event whose effect on the data got worse is preferred to one with only a new finding.
         let subjects: BTreeSet<_> = events.iter().map(|change| &change.subject).collect();
         let others = subjects.len() - 1;
         harm(changes, first) + &and_more(others, &format!("{others} more Redis"))
@@ -33,9 +37,9 @@ pub(super) fn heading(changes: &Changes, ending: &Ending) -> String {
     };
 
     if changes.error.is_some() {
-        format!("unfinished, and worse so far: {worse}")
+        format!("unfinished, and worse so far: {regression}")
     } else {
-        format!("worse than before: {worse}")
+        format!("worse than before: {regression}")
     }
 }
 
@@ -43,10 +47,12 @@ fn and_more(count: usize, words: &str) -> String {
     if count == 0 { String::new() } else { format!(" (and {words})") }
 }
 
+/// Whether there are bad results, all of them were as bad before the change, and no Rule was
+/// edited.
 fn has_only_old_faults(changes: &Changes) -> bool {
-    let has = |turns: &[Turn]| changes.turned(turns).next().is_some();
-    has(&[Turn::AsBad])
-        && !has(&[Turn::NewAndBad, Turn::Accepted])
+    let has_any_of = |turns: &[Turn]| changes.turned(turns).next().is_some();
+    has_any_of(&[Turn::AsBad])
+        && !has_any_of(&[Turn::NewAndBad, Turn::Accepted])
         && changes.edited_rules().is_empty()
 }
 
@@ -58,12 +64,13 @@ fn harm(changes: &Changes, change: &Change) -> String {
         return format!("{redis} loses writes ({event})");
     }
 
-    let new = change
+    let new_findings = change
         .findings
         .iter()
         .filter(|index| !changes.is_old(**index))
         .map(|index| &changes.findings[*index].finding);
-    match new.min_by_key(|finding| finding.severity != Severity::Error) {
+    // The first error is preferred, or else the first finding.
+    match new_findings.min_by_key(|finding| finding.severity != Severity::Error) {
         Some(finding) => format!("{redis}: {}", finding.title()),
         None => format!("{redis}: {} ({event})", describe_change(changes, change)),
     }
@@ -72,15 +79,15 @@ fn harm(changes: &Changes, change: &Change) -> String {
 /// Returns a sentence for each shared run, and one for all tests that an early end skipped.
 pub(super) fn coverage(changes: &Changes) -> Vec<String> {
     let mut lines = Vec::new();
-    for (leader, followers) in &changes.shared {
+    for (tested_deployment, equal_deployments) in &changes.shared {
         lines.push(format!(
-            "The same Redis as in {leader}, so they share its run: {}.",
-            folder_list(followers)
+            "The same Redis as in {tested_deployment}, so they share its run: {}.",
+            folder_list(equal_deployments)
         ));
     }
 
     let mut skipped = Vec::new();
-    let mut by_events = BTreeMap::<_, Vec<&String>>::new();
+    let mut systems_by_events = BTreeMap::<_, Vec<&String>>::new();
     for not_run in &changes.not_run {
         if not_run.events.is_empty() {
             skipped.push(format!(
@@ -89,11 +96,11 @@ pub(super) fn coverage(changes: &Changes) -> Vec<String> {
                 not_run.system
             ));
         } else {
-            by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
+            systems_by_events.entry(not_run.events.join(", ")).or_default().push(&not_run.system);
         }
     }
     skipped.extend(
-        by_events
+        systems_by_events
             .into_iter()
             .map(|(events, systems)| format!("the events ({events}) in {}", folder_list(systems))),
     );

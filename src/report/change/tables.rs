@@ -1,4 +1,10 @@
-//! Arranges the results of a comparison in tables. Equal rows are merged, and so are equal tables.
+//! Arranges the results of a `gate` comparison in tables. Equal rows are merged, and so are equal
+//! tables.
+//!
+//! A [`Change`] is the result of one guarantee or one event (a built-in disruption) before and
+//! after the change. Its [`Turn`] says whether it got better or worse. An event's result is its
+//! [`Fate`], and a guarantee's is its [`Standing`]. A system is the name under which manifests were
+//! tested.
 
 use crate::{
     report::{
@@ -49,7 +55,8 @@ pub(super) struct ChangeRow {
 }
 
 impl ChangeTable {
-    /// `shown` has the indices of the findings that the report shows, and `numbers` their numbers.
+    /// Builds the tables of all results. `shown` has the indices of the findings that the report
+    /// shows, and `numbers` has their numbers in the report.
     pub(super) fn build_all(
         changes: &Changes,
         shown: &[usize],
@@ -57,26 +64,32 @@ impl ChangeTable {
         detail: Detail,
     ) -> Vec<Self> {
         let mut tables: Vec<Self> = Vec::new();
-        for (owner, own) in by_owner(changes) {
-            let (same, differing): (Vec<&Change>, Vec<&Change>) =
-                own.into_iter().partition(|change| is_unchanged(changes, change));
+        for (owner, owner_results) in by_owner(changes) {
+            let (unchanged_results, differing): (Vec<&Change>, Vec<&Change>) =
+                owner_results.into_iter().partition(|change| is_unchanged(changes, change));
             let mut rows = Vec::new();
             for change in &differing {
                 let row = ChangeRow::new(changes, change, shown, numbers);
                 add_row(&mut rows, row, changes, change, detail);
             }
 
-            let is_one_result = owner.redis.is_some() && same.is_empty() && differing.len() > 1;
+            let is_one_result =
+                owner.redis.is_some() && unchanged_results.is_empty() && differing.len() > 1;
             if is_one_result && let [row] = rows.as_mut_slice() {
                 row.label = "every event".into();
             }
 
-            let table = Self { owners: vec![owner], rows, unchanged: unchanged(changes, &same) };
+            let table = Self {
+                owners: vec![owner],
+                rows,
+                unchanged: unchanged(changes, &unchanged_results),
+            };
             match tables.iter_mut().find(|known| known.reads_like(&table)) {
                 Some(known) => known.owners.extend(table.owners),
                 None => tables.push(table),
             }
         }
+        // Tables with rows come first, and then guarantees come before events.
         tables.sort_by_key(|table| (table.rows.is_empty(), table.owners[0].redis.is_some()));
         tables
     }
@@ -86,7 +99,7 @@ impl ChangeTable {
             && self.rows.iter().map(ChangeRow::cells).eq(other.rows.iter().map(ChangeRow::cells))
     }
 
-    /// `Deployment shop/redis in k8s/{dev, prod}`.
+    /// Returns a title such as `Deployment shop/redis in k8s/{dev, prod}`.
     pub(super) fn title(&self) -> String {
         let mut parts = Vec::new();
         for owners in self.owners.chunk_by(|one, next| one.redis == next.redis) {
@@ -100,7 +113,8 @@ impl ChangeTable {
     }
 }
 
-/// `k8s, k8s/overlays/{dev, test, prod}`: three or more paths in one folder name it once.
+/// Joins paths into a list such as `k8s, k8s/overlays/{dev, test, prod}`. A folder is named only
+/// once if three or more neighbouring paths are in it.
 pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     let paths: Vec<&Path> = names.into_iter().map(Path::new).collect();
     let mut parts = Vec::new();
@@ -120,7 +134,7 @@ pub(super) fn folder_list<'n>(names: impl IntoIterator<Item = &'n String>) -> St
 }
 
 impl ChangeRow {
-    fn new(all: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
+    fn new(changes: &Changes, change: &Change, shown: &[usize], numbers: &FindingNumbers) -> Self {
         let mut findings: Vec<usize> =
             change.findings.iter().filter_map(|index| shown.binary_search(index).ok()).collect();
         if change.turn == Turn::Unknown && !change.is_loss() {
@@ -130,11 +144,11 @@ impl ChangeRow {
             _ if !findings.is_empty() => references_to(&findings, numbers),
             Turn::Gone | Turn::Better => String::new(),
             Turn::AsBad if !change.findings.is_empty() => String::new(),
-            _ => all.in_input_terms(&change.system, &change.why.join("; ")),
+            _ => changes.in_input_terms(&change.system, &change.why.join("; ")),
         };
         Self {
-            label: row_label(all, change),
-            result: describe_change(all, change),
+            label: row_label(changes, change),
+            result: describe_change(changes, change),
             why,
             turn: change.turn,
             findings,
@@ -163,11 +177,11 @@ fn add_row(
     change: &Change,
     detail: Detail,
 ) {
-    let position = |row: &ChangeRow| {
+    let find_equal_row = |row: &ChangeRow| {
         rows.iter().position(|known| known.result == row.result && known.why == row.why)
     };
     let is_further_reason =
-        position(&row).is_none() && rows.iter().any(|known| known.result == row.result);
+        find_equal_row(&row).is_none() && rows.iter().any(|known| known.result == row.result);
     let is_one_of_many =
         change.is_of_guarantee() && is_further_reason && breaks_many(changes, &change.system);
     if is_one_of_many && detail != Detail::Verbose {
@@ -175,7 +189,7 @@ fn add_row(
         row = ChangeRow { label: change.subject.clone(), why, findings: Vec::new(), ..row };
     }
 
-    match position(&row) {
+    match find_equal_row(&row) {
         Some(index) if change.is_of_guarantee() => {
             rows[index].label += &format!("; {}", change.subject);
         }
@@ -202,19 +216,22 @@ fn by_owner(changes: &Changes) -> Vec<(TableOwner, Vec<&Change>)> {
 }
 
 /// Returns the label of a row: the event, or the id and text of the guarantee.
-pub(super) fn row_label(all: &Changes, change: &Change) -> String {
+pub(super) fn row_label(changes: &Changes, change: &Change) -> String {
     if change.is_of_guarantee() {
         format!("{} {}", change.subject, change.what)
     } else {
-        all.in_input_terms(&change.system, &change.what)
+        changes.in_input_terms(&change.system, &change.what)
     }
 }
 
 /// Describes how a result differs from that of the base: `keeps all writes → LOSES writes`.
-pub(in crate::report) fn describe_change(all: &Changes, change: &Change) -> String {
+pub(in crate::report) fn describe_change(changes: &Changes, change: &Change) -> String {
     let before = result_label(change, change.before);
-    let after =
-        if all.is_blocked(change) { "BLOCKED".into() } else { result_label(change, change.after) };
+    let after = if changes.is_blocked(change) {
+        "BLOCKED".into()
+    } else {
+        result_label(change, change.after)
+    };
 
     match change.turn {
         Turn::Worse => describe_worse(change, &before, after),
@@ -238,7 +255,7 @@ pub(in crate::report) fn describe_change(all: &Changes, change: &Change) -> Stri
         Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
         Turn::New | Turn::NewAndBad => format!("{after} (new)"),
 
-        Turn::Same if !is_unchanged(all, change) => format!("{after}, as edited"),
+        Turn::Same if !is_unchanged(changes, change) => format!("{after}, as edited"),
         Turn::Same => after,
     }
 }
@@ -292,14 +309,14 @@ fn transition(before: &str, after: String) -> String {
 }
 
 /// The lines for the results that did not change. Long lists are counted.
-fn unchanged(changes: &Changes, same: &[&Change]) -> Vec<String> {
+fn unchanged(changes: &Changes, unchanged_results: &[&Change]) -> Vec<String> {
     let (untested, good): (Vec<&Change>, Vec<&Change>) =
-        same.iter().copied().partition(|change| is_untested(change));
+        unchanged_results.iter().copied().partition(|change| is_untested(change));
     let mut lines = Vec::new();
-    for (label, all) in [("as good as before", good), ("not tested, as before", untested)] {
-        let Some(first) = all.first() else { continue };
+    for (label, results) in [("as good as before", good), ("not tested, as before", untested)] {
+        let Some(first) = results.first() else { continue };
         let noun = if first.is_of_guarantee() { "guarantee" } else { "event" };
-        let names: Vec<String> = all.iter().map(|change| row_label(changes, change)).collect();
+        let names: Vec<String> = results.iter().map(|change| row_label(changes, change)).collect();
         lines.push(format!(
             "{label}: {}",
             if names.len() > MOST_NAMES { plural(names.len(), noun) } else { names.join(", ") }

@@ -1,4 +1,5 @@
-//! The clock for all evidence of a run: the time since the run began, and the wall-clock time.
+//! The clock for the evidence of a run, which is the timelines and logs that it stores. It gives
+//! the time since the run began, and the wall-clock time.
 
 use crate::base::time::written;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -39,11 +40,12 @@ impl Clock {
 /// A name for a run that sorts by time and fits into the name of a namespace:
 /// `20260131-120000-3f9a`.
 #[must_use]
-pub fn run_id(time: SystemTime, process: u32) -> String {
+pub fn run_id(time: SystemTime, process_id: u32) -> String {
     // Runs that start in the same second may also share a process id (each is 1 in its namespace).
     // The fraction of the second distinguishes them.
-    let fraction = time.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
-    let tail = (fraction ^ process).wrapping_mul(0x9e37_79b1) >> 16;
+    let nanoseconds = time.duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+    // The multiplication mixes the bits, and the shift keeps four hexadecimal digits.
+    let tail = (nanoseconds ^ process_id).wrapping_mul(0x9e37_79b1) >> 16;
     format!("{}-{tail:04x}", written(time, "%Y%m%d-%H%M%S"))
 }
 

@@ -1,5 +1,8 @@
-//! Gathers what a person would look at after a failure: pods, events, and logs of current and
-//! previous containers.
+//! Gathers what a person would look at after a scenario has failed: pods, events, and logs of
+//! current and previous containers.
+//!
+//! They are read from the target, which is the cluster that ran the scenario, and stored in the
+//! scenario's evidence folder.
 
 use super::Evidence;
 use crate::targets::{
@@ -25,11 +28,13 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
         for container in containers(pod) {
             let ContainerRef { namespace, pod: pod_name, container: name } = &container;
             let stem = format!("logs/{namespace}.{pod_name}.{name}");
-            if let Some(log) = fetch(evidence, &stem, target.logs(&container, false)).await {
+            let previous = false;
+            if let Some(log) = fetch(evidence, &stem, target.logs(&container, previous)).await {
                 evidence.file(&format!("{stem}.log"), log);
             }
+            let previous = true;
             if ContainerStatus::for_container(pod, name).restarts > 0
-                && let Some(log) = fetch(evidence, &stem, target.logs(&container, true)).await
+                && let Some(log) = fetch(evidence, &stem, target.logs(&container, previous)).await
             {
                 evidence.file(&format!("{stem}.previous.log"), log);
             }
@@ -38,9 +43,10 @@ pub async fn diagnose(target: &dyn Target, evidence: &Evidence) {
     evidence.objects("pod.json", pods);
 }
 
+/// Awaits a request. If it fails or times out, notes that in the timeline and returns `None`.
 async fn fetch<T>(
     evidence: &Evidence,
-    what: &str,
+    subject: &str,
     request: impl Future<Output = Result<T, TargetError>>,
 ) -> Option<T> {
     let problem = match tokio::time::timeout(TIMEOUT, request).await {
@@ -48,20 +54,20 @@ async fn fetch<T>(
         Ok(Err(error)) => format!("{:#}", anyhow::Error::from(error)),
         Err(_) => format!("no answer within {TIMEOUT:?}"),
     };
-    evidence.timeline("diagnosis", json!({"of": what, "problem": problem}));
+    evidence.timeline("diagnosis", json!({"of": subject, "problem": problem}));
     None
 }
 
 /// Containers that have been started at least once.
 fn containers(pod: &Value) -> Vec<ContainerRef> {
-    let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
+    let metadata = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
     ContainerStatus::all(pod)
         .filter(|status| {
             !matches!(status.state, ContainerState::Waiting { .. }) || status.restarts > 0
         })
         .map(|status| ContainerRef {
-            namespace: text("namespace"),
-            pod: text("name"),
+            namespace: metadata("namespace"),
+            pod: metadata("name"),
             container: status.name.into(),
         })
         .collect()

@@ -1,4 +1,5 @@
-//! Reads the source line of a finding and removes its secrets.
+//! Reads the line of a manifest that a reported problem points to, and removes its secrets so that
+//! reports can quote it.
 
 use crate::{base::redact::Redactor, manifest::Place};
 use std::{
@@ -8,9 +9,11 @@ use std::{
     sync::Arc,
 };
 
-/// Lines above that can mark a value as a password: `- auth-pass`, `- mymaster`.
+/// How many lines above the quoted one the redactor sees. They can mark a value as a password, as
+/// `- auth-pass` and `- mymaster` do.
 const CONTEXT: usize = 3;
-/// A longer line is generated, and of no use to a reader.
+/// The longest line that is quoted, in bytes. A longer line is generated, and of no use to a
+/// reader.
 const LONGEST: usize = 2000;
 
 /// Reads each file once, and redacts equal lines once. The redactor must know its secrets before
@@ -22,8 +25,9 @@ pub(crate) struct Excerpts {
 }
 
 impl Excerpts {
-    /// `None` if the line cannot be read or is part of a Secret or its generator, whose values YAML
-    /// can fold beyond recognition.
+    /// Returns the redacted line at `place`. Returns `None` if the line cannot be read, or if it is
+    /// part of a Secret or its generator, whose values YAML can fold so that the redactor misses
+    /// them.
     pub(crate) fn read(&mut self, place: &Place, redactor: &Redactor) -> Option<String> {
         let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
         // Reading a pipe a second time would block.
@@ -48,6 +52,7 @@ fn read_lines(path: &Path) -> Vec<String> {
 fn with_context(lines: &[String], index: usize) -> Option<String> {
     let line = lines.get(index)?;
     let is_readable = !line.trim().is_empty() && line.len() <= LONGEST;
+    // `literals` holds the values of a Kustomize `secretGenerator`.
     if !is_readable || line.contains("literals") || is_in_secret(lines, index) {
         return None;
     }

@@ -1,5 +1,5 @@
-//! The handle through which steps and targets record a scenario's evidence. A background thread
-//! does the writing, so recording never waits for the disk.
+//! The handle through which steps and targets record a scenario's evidence: its timeline, logs and
+//! objects. A background thread does the writing, so recording never waits for the disk.
 
 use super::{
     Clock, EvidenceError,
@@ -57,6 +57,7 @@ impl Evidence {
     /// Adds an entry to the timeline, with the current time. `kind` is `fault`, `call`, `measure`
     /// and so on.
     pub fn timeline(&self, kind: &str, detail: Value) {
+        // Rounded to a tenth of a millisecond.
         let milliseconds = (self.clock.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut line = json!({"ms": milliseconds, "at": rfc3339(self.clock.wall()), "kind": kind});
         line["detail"] = detail;
@@ -79,12 +80,12 @@ impl Evidence {
     /// An object cannot be written as YAML.
     pub fn manifests(&self, set: &ManifestSet) -> anyhow::Result<()> {
         set.teach_secrets(&self.redactor);
-        // YAML indents, folds and quotes a value, after which it could no longer be found.
-        let mut clean = set.clone();
-        for object in &mut clean.objects {
+        // YAML indents, folds and quotes a value, after which the redactor could no longer find it.
+        let mut redacted = set.clone();
+        for object in &mut redacted.objects {
             object.json = self.redactor.json(object.json.take());
         }
-        self.file("manifests.yaml", clean.to_yaml()?);
+        self.file("manifests.yaml", redacted.to_yaml()?);
         Ok(())
     }
 
@@ -107,7 +108,8 @@ impl Evidence {
     /// Learns the credential in an HTTP header.
     pub(crate) fn secrets_of_header(&self, name: &str, value: &str) {
         self.secrets_of(&serde_json::json!({ name: value }));
-        if mentions(name, ANY) {
+        let name_suggests_secret = mentions(name, ANY);
+        if name_suggests_secret {
             // The credential is the last word: a scheme such as `Bearer` is not secret.
             for part in value.split(';') {
                 if let Some(credential) = part.split_whitespace().next_back() {
@@ -122,12 +124,14 @@ impl Evidence {
     /// # Errors
     /// [`EvidenceError::Lost`] when anything could not be written.
     pub(crate) async fn close(&self, result: &ScenarioResult) -> Result<PathBuf, EvidenceError> {
-        let lost =
+        let lost_error =
             |cause: std::io::Error| EvidenceError::Lost { path: self.folder.to_path_buf(), cause };
-        let result = serde_json::to_value(result).map_err(|error| lost(error.into()))?;
+        let result = serde_json::to_value(result).map_err(|error| lost_error(error.into()))?;
         let (done, answer) = oneshot::channel();
         self.send(WriterMessage::Finish { result, done });
-        answer.await.map_err(|_| lost(std::io::Error::other("its writer has ended before")))??;
+        answer
+            .await
+            .map_err(|_| lost_error(std::io::Error::other("its writer has ended before")))??;
         Ok(self.folder.to_path_buf())
     }
 

@@ -1,9 +1,9 @@
 //! Turns any text into a valid name for a file, folder or namespace.
 
 /// Returns the ASCII letters and digits of `text`, with one hyphen for each run of other
-/// characters. The result has at most `longest` bytes.
+/// characters. The result has at most `max_bytes` bytes.
 #[must_use]
-pub fn slug(text: &str, longest: usize) -> String {
+pub fn slug(text: &str, max_bytes: usize) -> String {
     let mut slug = String::new();
     for letter in text.chars() {
         match letter {
@@ -11,7 +11,7 @@ pub fn slug(text: &str, longest: usize) -> String {
             _ if slug.ends_with('-') || slug.is_empty() => {}
             _ => slug.push('-'),
         }
-        if slug.len() >= longest {
+        if slug.len() >= max_bytes {
             break;
         }
     }

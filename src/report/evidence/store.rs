@@ -1,5 +1,6 @@
-//! Manages the evidence folder of a run: checks it before anything starts, locks it during the run,
-//! and removes the folders of old runs. Also redacts results before they are reported.
+//! Manages the evidence folder of a run, which holds the timelines, logs and results of its
+//! scenarios. Checks the folder before anything starts, locks it during the run, and removes the
+//! folders of old runs. Also redacts results before they are reported.
 
 use super::{Clock, Evidence, EvidenceError, Excerpts, run_id, slug};
 use crate::{
@@ -25,7 +26,8 @@ const MIN_FREE_MIB: u64 = 32;
 const LOCK: &str = ".run";
 /// The link to the newest run.
 const LATEST: &str = "latest";
-/// How long each of the two names in a folder may be, in bytes.
+/// The maximum length in bytes of the guarantee's id and of the scenario's name in the name of a
+/// scenario's folder.
 const LONGEST_NAME: usize = 48;
 
 /// Where the evidence of one run goes.
@@ -54,16 +56,16 @@ fn wide(number: impl Into<u64>) -> u64 {
 }
 
 /// Returns another folder for evidence if `root` was created by another user and is not writable:
-/// `spare`, or else a temporary folder. Returns `None` if `root` needs no replacement.
+/// `fallback`, or else a temporary folder. Returns `None` if `root` needs no replacement.
 pub(crate) fn replacement_for(
     root: &Path,
-    spare: Option<PathBuf>,
+    fallback: Option<PathBuf>,
 ) -> Result<Option<PathBuf>, EvidenceError> {
     let try_writing =
         |folder: &Path| fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
-    let is_of_a_run = root.join(LATEST).is_symlink()
+    let was_made_by_a_run = root.join(LATEST).is_symlink()
         || root.ancestors().any(|folder| folder.ends_with(".redis-conformance") && folder.exists());
-    if !is_of_a_run {
+    if !was_made_by_a_run {
         return Ok(None);
     }
     let is_denied =
@@ -72,8 +74,8 @@ pub(crate) fn replacement_for(
         return Ok(None);
     }
 
-    if let Some(spare) = spare.filter(|spare| try_writing(spare).is_ok()) {
-        return Ok(Some(spare));
+    if let Some(fallback) = fallback.filter(|fallback| try_writing(fallback).is_ok()) {
+        return Ok(Some(fallback));
     }
     // Within a run, `TMPDIR` is a folder that is removed at its end.
     let temporary = tempfile::Builder::new()
@@ -132,7 +134,7 @@ impl Store {
         }
 
         // This lock is held while a run starts. Without it, another run could mistake the new
-        // folder for a finished run. Any user can lock a folder. user can lock a folder.
+        // folder for a finished run. The lock is on the folder, which any user can lock.
         let start_lock = File::open(root).map_err(unwritable)?;
         start_lock.lock().map_err(unwritable)?;
         if !root.join(".gitignore").exists() {
@@ -198,7 +200,7 @@ impl Store {
     ) -> Result<Evidence, EvidenceError> {
         let id = slug(guarantee, LONGEST_NAME);
         let name = slug(&scenario.to_lowercase(), LONGEST_NAME);
-        // A name that begins with the guarantee need not do so twice.
+        // If the scenario's name begins with the guarantee's id, the id is not repeated.
         let name = name.strip_prefix(&format!("{}-", id.to_lowercase())).unwrap_or(&name);
         for number in number.. {
             let folder = self.folder.join(format!("{id}-{name}-{number}"));
@@ -219,12 +221,13 @@ impl Store {
 /// is not ours.
 ///
 /// Returns a warning for the oldest run that could not be removed.
-fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
+fn prune(root: &Path, current_run_id: &str) -> io::Result<Option<String>> {
     let mut finished: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(root)? {
         let path = entry?.path();
-        let ours = path.file_name().is_some_and(|name| name != present) && !path.is_symlink();
-        if ours
+        let may_be_old_run =
+            path.file_name().is_some_and(|name| name != current_run_id) && !path.is_symlink();
+        if may_be_old_run
             && let Ok(lock) = File::open(path.join(LOCK))
             && Flock::lock(lock, FlockArg::LockExclusiveNonblock).is_ok()
         {
@@ -254,9 +257,9 @@ fn prune(root: &Path, present: &str) -> io::Result<Option<String>> {
 /// Points the `latest` link to the run, atomically.
 fn update_latest_link(root: &Path, run_id: &str) -> io::Result<()> {
     let link = root.join(LATEST);
-    let new = root.join(format!(".{LATEST}-{run_id}"));
-    symlink(run_id, &new)?;
-    fs::rename(&new, &link).inspect_err(|_| drop(fs::remove_file(&new)))
+    let temporary_link = root.join(format!(".{LATEST}-{run_id}"));
+    symlink(run_id, &temporary_link)?;
+    fs::rename(&temporary_link, &link).inspect_err(|_| drop(fs::remove_file(&temporary_link)))
 }
 
 /// Redacts the texts of a finding. The title of a rule's finding stays as it is.
@@ -286,15 +289,15 @@ pub(crate) fn redact_finding(redactor: &Redactor, excerpts: &mut Excerpts, findi
 
 /// Redacts every text of a scenario's result that a report can show.
 pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
-    let clean = |text: &str| redactor.text(text);
+    let redacted = |text: &str| redactor.text(text);
     match &mut result.outcome {
         Outcome::Passed => {}
         Outcome::Failed { step, message } | Outcome::Broken { step, message } => {
-            *step = clean(step);
-            *message = clean(message);
+            *step = redacted(step);
+            *message = redacted(message);
         }
         Outcome::Unsupported { reason, .. } | Outcome::Skipped { reason } => {
-            *reason = clean(reason);
+            *reason = redacted(reason);
         }
     }
 
@@ -303,23 +306,24 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
         redact_finding(redactor, &mut excerpts, finding);
     }
     if let Some(cause) = &mut result.cause {
-        cause.text = clean(&cause.text);
+        cause.text = redacted(&cause.text);
         redact_each(redactor, &mut cause.last_words);
     }
     redact_each(redactor, &mut result.notes);
     redact_each(redactor, &mut result.retried);
     redact_each(redactor, &mut result.stated_title);
 
+    // Each record says how the run differed from production.
     for record in &mut result.assumed {
-        record.subject = clean(&record.subject);
-        record.text = clean(&record.text);
+        record.subject = redacted(&record.subject);
+        record.text = redacted(&record.text);
     }
     for qualifier in &mut result.qualifiers {
         if let Qualifier::NotAsked { member, reason }
         | Qualifier::Assumed { phrase: member, reason } = qualifier
         {
-            *member = clean(member);
-            *reason = clean(reason);
+            *member = redacted(member);
+            *reason = redacted(reason);
         }
     }
 
@@ -328,14 +332,15 @@ pub(crate) fn redact(redactor: &Redactor, result: &mut ScenarioResult) {
     redact_each(redactor, result.steps.iter_mut().map(|step| &mut step.text));
     redact_each(redactor, result.step_lines.iter_mut().map(|line| &mut line.text));
     for check in &mut result.checks {
-        check.saw = clean(&check.saw);
+        check.saw = redacted(&check.saw);
     }
     for event in result.history.iter_mut().flat_map(|history| &mut history.events) {
-        event.what = clean(&event.what);
+        event.what = redacted(&event.what);
     }
 }
 
 /// Adds the source lines of the findings to a scenario's survival result, and redacts that result.
+/// A survival result says what a built-in disruption did to Redis and its data.
 fn redact_survival(redactor: &Redactor, excerpts: &mut Excerpts, result: &mut ScenarioResult) {
     let places: Vec<_> =
         result.findings().into_iter().filter_map(|finding| finding.place).collect();

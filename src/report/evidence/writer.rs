@@ -1,5 +1,5 @@
-//! The thread that writes a scenario's evidence, so that no step waits for the disk. It is the one
-//! place where secrets are removed from the evidence.
+//! The thread that writes a scenario's evidence (its timeline, logs and result), so that no step
+//! waits for the disk. It is the one place where secrets are removed from the evidence.
 
 use super::EvidenceError;
 use crate::base::redact::Redactor;
@@ -17,12 +17,15 @@ use tokio::sync::oneshot;
 
 /// The maximum size of a file, in bytes. A longer file loses its middle.
 pub(super) const MAX_FILE_BYTES: usize = 1 << 20;
-/// Most bytes of a timeline.
+/// The maximum size of a timeline, in bytes. Further lines are only counted.
 const MAX_TIMELINE_BYTES: u64 = 8 << 20;
 
 pub(super) enum WriterMessage {
+    /// Appends an entry to the timeline.
     Line(Value),
+    /// Stores a file.
     File { name: String, bytes: Vec<u8> },
+    /// Writes the scenario's result and the index, and reports the first write error to `done`.
     Finish { result: Value, done: oneshot::Sender<Result<(), EvidenceError>> },
 }
 
@@ -99,38 +102,40 @@ impl EvidenceWriter {
 
     fn file(&mut self, name: &str, bytes: &[u8]) {
         let name = self.free_name(name);
-        let clean = self.redactor.bytes(bytes);
-        let kept = truncate_middle(&clean);
-        let original_size = if clean.len() > MAX_FILE_BYTES { Some(clean.len()) } else { None };
+        let redacted = self.redactor.bytes(bytes);
+        let kept = truncate_middle(&redacted);
+        let original_size =
+            if redacted.len() > MAX_FILE_BYTES { Some(redacted.len()) } else { None };
 
         let path = self.folder.join(&name);
         let result =
             path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &kept));
         self.files.push(index_entry(&name, &kept, original_size));
-        drop(clean);
+        drop(redacted);
         self.record_error(name, result);
     }
 
     /// Returns an unused file name that cannot lead out of the folder.
     fn free_name(&mut self, name: &str) -> PathBuf {
-        let clean: PathBuf = Path::new(name)
+        let safe_name: PathBuf = Path::new(name)
             .components()
             .filter(|part| matches!(part, Component::Normal(_)))
             .collect();
-        let clean = if clean.as_os_str().is_empty() { PathBuf::from("unnamed") } else { clean };
+        let safe_name =
+            if safe_name.as_os_str().is_empty() { PathBuf::from("unnamed") } else { safe_name };
 
-        let mut free = clean.clone();
+        let mut candidate = safe_name.clone();
         let mut number = 2;
-        while !self.names.insert(free.clone()) {
-            let stem = clean.file_stem().unwrap_or_default().to_string_lossy();
-            let extension = clean
+        while !self.names.insert(candidate.clone()) {
+            let stem = safe_name.file_stem().unwrap_or_default().to_string_lossy();
+            let extension = safe_name
                 .extension()
                 .map(|extension| format!(".{}", extension.to_string_lossy()))
                 .unwrap_or_default();
-            free = clean.with_file_name(format!("{stem}-{number}{extension}"));
+            candidate = safe_name.with_file_name(format!("{stem}-{number}{extension}"));
             number += 1;
         }
-        free
+        candidate
     }
 
     /// Finishes the folder. The index is written last, so a folder without one is incomplete.
@@ -182,11 +187,11 @@ impl EvidenceWriter {
     }
 }
 
-fn index_entry(name: &Path, bytes: &[u8], cut_from: Option<usize>) -> Value {
+fn index_entry(name: &Path, bytes: &[u8], original_size: Option<usize>) -> Value {
     let mut entry =
         json!({"name": name, "bytes": bytes.len(), "sha256": hex(Sha256::new_with_prefix(bytes))});
-    if let Some(whole) = cut_from {
-        entry["cut_from_bytes"] = whole.into();
+    if let Some(size) = original_size {
+        entry["cut_from_bytes"] = size.into();
     }
     entry
 }

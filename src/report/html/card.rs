@@ -1,5 +1,8 @@
-//! The list of what to fix: one card for each cause, with its fix in plain sentences and its
-//! evidence folded.
+//! Renders the HTML report's list of what to fix: one card for each cause, with its fix in plain
+//! sentences and its evidence in a fold (a collapsed `<details>` element).
+//!
+//! Cards link to the rows of the guarantees and events that they affect. A finding is a reported
+//! problem with its location, and a group of findings has one cause.
 
 use super::{
     row::PageRow,
@@ -18,9 +21,9 @@ use crate::{
 };
 use maud::{Markup, html};
 
-/// The most columns of a text below a heading, and of a line in the fold. The evidence folder has
-/// the rest.
+/// The maximum width of a text below a heading, in columns.
 const LONGEST_TEXT: usize = 320;
+/// The maximum width of a line in the fold, in columns. The evidence folder has the rest.
 const LONGEST_LINE: usize = 2000;
 /// The most rows that a card links to. Each row links back.
 const MOST_LINKS: usize = 8;
@@ -42,8 +45,10 @@ pub(super) struct Card<'a> {
     snippet: Option<String>,
     /// Further named notes for the collapsed details.
     details: Vec<(&'static str, String)>,
-    /// One scenario for each way in which this cause ended some.
+    /// The scenarios that this cause kept from passing, one for each distinct way in which they
+    /// failed.
     failures: Vec<&'a ScenarioResult>,
+    /// The guarantees that the problem affects.
     guarantees: Vec<&'a Guarantee<'a>>,
     /// The indices of its findings among those of the run.
     indices: Vec<usize>,
@@ -74,8 +79,8 @@ pub(super) fn by_urgency(mut cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
     cards
 }
 
-pub(super) fn cards_for_faults<'a>(faults: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
-    numbered(faults.iter().map(|fault| Card::from_fault(fault, &[])).collect())
+pub(super) fn cards_for_faults<'a>(groups: &[FindingGroup<'a>]) -> Vec<Card<'a>> {
+    numbered(groups.iter().map(|group| Card::from_fault(group, &[])).collect())
 }
 
 fn numbered(cards: Vec<Card<'_>>) -> Vec<Card<'_>> {
@@ -112,7 +117,7 @@ impl<'a> Card<'a> {
 
     fn from_problem(problem: ReportedProblem<'a, 'a>) -> Self {
         let mut card = match &problem.source {
-            ProblemSource::Finding(fault) => Self::from_fault(fault, &problem.affected),
+            ProblemSource::Finding(group) => Self::from_fault(group, &problem.affected),
             ProblemSource::Failure(Reason { scenario, .. }) | ProblemSource::Crash(scenario) => {
                 Self::from_scenario(&problem, scenario)
             }
@@ -154,18 +159,18 @@ impl<'a> Card<'a> {
         }
     }
 
-    fn from_fault(fault: &FindingGroup<'a>, affected: &[&Guarantee<'_>]) -> Self {
-        let reported = fault.first;
+    fn from_fault(group: &FindingGroup<'a>, affected: &[&Guarantee<'_>]) -> Self {
+        let reported = group.first;
         let finding = &reported.finding;
 
         let mut details = Vec::new();
-        for occurrence in [&reported].into_iter().chain(&fault.also) {
+        for occurrence in [&reported].into_iter().chain(&group.also) {
             if let Some(line) = &occurrence.excerpt {
                 details.push(("source", line.trim().to_owned()));
             }
         }
         details.extend(finding.citation.iter().map(|citation| ("document", citation.to_string())));
-        details.extend(fault.other_locations().into_iter().map(|location| ("also", location)));
+        details.extend(group.other_locations().into_iter().map(|location| ("also", location)));
 
         // The warning of a step has the id of its guarantee, and its scenario as the subject.
         let is_from_a_rule = affected.iter().all(|guarantee| guarantee.id != finding.id);
@@ -180,7 +185,7 @@ impl<'a> Card<'a> {
             places: finding.place.iter().collect(),
             findings: vec![finding],
             details,
-            indices: fault.indices.clone(),
+            indices: group.indices.clone(),
             ..Self::new(urgency_of_finding(finding), finding.title(), finding.text.clone())
         }
     }
@@ -232,8 +237,9 @@ impl<'a> Card<'a> {
         }
     }
 
-    /// Splits the notes into those below the heading and those in the fold. A fix is never shown
-    /// without the warning that it can lose data.
+    /// Splits the notes into those below the heading and those in the fold. `lead` is the start of
+    /// the card's text, which is shown already. A fix is never shown without the warning that it
+    /// can lose data.
     fn notes(&self, lead: &str) -> CardNotes {
         let rest = self.text.strip_prefix(lead).unwrap_or(&self.text).trim();
         let notes = self.findings.iter().flat_map(|finding| finding.notes());
@@ -266,9 +272,11 @@ impl<'a> Card<'a> {
             .next()
             .filter(|line| Style::columns(line) <= LONGEST_TEXT)
             .unwrap_or_default();
-        let says_more =
+        let lead_adds_to_title =
             !lead.is_empty() && !lead.trim_end_matches('.').eq_ignore_ascii_case(&self.title);
-        let added = self
+        // Present if the failed step is a demand of the feature file, and not of the cited
+        // document.
+        let own_demand = self
             .findings
             .iter()
             .filter_map(|finding| finding.citation.as_deref())
@@ -286,8 +294,8 @@ impl<'a> Card<'a> {
             li class={ "problem card " (self.mark().class()) } id={ "problem_" (self.number) } {
                 span.sign { @if self.is_reason { "–" } @else { (self.number) } }
                 h3 { (prose(&self.title)) }
-                @if says_more { p { (sentence(lead)) } }
-                @if let Some(citation) = added { p { (sentence(&citation.to_string())) } }
+                @if lead_adds_to_title { p { (sentence(lead)) } }
+                @if let Some(citation) = own_demand { p { (sentence(&citation.to_string())) } }
                 @for (name, text) in &shown {
                     p { b { (capitalize(name)) ":" } " " (prose(text)) }
                 }
@@ -325,19 +333,19 @@ fn links(verb: &str, rows: &[&PageRow<'_>]) -> Markup {
     }
 }
 
-/// The cards under their headings. Each heading has its first `shown` cards, and the others in a
-/// fold.
+/// The cards under their headings. Each heading has its first `max_unfolded` cards, and the others
+/// in a fold.
 pub(super) fn section(
     cards: &[Card<'_>],
     rows: &[&PageRow<'_>],
-    shown: usize,
+    max_unfolded: usize,
     hints: Option<&str>,
 ) -> Markup {
     html! {
-        @for alike in cards.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
-            @let (first, others) = alike.split_at(shown.min(alike.len()));
+        @for group in cards.chunk_by(|one, next| one.urgency.heading() == next.urgency.heading()) {
+            @let (first, others) = group.split_at(max_unfolded.min(group.len()));
             section {
-                h2 { (alike[0].urgency.heading()) }
+                h2 { (group[0].urgency.heading()) }
                 ol.problems { @for card in first { (card.render(rows)) } }
                 @if !others.is_empty() {
                     details.fold.more.printed {

@@ -1,5 +1,5 @@
-//! A user's document on the page, with the verdict of each guarantee in one line beside its
-//! section.
+//! Renders a user's Markdown document in the HTML report. Beside each section are the verdicts of
+//! the guarantees that test it, one line each.
 
 use super::{
     Page, markdown,
@@ -50,9 +50,13 @@ pub(super) fn render_all(page: &Page<'_>, coverage: &[Coverage]) -> Markup {
 
 fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> Markup {
     let section = &document.sections[index];
-    let row = |id: &str| find_row(page, system, id);
-    let not_run: Vec<&str> =
-        section.guarantees.iter().map(String::as_str).filter(|id| row(id).is_none()).collect();
+    let row_of_id = |id: &str| find_row(page, system, id);
+    let not_run: Vec<&str> = section
+        .guarantees
+        .iter()
+        .map(String::as_str)
+        .filter(|id| row_of_id(id).is_none())
+        .collect();
     let is_covered_by_parent =
         section.guarantees.is_empty() && document.covering_section(index).is_some();
     html! {
@@ -64,7 +68,9 @@ fn section(page: &Page<'_>, system: &str, document: &Markdown, index: usize) -> 
                 (markdown::render(&section.body))
             }
             aside {
-                @for row in section.guarantees.iter().filter_map(|id| row(id)) { (verdict(row)) }
+                @for row in section.guarantees.iter().filter_map(|id| row_of_id(id)) {
+                    (verdict(row))
+                }
                 @if !not_run.is_empty() {
                     p.quiet { "Not selected for this run: " (not_run.join(", ")) }
                 }

@@ -1,4 +1,6 @@
-//! The top of the page: what was tested, the verdict, and the bar of outcomes.
+//! Renders the top of the HTML report: what was tested, the verdict, and the bar of outcomes.
+//!
+//! A system is a named set of manifests that was tested.
 
 use super::{
     Page, document, svg,
@@ -18,7 +20,7 @@ use crate::{
 use maud::{Markup, html};
 use std::path::PathBuf;
 
-/// More names than this are counted.
+/// The most names that are listed. If there are more, only their number is shown.
 const MOST_NAMES: usize = 3;
 const COMMIT_DIGITS: usize = 10;
 
@@ -32,7 +34,8 @@ pub(crate) struct SystemOrigin {
 }
 
 impl SystemOrigin {
-    /// `supplied` are the files of `--with` and `--values`.
+    /// Finds the cited documents and the git revision of a system. `supplied` are the files of
+    /// `--with` and `--values`.
     pub(crate) fn new<'p>(
         system: &System,
         options: &LoadOptions,
@@ -45,9 +48,9 @@ impl SystemOrigin {
                 documents.push(title);
             }
         }
-        let is_stored = system.manifests.is_dir() || system.manifests.is_file();
+        let is_on_disk = system.manifests.is_dir() || system.manifests.is_file();
         let mut revision = None;
-        if is_stored {
+        if is_on_disk {
             let mut files = sources(&system.manifests, options);
             files.extend(supplied.cloned());
             revision = GitRevision::for_files(&system.manifests, &files);
@@ -65,16 +68,17 @@ pub(super) fn name(systems: &[&str]) -> String {
     }
 }
 
-/// The name and the verdict above `facts`. The verdict is green only if it `is_whole`.
+/// Renders the name and the verdict above `facts`. A passing verdict is green only if `is_flawless`
+/// is set.
 pub(super) fn frame(
     name: &str,
     verdict: &str,
     ending: &Ending,
-    is_whole: bool,
+    is_flawless: bool,
     facts: &Markup,
 ) -> Markup {
     let mark = match ending.exit {
-        Exit::Conformant if is_whole => OutcomeMark::Holds,
+        Exit::Conformant if is_flawless => OutcomeMark::Holds,
         Exit::Conformant => OutcomeMark::Warning,
         Exit::Violated => OutcomeMark::Violated,
         Exit::Unusable | Exit::Bug => OutcomeMark::NoVerdict,
@@ -95,11 +99,13 @@ pub(super) fn frame(
 pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
     let run = page.run;
     let ending = run.exit();
-    let redis: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
+    let redis_names: Vec<String> = run.verdict.survivals().iter().map(survival::name).collect();
     let facts = html! {
         dl.about {
             (fact("Documents", &documents(extras)))
-            @if redis.len() <= MOST_NAMES { (fact("Redis", &html! { (redis.join(", ")) })) }
+            @if redis_names.len() <= MOST_NAMES {
+                (fact("Redis", &html! { (redis_names.join(", ")) }))
+            }
             (fact("Revision", &revisions(extras.origins)))
             (fact("Target", &html! { (run.target) ": " (run.platform()) }))
             (fact("Started", &html! {
@@ -112,9 +118,9 @@ pub(super) fn render(page: &Page<'_>, extras: Extras<'_>) -> Markup {
         (bar(page))
     };
 
-    let is_whole = run.verdict.is_fully_tested()
+    let is_flawless = run.verdict.is_fully_tested()
         && page.rows().all(|row| matches!(row.mark, OutcomeMark::Holds | OutcomeMark::Warning));
-    frame(&name(&page.systems()), &ending.exit.label(), &ending, is_whole, &facts)
+    frame(&name(&page.systems()), &ending.exit.label(), &ending, is_flawless, &facts)
 }
 
 /// Renders a named value, or nothing if the value is empty.

@@ -6,15 +6,15 @@ use pulldown_cmark::{Event, Options, Parser, Tag};
 
 pub(super) fn render(text: &str) -> Markup {
     let mut out = String::new();
-    let mut open = Vec::new();
+    let mut open_elements = Vec::new();
     for event in Parser::new_ext(text, Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH) {
         match event {
             Event::Start(tag) => {
-                open.push(element(&tag));
+                open_elements.push(element(&tag));
                 out.extend(["<", element(&tag), ">"]);
             }
             Event::End(_) => {
-                if let Some(name) = open.pop() {
+                if let Some(name) = open_elements.pop() {
                     out.extend(["</", name, ">"]);
                 }
             }

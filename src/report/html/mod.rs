@@ -1,4 +1,7 @@
 //! The report as one page for people. It loads nothing, and its script only adds the filter.
+//!
+//! The page has a header with the verdict, a card for each problem, and a row for each guarantee
+//! and each event (a built-in disruption). A row's mark is the symbol for its outcome.
 
 mod card;
 mod document;
@@ -39,7 +42,7 @@ struct Page<'a> {
     run: &'a RunReport,
     groups: Vec<RowGroup<'a>>,
     cards: Vec<Card<'a>>,
-    /// Notes that are reported once.
+    /// The notes that many guarantees share. They appear once, in the footer.
     common: BTreeSet<String>,
 }
 
@@ -111,9 +114,10 @@ pub(super) fn predicted(predicted: &Predicted, _: &Style) -> String {
         predicted.deployments.iter().map(|deployment| deployment.name.as_str()).collect();
     let name = header::name(&deployments);
 
+    let is_flawless = cards.is_empty();
     let hints = diagnostic::hints(&predicted.hints);
     let body = html! {
-        (header::frame(&name, "checked", &ending, cards.is_empty(), &html! {}))
+        (header::frame(&name, "checked", &ending, is_flawless, &html! {}))
         main { (card::section(&cards, &[], cards.len(), hints.as_deref())) }
     };
     html_document(&name, &ending, &body)
@@ -156,7 +160,8 @@ fn html_document(name: &str, ending: &Ending, body: &Markup) -> String {
                 style { (PreEscaped(STYLE)) }
             }
             body {
-                (PreEscaped(with_line_breaks(&strip_control_chars(&body.0)))) script { (PreEscaped(SCRIPT)) }
+                (PreEscaped(with_line_breaks(&strip_control_chars(&body.0))))
+                script { (PreEscaped(SCRIPT)) }
             }
         }
     };
@@ -171,12 +176,12 @@ fn with_line_breaks(page: &str) -> String {
         "summary", "svg",
     ];
     let mut lines = String::with_capacity(page.len() + page.len() / 16);
-    for (number, part) in page.split('<').enumerate() {
+    for (index, part) in page.split('<').enumerate() {
         let name = part.split([' ', '>']).next().unwrap_or_default();
         if BLOCK_ELEMENTS.contains(&name) {
             lines.push('\n');
         }
-        if number > 0 {
+        if index > 0 {
             lines.push('<');
         }
         lines.push_str(part);
@@ -185,7 +190,8 @@ fn with_line_breaks(page: &str) -> String {
     lines
 }
 
-/// Retries, refuted claims, and the verdicts that are about our example servers.
+/// Renders the caveats of the verdicts: retries, claims of a document that the run refuted, and
+/// verdicts that are about this program's example servers.
 fn caveats(page: &Page<'_>, guarantees: &[Guarantee<'_>]) -> Markup {
     let sections = Vec::from_iter(caveats::sections(guarantees));
     let link = |guarantee: &Guarantee<'_>| {

@@ -1,4 +1,6 @@
-//! Computes the layout of a fault's chart from its history. The `svg` module draws it.
+//! Computes the layout of the HTML report's chart of a fault that a scenario injected. The `svg`
+//! module draws it. The input is the scenario's history: its events, writes and server states over
+//! time.
 //!
 //! Horizontal positions are fractions of the width, and text keeps its size, so the same chart fits
 //! a phone and a wide screen. Labels are placed for the narrowest screen. On a wider one they only
@@ -86,7 +88,7 @@ pub(super) struct XRange {
 /// A period that is drawn as a labelled bracket.
 #[derive(Debug, PartialEq)]
 pub(super) struct MeasuredSpan {
-    /// `rto`, `rpo`, `limit` or `two`.
+    /// The CSS class: `rto`, `rpo`, `limit`, or `two` for two masters.
     pub(super) name: &'static str,
     pub(super) part: XRange,
     /// Whether the period lasts beyond the end of the chart.
@@ -114,7 +116,7 @@ impl Picture {
         let (flags, flag_rows) = flags(&history.events, scale);
         let two_masters = history.two_masters.as_ref().map(|period| {
             let text = format!("two writable masters for {}", short(period.span.time()));
-            scale.measure("two", period.span, false, text)
+            scale.measure("two", period.span, text)
         });
 
         Self {
@@ -139,7 +141,7 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         } else {
             format!("RPO {}, {} lost", short(loss.span.time()), loss.writes)
         };
-        measures.push(scale.measure("rpo", loss.span, false, text));
+        measures.push(scale.measure("rpo", loss.span, text));
     }
 
     if let Some(outage) = &history.outage {
@@ -148,12 +150,14 @@ fn recovery_measures(history: &History, scale: Scale) -> Vec<MeasuredSpan> {
         } else {
             "writes had not come through again".into()
         };
-        measures.push(scale.measure("rto", outage.span, !outage.recovered, text));
+        let mut bracket = scale.measure("rto", outage.span, text);
+        bracket.open |= !outage.recovered;
+        measures.push(bracket);
     }
 
     if let Some(limit) = &history.limit {
         let text = format!("limit {}", short(limit.span.time()));
-        measures.push(scale.measure("limit", limit.span, false, text));
+        measures.push(scale.measure("limit", limit.span, text));
     }
     measures
 }
@@ -172,12 +176,13 @@ impl Scale {
         XRange { from: self.at(span.from), until: self.at(span.until) }
     }
 
-    fn measure(self, name: &'static str, span: Span, open: bool, text: String) -> MeasuredSpan {
+    /// Lays out the bracket for a period, with `text` as its label.
+    fn measure(self, name: &'static str, span: Span, text: String) -> MeasuredSpan {
         let part = self.part(span);
         let label_width = (width(&text) + LABEL_GAP) / MIN_CHART_WIDTH;
         // The label has its row to itself. It starts with the bracket if it fits, else it ends with
         // the bracket, else it starts at the left edge.
-        let (at, ends) = match part {
+        let (at, is_right_aligned) = match part {
             XRange { from, .. } if from + label_width <= 1.0 => (from, false),
             XRange { until, .. } if label_width <= until => (until, true),
             _ => (0.0, false),
@@ -185,8 +190,8 @@ impl Scale {
         MeasuredSpan {
             name,
             part,
-            open: open || span.until > self.0.until,
-            label: ChartLabel { at, is_right_aligned: ends, text },
+            open: span.until > self.0.until,
+            label: ChartLabel { at, is_right_aligned, text },
         }
     }
 }
@@ -195,10 +200,10 @@ impl ChartLabel {
     /// Puts a text to the right of a position if it fits there, or else on the side with more
     /// space. A text that is still too long is truncated.
     fn at(at: f64, text: &str) -> Self {
-        let right = (1.0 - at) * MIN_CHART_WIDTH - LABEL_GAP;
-        let left = at * MIN_CHART_WIDTH - LABEL_GAP;
-        let ends = width(text) > right && left > right;
-        let room = if ends { left } else { right };
+        let room_right = (1.0 - at) * MIN_CHART_WIDTH - LABEL_GAP;
+        let room_left = at * MIN_CHART_WIDTH - LABEL_GAP;
+        let is_right_aligned = width(text) > room_right && room_left > room_right;
+        let room = if is_right_aligned { room_left } else { room_right };
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
@@ -207,7 +212,7 @@ impl ChartLabel {
         let letters = (room / BOLD_LETTER_WIDTH).max(1.0) as usize;
         Self {
             at,
-            is_right_aligned: ends,
+            is_right_aligned,
             text: if width(text) > room { Style::cut(text, letters) } else { text.to_owned() },
         }
     }
@@ -289,34 +294,39 @@ fn is_clear_of(label: &ChartLabel, row: usize, other: &Flag) -> bool {
 
 /// Returns a histogram of the acknowledged writes, and one for each other outcome that occurred.
 fn fates(writes: &Writes, scale: Scale) -> Vec<WriteHistogram> {
-    let went_on: Vec<XRange> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
+    let active_periods: Vec<XRange> = writes.went_on.iter().map(|span| scale.part(*span)).collect();
     let mut histograms = vec![histogram(
         "acknowledged",
         &writes.acknowledged,
         acknowledged_caption(writes),
-        &went_on,
+        &active_periods,
     )];
 
     if peak(&writes.lost) > 0 || writes.lost_before > 0 {
         let text =
             format!("{} of them lost{}", total(&writes.lost), before_note(writes.lost_before));
-        histograms.push(histogram("lost", &writes.lost, text, &went_on));
+        histograms.push(histogram("lost", &writes.lost, text, &active_periods));
     }
     if peak(&writes.refused) > 0 {
         let text = format!("{} refused", total(&writes.refused));
-        histograms.push(histogram("refused", &writes.refused, text, &went_on));
+        histograms.push(histogram("refused", &writes.refused, text, &active_periods));
     }
     if peak(&writes.unknown) > 0 {
         let text = format!("{} of unknown fate", total(&writes.unknown));
-        histograms.push(histogram("unknown", &writes.unknown, text, &went_on));
+        histograms.push(histogram("unknown", &writes.unknown, text, &active_periods));
     }
     histograms
 }
 
-fn histogram(name: &'static str, bins: &[u32], text: String, went_on: &[XRange]) -> WriteHistogram {
+fn histogram(
+    name: &'static str,
+    bins: &[u32],
+    text: String,
+    active_periods: &[XRange],
+) -> WriteHistogram {
     let full_height = f64::from(peak(bins).max(1));
     let columns = bins.iter().map(|count| f64::from(*count) / full_height).collect();
-    WriteHistogram { name, text, columns, active_periods: went_on.to_vec() }
+    WriteHistogram { name, text, columns, active_periods: active_periods.to_vec() }
 }
 
 fn acknowledged_caption(writes: &Writes) -> String {
@@ -345,18 +355,18 @@ fn lane(server: &Server, scale: Scale) -> Lane {
     let name = reversed(&ChartLabel::at(0.0, &reversed(&server.name)).text);
     Lane {
         name,
-        states: server.stood.iter().map(|stood| (stood.state, scale.part(stood.span))).collect(),
+        states: server.stood.iter().map(|period| (period.state, scale.part(period.span))).collect(),
     }
 }
 
 /// Returns the ticks of the time axis: whole steps before and after the first fault.
 fn ticks(history: &History, scale: Scale) -> Vec<AxisTick> {
-    let zero = history.fault();
+    let fault_time = history.fault();
     let step = tick_step(history.span.time());
     let mut ticks = Vec::new();
 
     let mut steps_before: u32 = 1;
-    while let Some(time) = zero.checked_sub(step * steps_before)
+    while let Some(time) = fault_time.checked_sub(step * steps_before)
         && time >= history.span.from
     {
         let text = format!("\u{2212}{}", tick_text(step, steps_before));
@@ -366,9 +376,9 @@ fn ticks(history: &History, scale: Scale) -> Vec<AxisTick> {
     ticks.reverse();
 
     let mut steps_after: u32 = 0;
-    while zero + step * steps_after <= history.span.until {
+    while fault_time + step * steps_after <= history.span.until {
         let text = if steps_after == 0 { "0".into() } else { tick_text(step, steps_after) };
-        ticks.push(AxisTick { at: scale.at(zero + step * steps_after), text });
+        ticks.push(AxisTick { at: scale.at(fault_time + step * steps_after), text });
         steps_after += 1;
     }
     ticks

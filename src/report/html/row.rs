@@ -1,4 +1,5 @@
-//! The list of guarantees and the table of events: one line for each, which unfolds to its
+//! Renders the HTML report's list of guarantees and its table of events, which are the built-in
+//! disruptions such as a deleted pod. Each guarantee or event is one row, which unfolds to its
 //! scenarios.
 
 use super::{
@@ -35,6 +36,7 @@ pub(super) struct PageRow<'a> {
     pub(super) qualifiers: Vec<String>,
     /// Further measurements of an event.
     measured: Vec<String>,
+    /// How long clients could not write, as a text.
     down: Option<String>,
     /// `None` for an event.
     pub(super) guarantee: Option<&'a Guarantee<'a>>,
@@ -43,8 +45,9 @@ pub(super) struct PageRow<'a> {
     pub(super) findings: Vec<usize>,
 }
 
-/// The events of each Redis, then the guarantees of each feature. A generic guarantee is only the
-/// test of some events, and has no row.
+/// Returns the rows in groups: first the events of each Redis, then the guarantees of each feature.
+/// A generic guarantee, which applies to any manifests, only runs some events and gets no row of
+/// its own.
 pub(super) fn groups<'a>(
     run: &'a RunReport,
     guarantees: &'a [Guarantee<'a>],
@@ -85,7 +88,7 @@ pub(super) fn groups<'a>(
 
 fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) -> RowGroup<'a> {
     let table = survival::rows(redis, findings);
-    let share_a_row = table.len() < redis.results.len();
+    let events_share_a_row = table.len() < redis.results.len();
     let mut rows = Vec::new();
     for (row, (event, result)) in table.into_iter().zip(&redis.results) {
         let mut scenarios = Vec::new();
@@ -93,7 +96,7 @@ fn events<'a>(run: &'a RunReport, redis: &Survivals<'a>, findings: &[Reported]) 
             let is_of_redis = scenario.system == redis.system
                 && tested.redis == redis.redis
                 && tested.container == redis.container;
-            if is_of_redis && (share_a_row || tested.event == *event) {
+            if is_of_redis && (events_share_a_row || tested.event == *event) {
                 scenarios.push(scenario);
             }
         }
@@ -181,6 +184,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
         _ => "Events and guarantees",
     };
     let has_several_systems = page.systems().len() > 1;
+    let has_room_to_unfold = guarantees <= scenario::MAX_EXPANDED;
     html! {
         section {
             h2 { (title) }
@@ -192,7 +196,7 @@ pub(super) fn section(page: &Page<'_>) -> Markup {
                             " " small { (group.system) }
                         }
                     }
-                    @for row in &group.rows { (details(page, row, guarantees <= scenario::MAX_EXPANDED)) }
+                    @for row in &group.rows { (details(page, row, has_room_to_unfold)) }
                     @if !group.remarks.is_empty() {
                         ul { @for remark in &group.remarks { li { (prose(remark)) } } }
                     }
@@ -227,14 +231,14 @@ fn filter(page: &Page<'_>) -> Markup {
 
 /// Renders a row with its collapsed scenarios. The id is inside the collapsed part, so that a
 /// browser expands it for a link even without the script.
-fn details(page: &Page<'_>, row: &PageRow<'_>, has_room: bool) -> Markup {
+fn details(page: &Page<'_>, row: &PageRow<'_>, has_room_to_unfold: bool) -> Markup {
     let charted = row.scenarios.iter().filter(|scenario| scenario.history.is_some());
     let history = charted
         .max_by_key(|scenario| scenario::outage(scenario))
         .and_then(|scenario| scenario.history.as_deref());
     let problems: Vec<_> = page.cards.iter().filter(|card| card.concerns(row)).collect();
     let notes = notes(row.scenarios.iter().copied(), &page.common, usize::MAX);
-    let is_open = has_room && row.guarantee.is_some() && history.is_some();
+    let is_open = has_room_to_unfold && row.guarantee.is_some() && history.is_some();
 
     html! {
         details class={ "row " (row.mark.class()) } open[is_open] {
@@ -253,7 +257,9 @@ fn details(page: &Page<'_>, row: &PageRow<'_>, has_room: bool) -> Markup {
                 " " span.outage {
                     @if let Some(down) = &row.down {
                         (down)
-                        @if let Some(history) = history { (svg::sparkline(&Picture::from_history(history))) }
+                        @if let Some(history) = history {
+                            (svg::sparkline(&Picture::from_history(history)))
+                        }
                     }
                 }
                 " " span.word { (row.mark.word()) }

@@ -1,4 +1,5 @@
-//! The scenarios below a row: what each expected and saw, the chart of its fault, and its steps.
+//! Renders the scenarios below the row of a guarantee or event in the HTML report: what each
+//! expected and saw, the chart of the fault that it injected, and its steps.
 
 use super::{
     picture::{Picture, sentinel_event_name},
@@ -85,19 +86,20 @@ fn render_scenario(
     repetitions: &[&ScenarioResult],
 ) -> Markup {
     let (standing, failed_step) = ending(scenario);
-    let alike = repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
+    let same_ending_count =
+        repetitions.iter().filter(|other| ending(other) == ending(scenario)).count();
     let mark = OutcomeMark::for_scenarios(standing, &[scenario]);
 
     // The cause and the fix are in the list of problems.
-    let mut seen = violation::rows(scenario);
+    let mut failure_facts = violation::rows(scenario);
     let has_own_failure = matches!(mark, OutcomeMark::Violated | OutcomeMark::NoVerdict);
-    seen.retain(|(name, _)| {
+    failure_facts.retain(|(name, _)| {
         let describes_failure =
             matches!(*name, "document" | "expected" | "seen" | "step" | "because");
         *name == "feature" || (has_own_failure && describes_failure)
     });
 
-    let has_room = run.verdict.scenarios.len() <= MAX_EXPANDED;
+    let has_room_to_unfold = run.verdict.scenarios.len() <= MAX_EXPANDED;
     let only_steps_show_the_result =
         scenario.history.as_deref().is_some_and(|history| effects::all(history).is_empty());
 
@@ -108,17 +110,17 @@ fn render_scenario(
                 span {
                     (prose(&scenario.scenario))
                     @if repetitions.len() > 1 {
-                        " (" (alike) " of " (repetitions.len()) " repetitions)"
+                        " (" (same_ending_count) " of " (repetitions.len()) " repetitions)"
                     }
                 }
                 " "
                 small { (mark.word()) " · " (seconds(scenario.took)) }
             }
-            (facts(&seen))
+            (facts(&failure_facts))
             @if let Some(history) = &scenario.history {
-                (figure(history, has_room, effects::has_expected_loss(scenario)))
+                (figure(history, has_room_to_unfold, effects::has_expected_loss(scenario)))
             }
-            details.fold open[has_room && only_steps_show_the_result] {
+            details.fold open[has_room_to_unfold && only_steps_show_the_result] {
                 summary { "Steps and evidence" }
                 ol.steps { @for (index, step) in scenario.steps.iter().enumerate() {
                     @let has_failed = index + 1 == scenario.steps.len() && step.text == failed_step;
@@ -144,10 +146,10 @@ fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static st
         vec![("feature", format!("{}:{}", nearby(&scenario.place.file), scenario.place.line))];
     rows.extend(scenario.evidence.iter().map(|folder| ("evidence folder", nearby(folder))));
     if scenario.outcome != Outcome::Passed {
-        let chosen = run.chosen_by.iter().map(String::as_str);
+        let selecting_arguments = run.chosen_by.iter().map(String::as_str);
         let words = ["verify", &scenario.system]
             .into_iter()
-            .chain(chosen)
+            .chain(selecting_arguments)
             .chain(["--guarantee", &scenario.guarantee]);
         rows.push(("run again", command_line(words)));
     }
@@ -155,10 +157,14 @@ fn location_rows(run: &RunReport, scenario: &ScenarioResult) -> Vec<(&'static st
 }
 
 /// Renders the chart of a fault with a caption and a timeline. The text has all facts of the chart.
-fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup {
+fn figure(history: &History, has_room_to_unfold: bool, has_expected_loss: bool) -> Markup {
     let picture = Picture::from_history(history);
-    let mut states: Vec<State> =
-        history.servers.iter().flat_map(|server| &server.stood).map(|stood| stood.state).collect();
+    let mut states: Vec<State> = history
+        .servers
+        .iter()
+        .flat_map(|server| &server.stood)
+        .map(|period| period.state)
+        .collect();
     states.sort_unstable();
     states.dedup();
     let since = |at: Duration| effects::since_fault(history, at);
@@ -175,7 +181,7 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
                     @for state in states { li { (svg::swatch(state)) (legend_text(state)) } }
                 }
             }
-            details.fold open[has_room] {
+            details.fold open[has_room_to_unfold] {
                 summary { "Timeline, from the first fault" }
                 ul.timeline {
                     @for event in &history.events {
@@ -183,7 +189,9 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
                             span { (since(event.at)) }
                             div {
                                 (prose(&event.what))
-                                @if let Some(word) = sentinel_event_name(event.kind) { " (" (word) ")" }
+                                @if let Some(word) = sentinel_event_name(event.kind) {
+                                    " (" (word) ")"
+                                }
                             }
                         }
                     }
@@ -205,12 +213,12 @@ fn figure(history: &History, has_room: bool, has_expected_loss: bool) -> Markup 
 }
 
 /// Renders a table of each application's items before and after the fault.
-fn before_and_after(all: &[Contents]) -> Markup {
+fn before_and_after(applications: &[Contents]) -> Markup {
     html! {
-        @if let Some(first) = all.first() {
+        @if let Some(first) = applications.first() {
             table.contents {
                 tr { td {} th { (first.item) "s before" } th { "after" } }
-                @for contents in all {
+                @for contents in applications {
                     tr {
                         th { (contents.holder) }
                         td { @for name in &contents.before { span { (name) } " " } }

@@ -1,5 +1,5 @@
-//! Draws the picture of a fault as SVG within the page: it scales along the time only, so that
-//! texts keep their size.
+//! Draws the chart of a fault as inline SVG for the HTML report. The `picture` module computes its
+//! layout. The chart stretches only along the time axis, so that texts keep their size.
 
 use super::{
     picture::{ChartLabel, Flag, LABEL_GAP, Lane, MeasuredSpan, Picture, WriteHistogram, XRange},
@@ -35,8 +35,8 @@ pub(super) fn draw(picture: &Picture) -> Markup {
     };
     canvas.y += GAP;
     let top = canvas.y;
-    for fate in &picture.histograms {
-        canvas.fate(fate);
+    for histogram in &picture.histograms {
+        canvas.fate(histogram);
     }
     for measure in &picture.measures {
         canvas.measure(measure);
@@ -80,7 +80,7 @@ fn tick_anchor(at: f64) -> &'static str {
 
 /// The acknowledged writes alone, small enough for a line of text.
 pub(super) fn sparkline(picture: &Picture) -> Markup {
-    let acknowledged = picture.histograms.first().filter(|fate| !fate.columns.is_empty());
+    let acknowledged = picture.histograms.first().filter(|histogram| !histogram.columns.is_empty());
     html! {
         @if let Some(WriteHistogram { columns, .. }) = acknowledged {
             svg.spark width="72" height="16" viewBox={ "0 0 " (columns.len()) " 100" }
@@ -148,27 +148,29 @@ impl Canvas {
         self.text(&ChartLabel { at: 0.0, is_right_aligned: false, text: text.to_owned() }, "name");
     }
 
-    fn fate(&mut self, fate: &WriteHistogram) {
-        self.name(&fate.text);
-        let height = if fate.name == "acknowledged" { 40 } else { 14 };
+    fn fate(&mut self, histogram: &WriteHistogram) {
+        self.name(&histogram.text);
+        let height = if histogram.name == "acknowledged" { 40 } else { 14 };
         let top = self.y;
-        let foot = top + height;
-        let (class, fill) = match fate.name {
-            "lost" | "unknown" => (None, Some(format!("url(#{})", fate.name))),
+        let bottom = top + height;
+        let (class, fill) = match histogram.name {
+            "lost" | "unknown" => (None, Some(format!("url(#{})", histogram.name))),
             name => (Some(name), None),
         };
         self.shapes.push(html! {
-            @if !fate.columns.is_empty() {
+            @if !histogram.columns.is_empty() {
                 svg x="0" y=(top) width="100%" height=(height)
-                    viewBox=(format!("0 0 {} 100", fate.columns.len())) preserveAspectRatio="none" {
-                    path class=[class] d=(outline(&fate.columns)) fill=[fill] {}
+                    viewBox=(format!("0 0 {} 100", histogram.columns.len()))
+                    preserveAspectRatio="none" {
+                    path class=[class] d=(outline(&histogram.columns)) fill=[fill] {}
                 }
             }
-            @for part in &fate.active_periods {
-                line.went-on x1=(percent(part.from)) x2=(percent(part.until)) y1=(foot) y2=(foot) {}
+            @for part in &histogram.active_periods {
+                line.went-on x1=(percent(part.from)) x2=(percent(part.until))
+                    y1=(bottom) y2=(bottom) {}
             }
         });
-        self.y = foot + GAP;
+        self.y = bottom + GAP;
     }
 
     fn measure(&mut self, measure: &MeasuredSpan) {
@@ -178,26 +180,26 @@ impl Canvas {
         let until = percent(measure.part.until);
         let top = self.y;
         let middle = top + 4;
-        let foot = top + 8;
+        let bottom = top + 8;
         self.shapes.push(html! {
             g class=(measure.name) {
                 line x1=(from) x2=(until) y1=(middle) y2=(middle) {}
-                line x1=(from) x2=(from) y1=(top) y2=(foot) {}
+                line x1=(from) x2=(from) y1=(top) y2=(bottom) {}
                 @if measure.open {
                     svg x=(until) y=(middle) width="1" height="1" overflow="visible" {
                         path.head d="M-7 -5L0 0L-7 5" {}
                     }
                 } @else {
-                    line x1=(until) x2=(until) y1=(top) y2=(foot) {}
+                    line x1=(until) x2=(until) y1=(top) y2=(bottom) {}
                 }
             }
         });
-        self.y = foot + GAP;
+        self.y = bottom + GAP;
     }
 
-    fn servers(&mut self, servers: &[Lane], two: Option<&MeasuredSpan>) {
-        if let Some(two) = two {
-            self.text(&two.label, "two");
+    fn servers(&mut self, servers: &[Lane], two_masters: Option<&MeasuredSpan>) {
+        if let Some(two_masters) = two_masters {
+            self.text(&two_masters.label, "two");
         }
         let top = self.y;
         let mut strips = Vec::new();
@@ -208,10 +210,10 @@ impl Canvas {
                 .push(html! { @for (state, part) in &server.states { (strip(*state, *part, y)) } });
             self.y += STRIP_HEIGHT + GAP;
         }
-        if let Some(two) = two {
+        if let Some(two_masters) = two_masters {
             self.shapes.push(html! {
-                rect.both x=(percent(two.part.from)) width=(width_percent(two.part)) y=(top)
-                    height=(self.y - top) {}
+                rect.both x=(percent(two_masters.part.from)) width=(width_percent(two_masters.part))
+                    y=(top) height=(self.y - top) {}
             });
         }
         self.shapes.append(&mut strips);
@@ -243,14 +245,14 @@ fn bar_top(fraction: f64) -> u8 {
 /// Draws one state of a server. Height and fill distinguish the states; colour only helps.
 fn strip(state: State, part: XRange, y: u32) -> Markup {
     let from = percent(part.from);
-    let wide = width_percent(part);
+    let span = width_percent(part);
     html! {
         @match state {
-            State::Writable => rect.writable x=(from) width=(wide) y=(y) height=(STRIP_HEIGHT) {},
-            State::Refusing => rect.framed x=(from) width=(wide) y=(y) height=(STRIP_HEIGHT)
+            State::Writable => rect.writable x=(from) width=(span) y=(y) height=(STRIP_HEIGHT) {},
+            State::Refusing => rect.framed x=(from) width=(span) y=(y) height=(STRIP_HEIGHT)
                 fill="url(#refusing)" {},
-            State::Replica => rect.replica x=(from) width=(wide) y=(y + 4) height="4" {},
-            State::Unlinked => rect.framed x=(from) width=(wide) y=(y + 3) height="6"
+            State::Replica => rect.replica x=(from) width=(span) y=(y + 4) height="4" {},
+            State::Unlinked => rect.framed x=(from) width=(span) y=(y + 3) height="6"
                 fill="url(#unlinked)" {},
             State::Silent => line.silent x1=(from) x2=(percent(part.until))
                 y1=(y + STRIP_HEIGHT / 2) y2=(y + STRIP_HEIGHT / 2) {},
@@ -258,7 +260,7 @@ fn strip(state: State, part: XRange, y: u32) -> Markup {
     }
 }
 
-/// The class of an event, and the path of its sign.
+/// Returns the CSS class of an event, and the SVG path of its symbol.
 fn marker(kind: EventKind) -> (&'static str, &'static str) {
     match kind {
         EventKind::Fault => ("event fault", "M-4.5 -4H4.5L0 5z"),
@@ -275,9 +277,10 @@ fn flag_top(flag: &Flag) -> u32 {
 }
 
 fn flag_line(flag: &Flag, bottom: u32) -> Markup {
+    let (class, _symbol) = marker(flag.kind);
     let at = percent(flag.label.at);
     html! {
-        line class=(marker(flag.kind).0) x1=(at) x2=(at) y1=(flag_top(flag) + 7) y2=(bottom) {}
+        line class=(class) x1=(at) x2=(at) y1=(flag_top(flag) + 7) y2=(bottom) {}
     }
 }
 

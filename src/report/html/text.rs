@@ -49,7 +49,7 @@ pub(super) fn unstressed(text: &str) -> String {
     STRESSED.iter().fold(text.to_owned(), |text, words| text.replace(words, &words.to_lowercase()))
 }
 
-/// A file and its line.
+/// Renders a file and its line, such as `redis.yaml:12`.
 pub(super) fn place(place: &Place) -> Markup {
     html! { code.place { (nearby(&place.file)) @if place.line > 0 { ":" (place.line) } } }
 }
@@ -59,9 +59,9 @@ pub(super) fn place(place: &Place) -> Markup {
 pub(super) fn facts(rows: &[(&str, String)]) -> Markup {
     html! {
         @if !rows.is_empty() {
-            dl.facts { @for same in rows.chunk_by(|one, next| one.0 == next.0) {
-                dt { (capitalize(same[0].0)) }
-                @for (name, text) in same {
+            dl.facts { @for same_name in rows.chunk_by(|one, next| one.0 == next.0) {
+                dt { (capitalize(same_name[0].0)) }
+                @for (name, text) in same_name {
                     dd { @match *name {
                         "log" | "values" | "source" | "run again" => pre { (text) },
                         "feature" | "evidence folder" | "rule" => code.place { (text) },

@@ -1,7 +1,9 @@
-//! Finds Grafana dashboards and extracts the Prometheus queries of their panels.
+//! Finds Grafana dashboards and extracts the Prometheus queries of their panels, for the steps that
+//! check monitoring.
 //!
-//! A dashboard is either in a ConfigMap, or in the file that the built-in system's specification
-//! names.
+//! A dashboard is either in a ConfigMap, or in the file at [`FILE`]. That path comes from the
+//! specification of a built-in system, which is one of the designs whose scenarios ship with this
+//! program.
 
 use super::{Selector, promql::LabelCondition};
 use crate::manifest::{ManifestSet, Place, json::list, pointer};
@@ -83,8 +85,8 @@ impl Dashboard {
 
         for folder in manifests.ancestors().take(levels_to_root + 1) {
             // Try the whole path, then the path without its first folder, then the bare name.
-            for skipped in [0, 1, 2] {
-                let relative: PathBuf = Path::new(FILE).iter().skip(skipped).collect();
+            for skipped_folders in [0, 1, 2] {
+                let relative: PathBuf = Path::new(FILE).iter().skip(skipped_folders).collect();
                 let file = folder.join(relative);
                 if file.is_file() {
                     return Some(file);

@@ -1,6 +1,10 @@
 //! Wraps a target and records each call, its result and its duration in the evidence, so that steps
 //! need not log anything.
 //!
+//! A target is the environment that runs the manifests, and a verb is one of its methods. The
+//! wrapper also refuses the verbs that the scenario's [`Manner`] forbids. That is its access level:
+//! it only reads, changes its own deployment, or disturbs the whole cluster.
+//!
 //! Waiting steps poll many times a second. A poll with the same result as the previous one is
 //! counted instead of being written again.
 
@@ -39,6 +43,7 @@ type Prepare = Box<dyn Fn(&[Object]) -> Vec<Object> + Send + Sync>;
 struct SecretScanningLog {
     log: Pin<Box<dyn AsyncRead + Send>>,
     evidence: Evidence,
+    /// The start of a line whose end has not been read yet.
     pending: Vec<u8>,
 }
 
@@ -77,7 +82,8 @@ pub struct Recorded<T: ?Sized> {
 }
 
 impl<T: Target + ?Sized> Recorded<T> {
-    /// Records every call of `inner`; verbs that are not for scenarios of this manner are refused.
+    /// Records every call of `inner`. Calls that need a higher access level than `manner` are
+    /// refused.
     pub fn new(inner: Arc<T>, evidence: Evidence, manner: Manner) -> Self {
         Self {
             inner,
@@ -88,7 +94,7 @@ impl<T: Target + ?Sized> Recorded<T> {
         }
     }
 
-    /// Changes objects in this way before they are recorded and applied.
+    /// Sets a function that changes objects before they are recorded and applied.
     pub(crate) fn preparing(
         self,
         prepare: impl Fn(&[Object]) -> Vec<Object> + Send + Sync + 'static,
@@ -103,16 +109,16 @@ impl<T: Target + ?Sized> Recorded<T> {
         subject: Value,
         began: Instant,
         result: &Result<V, E>,
-        answer: impl Fn(&V) -> Value,
+        describe_answer: impl Fn(&V) -> Value,
     ) {
         let observed = match result {
-            Ok(value) => answer(value),
+            Ok(value) => describe_answer(value),
             Err(error) => chain(error).into(),
         };
 
         let key = format!("{verb} {subject}");
-        let mut seen = self.last_polls.lock().unwrap_or_else(PoisonError::into_inner);
-        let repeats = match seen.get_mut(&key) {
+        let mut last_polls = self.last_polls.lock().unwrap_or_else(PoisonError::into_inner);
+        let repeats = match last_polls.get_mut(&key) {
             Some((last, repeats)) if *last == observed => {
                 *repeats += 1;
                 return;
@@ -120,31 +126,32 @@ impl<T: Target + ?Sized> Recorded<T> {
             Some((_, repeats)) => *repeats,
             None => 0,
         };
-        seen.insert(key, (observed, 0));
-        drop(seen);
+        last_polls.insert(key, (observed, 0));
+        drop(last_polls);
 
         let subject = if repeats == 0 {
             subject
         } else {
             json!({"of": subject, "looks_that_saw_the_same_before": repeats})
         };
-        self.record_call(verb, subject, began, result, answer);
+        self.record_call(verb, subject, began, result, describe_answer);
     }
 
-    /// Records a finished call.
+    /// Records a finished call. `subject` says what the call was about, and `describe_answer`
+    /// converts a successful result for the timeline.
     fn record_call<V, E: Display + std::error::Error>(
         &self,
         verb: &str,
         subject: Value,
         began: Instant,
         result: &Result<V, E>,
-        answer: impl FnOnce(&V) -> Value,
+        describe_answer: impl FnOnce(&V) -> Value,
     ) {
         let took_ms = (began.elapsed().as_secs_f64() * 10_000.0).round() / 10.0;
         let mut call = json!({"verb": verb, "took_ms": took_ms});
         call["of"] = subject;
         match result {
-            Ok(value) => call["answer"] = answer(value),
+            Ok(value) => call["answer"] = describe_answer(value),
             Err(error) => call["error"] = chain(error).into(),
         }
         self.evidence.timeline("call", call);
@@ -167,9 +174,10 @@ fn chain(error: &dyn std::error::Error) -> String {
 fn output_excerpt(redactor: &Redactor, bytes: &[u8]) -> Value {
     let start = &bytes[..bytes.len().min(4 * MAX_OUTPUT_BYTES)];
     redactor.learn_from_output(start);
-    let clean = redactor.bytes(start);
-    let text = String::from_utf8_lossy(&clean[..clean.len().min(MAX_OUTPUT_BYTES)]).into_owned();
-    if bytes.len().max(clean.len()) > MAX_OUTPUT_BYTES {
+    let redacted = redactor.bytes(start);
+    let text =
+        String::from_utf8_lossy(&redacted[..redacted.len().min(MAX_OUTPUT_BYTES)]).into_owned();
+    if bytes.len().max(redacted.len()) > MAX_OUTPUT_BYTES {
         json!({"text": text, "cut_from_bytes": bytes.len()})
     } else {
         text.into()
@@ -205,9 +213,9 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         if capability == Capability::NodeFaults {
             self.manner.may("a fault of a node", Manner::Disturbs)?;
         }
-        let of = capability.to_string().into();
+        let subject = capability.to_string().into();
         let result = self.inner.capability(capability).await;
-        self.record_read("capability", of, began, &result, nothing);
+        self.record_read("capability", subject, began, &result, nothing);
         result
     }
 
@@ -219,14 +227,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         let began = Instant::now();
         let result = self.inner.apply(objects).await;
         self.record_call("apply", json!({"objects": objects.len()}), began, &result, |applied| {
-            let without: Vec<String> = applied
+            let without_program: Vec<String> = applied
                 .without_program
                 .iter()
                 .map(|missing| {
                     format!("{}: {} ({})", missing.owner, missing.container, missing.image)
                 })
                 .collect();
-            json!({"without_program": without, "remarks": applied.remarks})
+            json!({"without_program": without_program, "remarks": applied.remarks})
         });
         result
     }
@@ -325,13 +333,14 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     ) -> Result<Attached, TargetError> {
         let began = Instant::now();
         let result = self.inner.attach(container, command).await;
-        // `Attached` has no Debug, and its streams are the ledger's to record.
-        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
+        // `Attached` has no Debug, and its streams are recorded by the ledger, which tracks the
+        // writes of the test client.
+        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
         self.record_call(
             "attach",
             json!({"container": name(container), "command": command}),
             began,
-            &noted,
+            &outcome,
             nothing,
         );
         result
@@ -344,8 +353,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
             .logs(container, previous)
             .await
             .inspect(|log| self.evidence.redactor().learn_from_output(log));
-        let of = json!({"container": name(container), "previous": previous});
-        self.record_read("logs", of, began, &result, |bytes| json!({"bytes": bytes.len()}));
+        let subject = json!({"container": name(container), "previous": previous});
+        self.record_read("logs", subject, began, &result, |bytes| json!({"bytes": bytes.len()}));
         result
     }
 
@@ -355,8 +364,8 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         let began = Instant::now();
         let result = self.inner.follow_logs(container).await;
-        let noted = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
-        self.record_call("follow_logs", name(container), began, &noted, nothing);
+        let outcome = result.as_ref().map(|_| ()).map_err(|error| Logged(chain(error)));
+        self.record_call("follow_logs", name(container), began, &outcome, nothing);
         Ok(Box::pin(SecretScanningLog {
             log: result?,
             evidence: self.evidence.clone(),
@@ -597,7 +606,7 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
     }
 }
 
-/// An error that has been reported already.
+/// The text of an error, for recording a call whose own result goes to the caller.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Logged(String);
