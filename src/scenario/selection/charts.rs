@@ -17,8 +17,9 @@ pub(crate) struct ChartSettings {
     pub(crate) release_namespace: Option<String>,
     /// The values of `--release`.
     pub(crate) releases: Vec<String>,
-    /// The only releases that a comparison renders.
+    /// The only releases that `gate` renders when it compares two versions. Empty means all.
     pub(crate) rendered: Vec<String>,
+    /// Recognises the secrets among these settings, so that they can be redacted.
     pub(crate) secrets: GivenSecrets,
 }
 
@@ -26,8 +27,8 @@ impl ChartSettings {
     /// Returns the options for rendering a chart with the files of `--values` and `--with`.
     pub(crate) fn options(
         &self,
-        values: &[PathBuf],
-        with: &[PathBuf],
+        values_files: &[PathBuf],
+        with_files: &[PathBuf],
         config: &Config,
     ) -> ChartOptions {
         let Self {
@@ -42,14 +43,14 @@ impl ChartSettings {
         let chart_cache = cache().ok().map(|image_cache| image_cache.with_file_name("charts"));
 
         ChartOptions {
-            values: values.to_vec(),
+            values: values_files.to_vec(),
             set,
             version: chart_version,
             name: release_name,
             namespace: release_namespace,
             only: releases,
             rendered,
-            with: with.to_vec(),
+            with: with_files.to_vec(),
             offline: config.registries.offline,
             cache: chart_cache,
             secrets,

@@ -1,4 +1,5 @@
-//! An event or a group of events that the user chose.
+//! The user's choice of events with `--event`. An event is a disruption that Redis must survive,
+//! such as a deleted pod.
 
 use crate::verdicts::survival::Event;
 use std::fmt;
@@ -8,6 +9,7 @@ use std::fmt;
 pub(crate) enum EventChoice {
     /// The events that run without `--event`.
     Default,
+    /// Every event, including those that run only on request.
     All,
     One(Event),
 }

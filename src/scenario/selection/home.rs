@@ -1,5 +1,6 @@
-//! Locates the features and manifests of the built-in systems. In a checkout of this package they
-//! are read from the checkout. Elsewhere, the copies embedded in the program are written to disk.
+//! Locates the Gherkin features and the manifests of the built-in systems, the deployments whose
+//! guarantees come with this program. In a checkout of this package they are read from the
+//! checkout. Elsewhere, the copies embedded in the program are written to disk.
 //!
 //! This file also suggests corrections for a misspelt system or guarantee.
 
@@ -34,6 +35,7 @@ pub(crate) fn locate_built_ins(
         return Ok(PathBuf::new());
     }
 
+    // The files are written in order, so the last one exists only after a complete extraction.
     let is_extracted = EMBEDDED.last().is_some_and(|(name, _)| scratch_dir.join(name).is_file());
     if !is_extracted {
         for (name, content) in EMBEDDED {

@@ -1,4 +1,8 @@
-//! Finds the container images that a run of a selection needs, without running it.
+//! Finds the container images that a run of a [`Selection`] needs, without running it.
+//!
+//! A subject is a deployment under test, and a case is one scenario on one subject. A generic
+//! scenario applies to any manifests. An application is a workload beside Redis, such as one of its
+//! clients.
 
 use super::{ChartSettings, Selection};
 use crate::{
@@ -25,7 +29,8 @@ use std::{
 pub(crate) struct NeededImages {
     /// Each image with the pull policy of the first container that uses it.
     pub(crate) images: BTreeMap<String, Pull>,
-    /// The images of a path's applications, which most runs do not start.
+    /// The images of applications in manifests that the user names by path. Most runs do not start
+    /// these applications.
     pub(crate) rarely_needed: BTreeSet<String>,
     /// The errors of the deployments that could not be read, so that their images are unknown.
     pub(crate) unreadable: Vec<Arc<ManifestError>>,
@@ -62,7 +67,8 @@ impl Selection {
 
         let mut needed = NeededImages::default();
         for subject in &subjects.all {
-            let cases = Case::of(std::slice::from_ref(subject), 1, |guarantee, _| {
+            let repeat_count = 1;
+            let cases = Case::of(std::slice::from_ref(subject), repeat_count, |guarantee, _| {
                 self.includes_guarantee(guarantee)
             });
 

@@ -1,4 +1,8 @@
-//! Lists the files and folders that a run of a selection reads, without running it.
+//! Lists the files and folders that a run reads for a [`Selection`], the user's choice of what to
+//! test, without running it.
+//!
+//! The tree of some manifests is the folder that holds them together with the kustomize bases that
+//! they build on.
 
 use super::Selection;
 use crate::{
@@ -18,9 +22,10 @@ impl Selection {
     pub(crate) fn input_paths(&self, config: &Config) -> Vec<PathBuf> {
         let root = self.trust.root();
         let options = self.load_options(config);
-        let (repositories, paths): (Vec<PathBuf>, Vec<PathBuf>) = self
-            .manifests()
-            .partition(|path| self.manifests.is_empty() && path.join(".git").under(root).exists());
+        let is_whole_repository =
+            |path: &PathBuf| self.manifests.is_empty() && path.join(".git").under(root).exists();
+        let (repositories, paths): (Vec<PathBuf>, Vec<PathBuf>) =
+            self.manifests().partition(is_whole_repository);
 
         let mut inputs = Vec::new();
         for path in &paths {

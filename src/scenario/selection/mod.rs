@@ -1,6 +1,10 @@
 //! The user's choice of what to test and where: systems or paths, values, guarantees and the
 //! target.
 //!
+//! A system is a named deployment with its own guarantees, which are Gherkin Rules. The target is
+//! where the manifests run, such as this machine or a cluster. A subject is one deployment under
+//! test.
+//!
 //! This module does not parse the command line. It validates a [`Selection`], turns it into the
 //! subjects that run, and turns it back into arguments, so that a run can be repeated.
 
@@ -49,12 +53,16 @@ pub(crate) struct Selection {
     /// `--values`: the values files for Helm.
     pub(crate) values: Vec<PathBuf>,
     pub(crate) charts: ChartSettings,
+    /// Limits what the manifests may use outside their repository, and holds the folder that
+    /// relative paths start from.
     pub(crate) trust: Trust,
     /// The command-line arguments that choose the target.
     pub(crate) target_arguments: Vec<String>,
     /// Whether the target is the local one, which several runs can use at the same time.
     pub(crate) is_local: bool,
+    /// The value of `--jobs`.
     pub(crate) jobs: Option<u16>,
+    /// The folder of `--evidence`.
     pub(crate) evidence: PathBuf,
     /// `--from`: the manifests that run before an upgrade.
     pub(crate) old: Option<OldManifests>,
@@ -122,8 +130,8 @@ impl Selection {
         }
     }
 
-    /// Returns this selection without a system's manifests and guarantees, for running the events
-    /// of a path.
+    /// Returns this selection without `--manifests` and `--guarantee`. Those flags apply to a
+    /// system, and not to the events (disruptions such as a deleted pod) that run on a plain path.
     pub(crate) fn for_path_events(&self) -> Self {
         Self { manifests: Vec::new(), guarantees: Vec::new(), ..self.clone() }
     }
@@ -158,10 +166,12 @@ impl Selection {
 
     /// Returns the arguments, other than the names, with which `verify` reaches the same verdict.
     pub(crate) fn verify_arguments(&self, config: Option<&Path>) -> Vec<String> {
-        self.verify_arguments_with(config, false)
+        let redact_secrets = false;
+        self.verify_arguments_with(config, redact_secrets)
     }
 
-    /// Like [`Self::verify_arguments`]. Set `redact_secrets` if the arguments will be shown.
+    /// Returns the arguments of [`Self::verify_arguments`]. Set `redact_secrets` if they will be
+    /// shown.
     pub(crate) fn verify_arguments_with(
         &self,
         config: Option<&Path>,
@@ -185,7 +195,8 @@ impl Selection {
     /// Secrets are redacted.
     pub(crate) fn rerun_arguments(&self, config: Option<&Path>) -> Vec<String> {
         let mut arguments = self.path_and_target_arguments(config);
-        arguments.extend(self.charts.arguments(true));
+        let redact_secrets = true;
+        arguments.extend(self.charts.arguments(redact_secrets));
         arguments
     }
 

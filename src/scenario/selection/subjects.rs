@@ -1,7 +1,8 @@
-//! Turns the names of a selection into the subjects that a run tests.
+//! Turns the names of a [`Selection`] into subjects: the deployments that a run tests.
 //!
-//! The name of a system gives one subject. A path gives one subject for each deployment of Redis
-//! that is found in it.
+//! A system is a named deployment with its own Gherkin features, and its name gives one subject. A
+//! path gives one subject for each deployment of Redis that is found in it. These subjects get the
+//! generic features, which apply to any manifests. A remark is a note for the reader of the report.
 
 use super::{
     Selection,
@@ -188,7 +189,9 @@ impl Selection {
             )));
         }
 
-        for DiscoveredDeployment { name, candidate, loaded, same, .. } in inventory.deployments {
+        for DiscoveredDeployment { name, candidate, loaded, same: equivalent_overlays, .. } in
+            inventory.deployments
+        {
             let system = System {
                 name: name.clone(),
                 documents: documents.to_vec(),
@@ -203,7 +206,7 @@ impl Selection {
             subject.cache_loaded(candidate.path(), loaded).await;
 
             subjects.all.push(subject);
-            subjects.equivalent_overlays.insert(name, same);
+            subjects.equivalent_overlays.insert(name, equivalent_overlays);
         }
 
         subjects.remarks.extend(inventory.remarks);
@@ -336,20 +339,20 @@ impl Selection {
             .filter(|id| seen.insert(*id))
             .collect();
 
-        for wanted in &self.guarantees {
-            let wanted = wanted.trim_start_matches('@');
-            if ids.iter().any(|id| id.eq_ignore_ascii_case(wanted)) {
+        for wanted_id in &self.guarantees {
+            let wanted_id = wanted_id.trim_start_matches('@');
+            if ids.iter().any(|id| id.eq_ignore_ascii_case(wanted_id)) {
                 continue;
             }
 
-            let suggestions = similar_names(wanted, ids.iter().copied());
+            let suggestions = similar_names(wanted_id, ids.iter().copied());
             let hint = if suggestions.is_empty() {
                 ids.join(", ")
             } else {
                 format!("did you mean {}?", suggestions.join(" or "))
             };
             return Err(CommandError::usage(format!(
-                "{} has no guarantee {wanted}; {hint}",
+                "{} has no guarantee {wanted_id}; {hint}",
                 names.join(" and ")
             )));
         }
@@ -365,7 +368,7 @@ impl Selection {
     ) -> Result<SystemWithRemarks, CommandError> {
         let features = Document::read_all_with_remarks(&paths.features, self.trust.root());
         let (documents, mut remarks) = features.map_err(|error| match error {
-            lost @ SpecError::LostStep { .. } => CommandError::usage(lost),
+            lost_step @ SpecError::LostStep { .. } => CommandError::usage(lost_step),
             other => CommandError::from(anyhow::Error::from(other)),
         })?;
 
@@ -397,7 +400,7 @@ impl Selection {
             other => CommandError::from(anyhow::Error::from(other)),
         })?;
 
-        // `gate` may run other features in place of the built-in ones.
+        // `gate` may run the features of the version before a change in place of the built-in ones.
         if let Some(features) = config.systems.features_of_base.get(name) {
             let (documents, _) =
                 Document::read_all_with_remarks(features, root).map_err(anyhow::Error::from)?;

@@ -1,5 +1,7 @@
-//! Merges the settings of a system in the config file into a selection.
+//! Merges the settings that the config file has for a system into a [`Selection`], the user's
+//! choice of what to test.
 //!
+//! A system is a named deployment, and a variant is the same system with other manifests or values.
 //! A system's keys, such as `values` and `set`, mean the same as the flags of those names. After
 //! the merge, the system's manifests are read like any path on the command line.
 
@@ -11,9 +13,10 @@ impl Selection {
     /// Returns this selection with the settings of the named system. For a name that the config
     /// file does not have, returns it unchanged.
     pub(crate) fn for_system(&self, name: &str, config: &Config) -> Self {
-        let Some(source) = config.systems.sources.get(name) else { return self.clone() };
-        let manifests = if self.manifests.is_empty() { &source.manifests } else { &self.manifests };
-        self.merged_with(source, manifests)
+        let Some(settings) = config.systems.sources.get(name) else { return self.clone() };
+        let manifests =
+            if self.manifests.is_empty() { &settings.manifests } else { &self.manifests };
+        self.merged_with(settings, manifests)
     }
 
     /// Narrows the manifests to the part that the named built-in system applies. Changes nothing
@@ -37,10 +40,10 @@ impl Selection {
         let variants = config.systems.variants.get(name).into_iter().flatten();
         let system_manifests = self.for_system(name, config).manifests;
 
-        variants.map(move |(variant_name, source)| {
+        variants.map(move |(variant_name, settings)| {
             let manifests =
-                if source.manifests.is_empty() { &system_manifests } else { &source.manifests };
-            (variant_name, self.merged_with(source, manifests))
+                if settings.manifests.is_empty() { &system_manifests } else { &settings.manifests };
+            (variant_name, self.merged_with(settings, manifests))
         })
     }
 
@@ -59,9 +62,9 @@ impl Selection {
         }
 
         let root = self.trust.root();
-        for (name, source) in &config.systems.sources {
-            if !source.is_one_path()
-                && let Some(last) = source.manifests.last()
+        for (name, settings) in &config.systems.sources {
+            if !settings.is_one_path()
+                && let Some(last) = settings.manifests.last()
                 && root.real(last) == root.real(path)
             {
                 return Some(self.for_system(name, config));
@@ -70,9 +73,9 @@ impl Selection {
         None
     }
 
-    /// Returns a selection of these manifests with the settings of `source`. The flags of this
+    /// Returns a selection of these manifests with the config file's `settings`. The flags of this
     /// selection come after those settings, so that the flags win.
-    fn merged_with(&self, source: &ManifestArguments, manifests: &[PathBuf]) -> Self {
+    fn merged_with(&self, settings: &ManifestArguments, manifests: &[PathBuf]) -> Self {
         let ManifestArguments {
             with,
             values,
@@ -82,7 +85,7 @@ impl Selection {
             release_namespace,
             releases,
             ..
-        } = source.clone();
+        } = settings.clone();
 
         let flags = self.charts.clone();
         let charts = ChartSettings {

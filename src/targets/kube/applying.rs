@@ -1,8 +1,11 @@
 //! Applies a scenario's manifests to the cluster.
 //!
-//! Objects get the scenario's own names and are applied in dependency order. Anything that the
-//! cluster cannot run or does not enforce is recorded in [`Applied`]. Objects that belong to other
-//! users of the cluster are never overwritten.
+//! Several scenarios may share the cluster, so objects get the scenario's own names. They are
+//! applied in dependency order. Anything that the cluster cannot run or does not enforce is
+//! recorded in [`Applied`], often as an assumption: a known difference between the test and a real
+//! deployment. Objects that belong to other users of the cluster are never overwritten.
+//!
+//! `cluster.info.lent` is the existing namespace to which `--namespace` confines the run, if any.
 
 use super::{
     cluster::{DELETION_TIMEOUT, ImageAvailability},
@@ -120,8 +123,8 @@ impl ClusterScenario {
         }
     }
 
-    /// Manifests may rely on the namespace `default`, which every cluster has. The scenario needs
-    /// its own copy of it, like of any other namespace.
+    /// Creates the scenario's own copy of the namespace `default`, if the objects use it. Manifests
+    /// may rely on that namespace without declaring it, because every cluster has it.
     async fn create_default_namespace(
         &self,
         objects: &[Object],
@@ -155,8 +158,8 @@ impl ClusterScenario {
         Some(ignored_object(object, reason))
     }
 
-    /// Records which containers cannot run because the cluster lacks their image, and which run one
-    /// of our fixtures.
+    /// Records which containers cannot run because the cluster lacks their image, and which run a
+    /// fixture: one of our example programs, in place of the image.
     async fn check_images(
         &self,
         objects: &[Object],
@@ -329,12 +332,13 @@ impl ClusterScenario {
         missing_images: &BTreeSet<String>,
         applied: &mut Applied,
     ) -> Value {
-        let outgoing = self.names.outgoing(object.json.clone(), kind.namespaced);
-        let mut manifest = outgoing.object;
+        let translated = self.names.outgoing(object.json.clone(), kind.namespaced);
+        let mut manifest = translated.object;
 
         if let Some(workload) = Workload::of(object) {
             let programs = &self.cluster.programs;
-            if self.cluster.info.nodes.is_some() {
+            let is_own_cluster = self.cluster.info.nodes.is_some();
+            if is_own_cluster {
                 use_imported_images(&mut manifest, &workload);
                 applied.assumed.extend(programs.replace_commands(object, &mut manifest));
             }
@@ -343,7 +347,7 @@ impl ClusterScenario {
         }
         applied.remove_missing_exporters(object, &mut manifest);
 
-        for field in &outgoing.rewritten {
+        for field in &translated.rewritten {
             let note = format!("{field}: the namespace in it is written as this scenario's own");
             applied.remarks.push(note);
         }

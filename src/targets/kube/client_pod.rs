@@ -1,7 +1,7 @@
-//! Starts the pod in which a scenario's clients run.
+//! Starts the pod in which a scenario's Redis clients run.
 //!
 //! Clients run on the cluster like any application, so that its DNS, Services and network policies
-//! apply to them.
+//! apply to them. A cluster may have an observer node, which is reserved for these pods.
 
 use super::{
     error::broken,
@@ -42,7 +42,8 @@ impl ClusterScenario {
 
         if self.get(&key).await?.is_none() {
             let manifest = self.client_pod_manifest(container, labels);
-            let renamed = self.names.outgoing(manifest, true).object;
+            let is_namespaced = true;
+            let renamed = self.names.outgoing(manifest, is_namespaced).object;
             HelperPod::create(&self.cluster, &namespace_on_cluster, renamed).await?;
         }
 
@@ -70,6 +71,8 @@ impl ClusterScenario {
             );
             return Err(broken("starting the client pod", error));
         }
+        // Give up on a problem that waiting will not fix, such as a crash after `RESTARTS`
+        // restarts.
         if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
             return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
         }
@@ -96,11 +99,12 @@ impl ClusterScenario {
 
     async fn poll_clients_restarted(&self, since: SystemTime) -> Result<Look<()>, TargetError> {
         let pods = self.list("Pod", None).await?;
-        let pending = pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
-        if pending == 0 {
+        let pending_count =
+            pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
+        if pending_count == 0 {
             Ok(Look::Ready(()))
         } else {
-            Ok(Look::NotYet(format!("{pending} have not started since")))
+            Ok(Look::NotYet(format!("{pending_count} have not started since")))
         }
     }
 
@@ -109,6 +113,7 @@ impl ClusterScenario {
             "name": container.container,
             "image": self.cluster.info.client_image,
             "imagePullPolicy": "IfNotPresent",
+            // This hidden command only waits for a signal, which keeps the container running.
             "args": [PAUSE],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
@@ -127,6 +132,7 @@ impl ClusterScenario {
 }
 
 fn is_client(pod: &Value) -> bool {
+    // A client pod has the same name in every namespace.
     pod["metadata"]["name"] == ContainerRef::of_client("").pod.as_str()
 }
 

@@ -2,6 +2,10 @@
 //!
 //! A [`Source`] creates or finds the cluster, [`reach`] connects to it, and [`Cluster::clear`]
 //! deletes the run's objects at the end.
+//!
+//! The journal is a file of pending cleanups, which the `clean` command performs if the run is
+//! killed. A stand-in is an image that is built from programs of this machine and replaces a real
+//! one. A fixture is a stand-in that runs one of our example programs.
 
 use super::{
     access::Access,
@@ -127,7 +131,7 @@ pub struct ClusterInfo {
     pub client_image: String,
 }
 
-/// The released name.
+/// The name under which [`ClusterInfo`] was released, kept for compatibility.
 pub use self::ClusterInfo as Given;
 
 /// A cluster that a run is connected to. All scenarios of the run share it.
@@ -140,12 +144,14 @@ pub struct Cluster {
     pub(super) run: String,
     /// Whether a node is reserved for client pods.
     pub(super) has_observer: bool,
+    /// The programs of this machine from which stand-ins are built.
     pub(super) programs: Programs,
     /// The images that were checked, by name and pull policy.
     pub(super) images: Mutex<BTreeMap<(String, String), ImageCheck>>,
     /// The published images that were replaced by programs of this machine.
     pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
+    /// The results of the probe pod, once it has run.
     pub(super) probed: OnceCell<ProbeResults>,
     /// Whether the cluster enforces NetworkPolicies.
     pub(super) policies: OnceCell<EnforcementCheck>,
@@ -179,30 +185,31 @@ pub(super) struct ProbeResults {
 /// No cluster is available, it does not answer, or the journal cannot be written.
 pub async fn reach(
     source: Arc<dyn Source>,
-    run: &str,
+    run_id: &str,
     programs: Programs,
     journal: Arc<Journal>,
 ) -> anyhow::Result<Arc<Cluster>> {
-    let provided = source.get(&journal).await?;
-    let Access { kubeconfig, context } = &provided.access;
-    let client = provided.access.connect().await?;
+    let info = source.get(&journal).await?;
+    let Access { kubeconfig, context } = &info.access;
+    let client = info.access.connect().await?;
     let kinds = ServedKinds::discover(&client).await.with_context(|| {
         format!("the cluster of context {context} in {} does not answer", kubeconfig.display())
     })?;
     let has_observer = has_observer_node(&kinds).await?;
 
+    // Record the cleanup before any object is created.
     let cleanup_id = journal.owes(RepairAction::DeleteObjects {
-        access: provided.access.clone(),
-        run: run.into(),
-        lent: provided.lent.clone(),
+        access: info.access.clone(),
+        run: run_id.into(),
+        lent: info.lent.clone(),
     })?;
 
     Ok(Arc::new(Cluster {
-        info: provided,
+        info,
         source,
         client,
         kinds: Arc::new(kinds),
-        run: run.to_owned(),
+        run: run_id.to_owned(),
         has_observer,
         programs,
         images: Mutex::default(),
@@ -335,7 +342,7 @@ impl Cluster {
 
         // The namespace controller starts after five seconds. If it then finds an object in use,
         // such as a pod's claim, it waits eight more. Nothing in the namespace is needed any more
-        // and pods need not stop gracefully, so delete both right away.
+        // and pods need not stop gracefully, so delete the pods and claims right away.
         if let Err(error) = self.delete_pods_and_claims(namespace).await {
             tracing::debug!(%error, namespace, "what is in it goes with the namespace");
         }
@@ -423,8 +430,8 @@ fn describe_remaining_namespace(namespace: &Value) -> String {
 /// Deletes the namespaces and other cluster-scoped objects that carry a run's label.
 ///
 /// A failure with one kind does not stop the others, and the first error is returned.
-pub(super) async fn delete_run_objects(kinds: &ServedKinds, run: &str) -> anyhow::Result<()> {
-    let selector = ListParams::default().labels(&format!("{RUN_LABEL}={run}"));
+pub(super) async fn delete_run_objects(kinds: &ServedKinds, run_id: &str) -> anyhow::Result<()> {
+    let selector = ListParams::default().labels(&format!("{RUN_LABEL}={run_id}"));
 
     let mut result = Ok(());
     for kind in kinds.cluster_scoped() {
@@ -440,7 +447,7 @@ pub(super) async fn delete_run_objects(kinds: &ServedKinds, run: &str) -> anyhow
             )),
         };
 
-        let doing = || format!("deleting each {} of run {run}", kind.resource.kind);
+        let doing = || format!("deleting each {} of run {run_id}", kind.resource.kind);
         result = result.and(deleted.with_context(doing));
     }
     result

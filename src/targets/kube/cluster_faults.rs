@@ -2,7 +2,9 @@
 //! storage class.
 //!
 //! Only a scenario that has the cluster to itself may cause them. Before each change, its repair is
-//! written to the journal, so that `clean` can undo it if the run is killed.
+//! written to the journal, a file from which the `clean` command undoes the change if the run is
+//! killed. A [`Debt`] is the id of such an entry: the journal `owes` the repair until it is
+//! `healed`.
 
 use super::{
     error::broken,
@@ -30,7 +32,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 impl ClusterScenario {
     /// Fails unless the cluster belongs to this run and no other scenario is using it.
     pub(super) fn check_exclusive_use(&self, capability: Capability) -> Result<(), TargetError> {
-        if self.cluster.info.nodes.is_none() {
+        let is_existing_cluster = self.cluster.info.nodes.is_none();
+        if is_existing_cluster {
             let reason =
                 "others use this cluster; kind and k3d make one that may be disturbed".into();
             return Err(Unsupported { capability, reason }.into());
@@ -88,8 +91,8 @@ impl ClusterScenario {
 
     /// Performs a repair without marking it as done.
     async fn repair_one(&self, action: &RepairAction) -> Result<(), TargetError> {
-        let kinds = ready(Ok(Arc::clone(&self.cluster.kinds)));
-        repair(action, kinds)
+        let kinds_future = ready(Ok(Arc::clone(&self.cluster.kinds)));
+        repair(action, kinds_future)
             .await
             .map_err(|error| broken("putting back what a fault has changed", error))
     }
@@ -163,15 +166,15 @@ impl ClusterScenario {
     /// Checks once whether every node has reported that it is ready after `since`.
     async fn poll_nodes_ready(&self, since: SystemTime) -> Result<Look<()>, TargetError> {
         let nodes = self.all_nodes().await?;
-        let silent: Vec<&str> = nodes
+        let unready_nodes: Vec<&str> = nodes
             .iter()
             .filter(|node| !has_reported_ready(node, since))
             .filter_map(|node| node["metadata"]["name"].as_str())
             .collect();
-        if silent.is_empty() {
+        if unready_nodes.is_empty() {
             Ok(Look::Ready(()))
         } else {
-            Ok(Look::NotYet(format!("not from {}", silent.join(", "))))
+            Ok(Look::NotYet(format!("not from {}", unready_nodes.join(", "))))
         }
     }
 
@@ -226,8 +229,12 @@ impl ClusterScenario {
         }
 
         let class = self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
-        let mark = default_class_annotation(&class).and_then(Value::as_str).map(ToOwned::to_owned);
-        self.record_repair(RepairAction::DefaultClass { class: key.name.clone(), mark })
+        let original_annotation =
+            default_class_annotation(&class).and_then(Value::as_str).map(ToOwned::to_owned);
+        self.record_repair(RepairAction::DefaultClass {
+            class: key.name.clone(),
+            mark: original_annotation,
+        })
     }
 
     /// Updates the pending repairs after a patch: a node that is schedulable again no longer needs

@@ -1,6 +1,6 @@
-//! Saves work on a cluster that is deleted after the run.
+//! Saves work on a Kubernetes cluster that is deleted after the run.
 //!
-//! Workers that no scenario needs are removed, and volumes are not deleted one by one.
+//! Worker nodes that no scenario needs are removed, and volumes are not deleted one by one.
 
 use super::{
     cluster::Cluster,
@@ -16,7 +16,8 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
-/// Scenarios after this many delete their volumes, so that a long run does not fill the disk.
+/// How many scenarios may leave their volumes behind. Later ones delete theirs, so that a long run
+/// does not fill the disk.
 const SCENARIOS_THAT_LEAVE_VOLUMES: usize = 100;
 
 impl Cluster {
@@ -26,12 +27,12 @@ impl Cluster {
         let pods = self.list_cluster_wide("Pod").await?;
 
         for node in idle_workers(&nodes, &pods) {
-            let doing = || format!("taking node {node} out of the cluster");
-            self.source.pause(&node).await.map_err(|error| broken(doing(), error))?;
+            let error_context = || format!("taking node {node} out of the cluster");
+            self.source.pause(&node).await.map_err(|error| broken(error_context(), error))?;
 
             let node_api = self.kind("Node")?.api("");
             let deleted = node_api.delete(&node, &DeleteParams::default()).await;
-            ignore_if_gone(deleted).map_err(|error| broken(doing(), error))?;
+            ignore_if_gone(deleted).map_err(|error| broken(error_context(), error))?;
         }
         Ok(())
     }
@@ -53,7 +54,8 @@ impl ClusterScenario {
     pub(super) async fn retain_volumes(&self) -> anyhow::Result<()> {
         let is_long_run = self.cluster.next_scenario_number.load(Ordering::Relaxed)
             > SCENARIOS_THAT_LEAVE_VOLUMES;
-        if self.cluster.source.stays() || self.state().fills_volumes || is_long_run {
+        let cluster_outlives_run = self.cluster.source.stays();
+        if cluster_outlives_run || self.state().fills_volumes || is_long_run {
             return Ok(());
         }
 

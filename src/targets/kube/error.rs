@@ -26,7 +26,8 @@ const METHOD_NOT_ALLOWED: u16 = 405;
 const CONFLICT: u16 = 409;
 const TOO_MANY_REQUESTS: u16 = 429;
 
-/// Returns the error for a cluster operation that failed.
+/// Returns the error for a cluster operation that failed. `doing` describes the operation, as in
+/// `deleting namespace shop`.
 ///
 /// If the cause is an answer of the API server, the error shows the server's own message instead of
 /// the library's representation of it.
@@ -113,6 +114,7 @@ pub(super) fn classify_eviction_error(
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
         kube::Error::Api(status) if is_blocked_by_budget(&status) => {
             let reason = names.incoming_message(&message_with_causes(&status));
+            // `Kept` means that the eviction was blocked, so the pod stays.
             TargetError::Kept { pod: pod.clone(), reason }
         }
         error => broken(format!("evicting {pod}"), error),

@@ -41,7 +41,7 @@ const KINDS_THAT_MUST_BE_ABSENT: &[&str] = &[
     "StatefulSet",
 ];
 
-/// How many objects the error about a namespace that is not empty names.
+/// If the namespace is not empty, the error lists at most this many of its objects.
 const MAX_LISTED_OBJECTS: usize = 3;
 
 /// The kinds that create other objects or keep them in use. Each comes after the kinds that own it.
@@ -49,8 +49,8 @@ const WORKLOAD_KINDS: &[&str] =
     &["CronJob", "DaemonSet", "Deployment", "StatefulSet", "ReplicaSet", "Job", "Pod"];
 
 /// Pods need not stop gracefully, but the grace period must not be zero. The API server would then
-/// forget a pod whose containers still run, and these would meet the next scenario, which uses the
-/// same names.
+/// forget a pod whose containers still run, and these containers would interfere with the next
+/// scenario, which uses the same names.
 const GRACE_SECONDS: u32 = 1;
 
 /// How long deleted objects may take to disappear, including claims and on a busy machine.
@@ -102,18 +102,18 @@ impl<'a> ExistingNamespace<'a> {
     ///
     /// # Errors
     /// The namespace does not exist, another run is using it, or it is not empty.
-    pub(super) async fn claim(&self, run: &str) -> anyhow::Result<()> {
-        self.create_lock(run).await?;
+    pub(super) async fn claim(&self, run_id: &str) -> anyhow::Result<()> {
+        self.create_lock(run_id).await?;
         self.check_empty().await
     }
 
-    async fn create_lock(&self, run: &str) -> anyhow::Result<()> {
+    async fn create_lock(&self, run_id: &str) -> anyhow::Result<()> {
         let namespace = self.namespace;
         let readme = "A run of redis-conformance uses this namespace, and removes this at its end.";
         let lock: DynamicObject = serde_json::from_value(json!({
             "apiVersion": "v1",
             "kind": "ConfigMap",
-            "metadata": { "name": LOCK_NAME, "labels": { RUN_LABEL: run } },
+            "metadata": { "name": LOCK_NAME, "labels": { RUN_LABEL: run_id } },
             "data": { "README": readme },
         }))?;
 
@@ -171,21 +171,21 @@ impl<'a> ExistingNamespace<'a> {
     ///
     /// # Errors
     /// An object of the run remains. The lock then remains too.
-    pub(super) async fn release(&self, run: &str) -> anyhow::Result<()> {
-        self.delete_matching(&format!("{RUN_LABEL}={run}")).await?;
+    pub(super) async fn release(&self, run_id: &str) -> anyhow::Result<()> {
+        self.delete_matching(&format!("{RUN_LABEL}={run_id}")).await?;
 
         let config_maps = self.config_maps()?;
-        let doing = || format!("giving namespace {} back", self.namespace);
-        let Some(lock) = config_maps.get_opt(LOCK_NAME).await.with_context(doing)? else {
+        let error_context = || format!("giving namespace {} back", self.namespace);
+        let Some(lock) = config_maps.get_opt(LOCK_NAME).await.with_context(error_context)? else {
             return Ok(());
         };
-        if lock_owner(&lock) != Some(run) {
+        if lock_owner(&lock) != Some(run_id) {
             return Ok(());
         }
 
         let parameters = require_uid(DeleteParams::default(), lock.metadata.uid);
         let deleted = config_maps.delete(LOCK_NAME, &parameters).await;
-        ignore_if_gone(deleted).with_context(doing)
+        ignore_if_gone(deleted).with_context(error_context)
     }
 
     /// Deletes the objects that match a label selector, except the lock, and waits until they are
@@ -232,8 +232,8 @@ impl<'a> ExistingNamespace<'a> {
         for kind in self.kinds.namespaced() {
             if DeletionPhase::for_kind(kind) == phase {
                 let deleted = self.delete_each(kind, selector, terminating).await;
-                let doing = || format!("deleting each {}", kind.resource.kind);
-                result = result.and(deleted.with_context(doing));
+                let error_context = || format!("deleting each {}", kind.resource.kind);
+                result = result.and(deleted.with_context(error_context));
             }
         }
 
@@ -302,8 +302,8 @@ impl<'a> ExistingNamespace<'a> {
                 existing_uids.insert(uid.clone());
 
                 if kind_name == "Pod" && our_uids.contains(&uid) {
-                    let quickly = DeleteParams::default().grace_period(GRACE_SECONDS);
-                    let parameters = require_uid(quickly, Some(uid.clone()));
+                    let with_short_grace = DeleteParams::default().grace_period(GRACE_SECONDS);
+                    let parameters = require_uid(with_short_grace, Some(uid.clone()));
                     ignore_if_gone(api.delete(&name, &parameters).await)?;
                     terminating.push(Terminating { kind, name, uid });
                 }

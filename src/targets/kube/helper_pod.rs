@@ -50,9 +50,9 @@ pub(super) struct HelperPod<'a> {
     name: String,
 }
 
-/// Returns the manifest of a pod that runs `container` as `user`, with security contexts that any
-/// policy admits.
-pub(super) fn restricted_pod(name: &str, user: i64, mut container: Value) -> Value {
+/// Returns the manifest of a pod that runs `container` as `user_id`, with security contexts that
+/// any policy admits.
+pub(super) fn restricted_pod(name: &str, user_id: i64, mut container: Value) -> Value {
     container["securityContext"] =
         json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     json!({
@@ -66,7 +66,7 @@ pub(super) fn restricted_pod(name: &str, user: i64, mut container: Value) -> Val
             "automountServiceAccountToken": false,
             "securityContext": {
                 "runAsNonRoot": true,
-                "runAsUser": user,
+                "runAsUser": user_id,
                 "seccompProfile": { "type": "RuntimeDefault" },
             },
             "containers": [container],
@@ -157,7 +157,8 @@ impl<'a> HelperPod<'a> {
     /// Creates an object in the pod's namespace. In the namespace of `--namespace` it gets the
     /// run's label, by which it is found for cleanup.
     async fn create_object(&self, kind: &ServedKind, mut object: Value) -> Result<(), TargetError> {
-        if self.cluster.info.lent.is_some() {
+        let is_in_existing_namespace = self.cluster.info.lent.is_some();
+        if is_in_existing_namespace {
             object["metadata"]["labels"][RUN_LABEL] = self.cluster.run.as_str().into();
         }
 
@@ -185,6 +186,8 @@ impl<'a> HelperPod<'a> {
                 let Some(object) = watches.get(kind, &self.namespace, &self.name).await? else {
                     return Ok(Look::NotYet("it is not there yet".into()));
                 };
+                // An obstacle is a problem that waiting will not fix, such as a crash loop. No
+                // container is named as the main one, so its missing image is left to `check`.
                 match (check(&object), permanent_obstacle(&object, "", RESTARTS)) {
                     (Look::NotYet(_), Some(obstacle)) => {
                         Err(broken(format!("waiting for {goal}"), anyhow!(obstacle.words)))

@@ -1,8 +1,11 @@
 //! Finds out which images the cluster can run.
 //!
-//! If the run created the cluster, images are imported into its nodes. Some are replaced by a
-//! stand-in, which is an image built from programs of this machine. On an existing cluster, each
-//! image is tried once per run with a probe pod.
+//! If the run created the cluster, it controls the nodes (`info.nodes` is set) and imports images
+//! into them. Some images are replaced by a stand-in, which is an image built from programs of this
+//! machine. A fixture is a stand-in that runs one of our example servers. A published image is a
+//! well-known public one.
+//!
+//! On an existing cluster, each image is tried once per run with a probe pod.
 
 use super::{
     cluster::{Cluster, ImageAvailability},
@@ -36,41 +39,43 @@ impl Cluster {
     pub(super) async fn image_availability(
         &self,
         image: &str,
-        policy: &str,
+        pull_policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
         // The pull policy makes no difference if the run imports the images itself.
-        let policy = if self.info.nodes.is_some() { "" } else { policy };
+        let pull_policy = if self.info.nodes.is_some() { "" } else { pull_policy };
         let cached = {
             let mut checks = self.images.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(checks.entry((image.to_owned(), policy.to_owned())).or_default())
+            Arc::clone(checks.entry((image.to_owned(), pull_policy.to_owned())).or_default())
         };
-        cached.get_or_try_init(|| self.find_image(image, policy)).await.cloned()
+        cached.get_or_try_init(|| self.find_image(image, pull_policy)).await.cloned()
     }
 
     async fn find_image(
         &self,
         image: &str,
-        policy: &str,
+        pull_policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
         if self.info.nodes.is_some() {
-            return self.import_image_or_stand_in(image, policy).await;
+            return self.import_image_or_stand_in(image, pull_policy).await;
         }
 
         let pulled = match built_image(image, &self.programs) {
             Some(built) => {
-                let pulled = self.probe_image(&built.name(), policy).await?;
+                let pulled = self.probe_image(&built.name(), pull_policy).await?;
                 pulled.map_err(|reason| format!("{reason}; {}", built.remedy()))
             }
-            None => self.probe_image(image, policy).await?,
+            None => self.probe_image(image, pull_policy).await?,
         };
         Ok(pulled.map(|()| None))
     }
 
-    /// Makes an image available on the nodes of a cluster that the run created.
+    /// Makes an image available on the nodes of a cluster that the run created. The inner result
+    /// holds the name of the fixture that replaces the image, if any, or the reason why the image
+    /// is unavailable.
     async fn import_image_or_stand_in(
         &self,
         image: &str,
-        policy: &str,
+        pull_policy: &str,
     ) -> Result<ImageAvailability, TargetError> {
         // A published image is pulled first, even if it has a stand-in.
         let stand_in = match self.programs.image(image) {
@@ -99,7 +104,7 @@ impl Cluster {
             if let Err(reason) = self.import_image(image, None).await? {
                 return Ok(Err(reason));
             }
-            return Ok(self.probe_image(image, policy).await?.map(|()| None));
+            return Ok(self.probe_image(image, pull_policy).await?.map(|()| None));
         }
 
         if let Err(reason) = self.import_image(image, stand_in).await? {
@@ -130,7 +135,8 @@ impl Cluster {
     /// Returns the stand-in for an image that Docker cannot get, or `None` if none may be used.
     fn fallback_stand_in(&self, image: &str) -> Option<Image> {
         let may_use_local_programs = is_without_registries() && cfg!(target_os = "linux");
-        // On a cluster, no other version of Redis stands in.
+        // `replacement` describes how the stand-in would differ from the image. On a cluster, no
+        // other version of Redis may stand in.
         if !may_use_local_programs || self.programs.replacement(image).is_some() {
             return None;
         }
@@ -167,9 +173,9 @@ impl Cluster {
     async fn probe_image(
         &self,
         image: &str,
-        policy: &str,
+        pull_policy: &str,
     ) -> Result<Result<(), String>, TargetError> {
-        let manifest = probe_pod_manifest(image, policy);
+        let manifest = probe_pod_manifest(image, pull_policy);
         let namespace = self.ensure_run_namespace().await?;
         let pod = HelperPod::create(self, &namespace, manifest).await?;
 
@@ -186,7 +192,7 @@ fn import_error(image: &str, error: anyhow::Error) -> TargetError {
 
 /// Returns a pod whose command exists in no image. So nothing of the image runs, and the failure to
 /// start the command proves that the node has the image.
-fn probe_pod_manifest(image: &str, policy: &str) -> Value {
+fn probe_pod_manifest(image: &str, pull_policy: &str) -> Value {
     let mut container = json!({
         "name": "probe",
         "image": image,
@@ -196,11 +202,11 @@ fn probe_pod_manifest(image: &str, policy: &str) -> Value {
             "limits": { "cpu": "100m", "memory": "32Mi" },
         },
     });
-    if !policy.is_empty() {
-        container["imagePullPolicy"] = policy.into();
+    if !pull_policy.is_empty() {
+        container["imagePullPolicy"] = pull_policy.into();
     }
 
-    let identity = Object::made(json!([image, policy]), Place::default());
+    let identity = Object::made(json!([image, pull_policy]), Place::default());
     let name = format!("redis-conformance-image-{}", &identity.hash()[..NAME_HASH_LENGTH]);
     restricted_pod(&name, NOBODY_UID, container)
 }
@@ -236,7 +242,7 @@ pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage
 }
 
 /// Reports the pod's first image whose registry the node cannot reach, if there is one. An operator
-/// or a procedure may use an image that the run did not import.
+/// or a procedure of a runbook may use an image that the run did not import.
 pub(super) fn unreachable_image(pod: &Value) -> Option<Unsupported> {
     // A pod that only lacks a sidecar, such as an exporter, can still be judged.
     let main_name = &pod["spec"]["containers"][0]["name"];

@@ -1,5 +1,8 @@
-//! Implements `docker run` and `docker compose run` for a command that terminates. The command runs
-//! in a helper pod, which is removed afterwards.
+//! Emulates `docker run` and `docker compose run` for the shell commands of a runbook, the document
+//! of procedures that a scenario executes.
+//!
+//! The Compose project under test has been translated into Kubernetes objects. So the command runs
+//! in a helper pod, which is removed afterwards. Only a command that terminates is supported.
 
 use super::{
     super::{
@@ -31,28 +34,30 @@ const COMMAND_NOT_FOUND: i32 = 127;
 /// Runs the command in a new container of an image or a service, and forwards its output.
 pub(super) async fn run(
     call: &mut ToolCall,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<(), CallError> {
     let Some((name, arguments)) = args.positional.split_first() else {
         return Err(CallError::error("run needs an image or a service"));
     };
 
-    let set = Arc::clone(&call.scope.set);
-    let mut spec = match naming {
-        DockerNameKind::Containers => pod_spec_for_image(&set, name, args)?,
+    let manifests = Arc::clone(&call.scope.set);
+    let mut spec = match name_kind {
+        DockerNameKind::Containers => pod_spec_for_image(&manifests, name, args)?,
         DockerNameKind::Services => Box::pin(pod_spec_for_service(call, name, args)).await?,
     };
     let command = command_line(&spec["containers"][0], arguments, args)?;
     set_user(&mut spec, args)?;
-    let mut binds = mount_volumes(call, &mut spec, naming, args).await?;
+    let mut binds = mount_volumes(call, &mut spec, name_kind, args).await?;
 
-    let first_service = set.objects.iter().find(|object| object.is_of_compose());
+    let first_service = manifests.objects.iter().find(|object| object.is_of_compose());
     let namespace = first_service.map_or("default", Object::namespace);
     let helper = IdlePod::start(call, namespace, spec).await?;
-    let result = run_with_binds(call, &helper, &mut binds, naming, args, &command).await;
+    let result = run_with_binds(call, &helper, &mut binds, name_kind, args, &command).await;
     helper.remove(call).await?;
 
+    // A stand-in is a program of this machine that runs in place of an image, without the image's
+    // other tools.
     let output = result?;
     if output.code == COMMAND_NOT_FOUND
         && let Some(image) = helper.applied.stand_ins.first()
@@ -70,14 +75,14 @@ async fn run_with_binds(
     call: &mut ToolCall,
     helper: &IdlePod,
     binds: &mut [BoundFolder],
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
     command: &[String],
 ) -> Result<ExecOutput, CallError> {
     for bind in binds.iter_mut() {
         bind.copy_in(call, &helper.container).await?;
     }
-    let output = execute(call, naming, args, &helper.container, command).await?;
+    let output = execute(call, name_kind, args, &helper.container, command).await?;
     for bind in binds.iter() {
         bind.copy_out(call, &helper.container).await?;
     }
@@ -85,8 +90,12 @@ async fn run_with_binds(
 }
 
 /// Returns the pod `spec` for `docker run IMAGE`.
-fn pod_spec_for_image(set: &ManifestSet, image: &str, args: &Args) -> Result<Value, CallError> {
-    let networks = network_names(set);
+fn pod_spec_for_image(
+    manifests: &ManifestSet,
+    image: &str,
+    args: &Args,
+) -> Result<Value, CallError> {
+    let networks = network_names(manifests);
     let dns_policy = match args.value("network") {
         // Service names do not resolve on Docker's default network. Likewise, no name server
         // answers a pod with this policy.
@@ -136,12 +145,12 @@ fn refuse_ip_addresses(args: &Args, networks: &[String]) -> Result<(), CallError
 }
 
 /// Returns the names that Docker gives the project's networks, sorted.
-fn network_names(set: &ManifestSet) -> Vec<String> {
+fn network_names(manifests: &ManifestSet) -> Vec<String> {
     let mut names = Vec::new();
-    for service in &set.objects {
-        let Some(life) = service.compose_lifecycle() else { continue };
+    for service in &manifests.objects {
+        let Some(compose_settings) = service.compose_lifecycle() else { continue };
         let project = service.project_name().unwrap_or_default();
-        for (key, explicit_name) in life.wiring.networks {
+        for (key, explicit_name) in compose_settings.wiring.networks {
             names.push(explicit_name.unwrap_or_else(|| format!("{project}_{key}")));
         }
     }
@@ -165,10 +174,12 @@ async fn pod_spec_for_service(
         // The first entry is the service itself.
         let dependencies =
             with_related_services(vec![service.clone()], &deployed, needs).split_off(1);
-        bring_up(call, dependencies, &[], true).await?;
+        let awaits_conditions = true;
+        bring_up(call, dependencies, &[], awaits_conditions).await?;
         await_conditions(call, std::slice::from_ref(&service)).await?;
     }
 
+    // Record that a command ran in a container of this service.
     call.lifecycle.entered.push(service.key());
     if service.has_bind_mounts() {
         let subject = service.subject();
@@ -176,6 +187,7 @@ async fn pod_spec_for_service(
             "the folders that {subject} binds are copies here, and its files do not reach this \
              machine; bind one with `run -v`"
         );
+        // Record this difference from real Compose, because it can explain a missing file.
         let assumption = Assumption::hindering(AssumptionKind::Ignored, subject, message);
         call.applied.assumed.push(assumption.about(VerdictTopic::MissingFile));
     }
@@ -262,8 +274,8 @@ fn starts_server(command: &[String]) -> bool {
 fn set_user(spec: &mut Value, args: &Args) -> Result<(), CallError> {
     let Some(user) = args.value("user") else { return Ok(()) };
 
-    let numbers = user.replace("root", "0");
-    let (uid, gid) = numbers.split_once(':').unwrap_or((&numbers, "0"));
+    let numeric_user = user.replace("root", "0");
+    let (uid, gid) = numeric_user.split_once(':').unwrap_or((&numeric_user, "0"));
     let (Ok(uid), Ok(gid)) = (uid.parse::<u32>(), gid.parse::<u32>()) else {
         return Err(CallError::refused(
             format!("run --user {user}"),
@@ -280,7 +292,7 @@ fn set_user(spec: &mut Value, args: &Args) -> Result<(), CallError> {
 async fn mount_volumes(
     call: &ToolCall,
     spec: &mut Value,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
     args: &Args,
 ) -> Result<Vec<BoundFolder>, CallError> {
     for name in args.values("volumes-from") {
@@ -304,7 +316,7 @@ async fn mount_volumes(
             binds.push(BoundFolder::new(call, source, target, is_read_only)?);
             add_mount(spec, json!({ "emptyDir": {} }), json!({ "mountPath": target }));
         } else {
-            let claim_name = claim_for_volume(&call.scope.set, source, naming)?;
+            let claim_name = claim_for_volume(&call.scope.set, source, name_kind)?;
             let claim = json!({ "persistentVolumeClaim": { "claimName": claim_name } });
             add_mount(spec, claim, json!({ "mountPath": target, "readOnly": is_read_only }));
         }
@@ -334,18 +346,18 @@ fn mount_service_volumes(spec: &mut Value, service: &Object) -> Result<(), CallE
     Ok(())
 }
 
-/// Returns the name of the claim that stands for a named volume. Refuses an unknown name: Docker
-/// would create an empty volume for it, which no procedure intends.
+/// Returns the name of the PersistentVolumeClaim that stands for a named volume. Refuses an unknown
+/// name: Docker would create an empty volume for it, which no procedure of a runbook intends.
 fn claim_for_volume<'s>(
-    set: &'s ManifestSet,
+    manifests: &'s ManifestSet,
     name: &str,
-    naming: DockerNameKind,
+    name_kind: DockerNameKind,
 ) -> Result<&'s str, CallError> {
-    let project = set.objects.iter().find_map(Object::project_name).unwrap_or_default();
+    let project = manifests.objects.iter().find_map(Object::project_name).unwrap_or_default();
     let prefixed_name = format!("{project}_{name}");
-    let may_omit_prefix = naming == DockerNameKind::Services;
+    let may_omit_prefix = name_kind == DockerNameKind::Services;
 
-    for claim in &set.objects {
+    for claim in &manifests.objects {
         let Some(volume) = claim.docker_volume() else { continue };
         let matches_with_prefix = may_omit_prefix && volume == prefixed_name;
         if volume == name || matches_with_prefix {
@@ -353,7 +365,7 @@ fn claim_for_volume<'s>(
         }
     }
 
-    let known: Vec<&str> = set.objects.iter().filter_map(Object::docker_volume).collect();
+    let known: Vec<&str> = manifests.objects.iter().filter_map(Object::docker_volume).collect();
     Err(CallError::refused(
         format!("run -v {name}"),
         format!("the project has no such volume; name one of these: {}", known.join(", ")),

@@ -1,7 +1,8 @@
-//! Finds the environment variables that a runbook's code block sets for `docker compose up`.
+//! Finds the environment variables that a code block of a runbook sets for `docker compose up`.
 //!
-//! The scenario has already read its Compose project without them, so they have no effect. The
-//! report states that as an assumption.
+//! A runbook is a document of procedures that a scenario executes. The scenario has already read
+//! its Compose project without these variables, so they have no effect. The report states that as
+//! an assumption: a known difference between the test and a real deployment.
 
 use super::super::ToolCall;
 use crate::{

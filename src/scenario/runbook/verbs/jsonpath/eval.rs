@@ -1,5 +1,5 @@
-//! Evaluates a parsed JSONPath template against an object. The error messages follow those of
-//! `kubectl`, which is written in Go.
+//! Evaluates a parsed JSONPath template against an object, for the built-in `kubectl`. The error
+//! messages follow those of the real `kubectl`, which is written in Go.
 
 use super::{Compare, FilterOperand, JsonPathNode, JsonPathStep, SliceBounds, format_json_value};
 use serde_json::Value;
