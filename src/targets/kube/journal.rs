@@ -1,8 +1,9 @@
 //! The journal in which a run records how to undo its changes to a cluster.
 //!
 //! A run writes each repair down before it makes the change, and marks it as done afterwards. If
-//! the run is killed in between, `clean` performs the repairs that are still pending. A journal is
-//! a JSON Lines file, and a file lock shows that its run is still alive.
+//! the run is killed in between, the command `redis-conformance clean` performs the repairs that
+//! are still pending. A journal is a JSON Lines file, and a file lock shows that its run is still
+//! alive.
 
 use super::access::Access;
 use crate::{
@@ -74,7 +75,7 @@ pub enum RepairAction {
     },
 }
 
-/// The released name.
+/// The name under which [`RepairAction`] was first released. It stays for compatibility.
 pub use self::RepairAction as Healing;
 
 /// One line of a journal. The variant names are part of the file format.
@@ -101,7 +102,8 @@ pub struct Journal {
     next_id: AtomicU64,
 }
 
-/// Identifies a repair in the journal.
+/// The id of a pending repair. [`Journal::owes`] returns it, and [`Journal::healed`] takes it once
+/// the repair is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Debt(u64);
 
@@ -110,14 +112,14 @@ impl Journal {
     ///
     /// # Errors
     /// The folder for journals cannot be written.
-    pub fn begin(run: &str) -> anyhow::Result<Self> {
-        Self::begin_in(&journal_folder()?, run)
+    pub fn begin(run_id: &str) -> anyhow::Result<Self> {
+        Self::begin_in(&journal_folder()?, run_id)
     }
 
-    pub(super) fn begin_in(folder: &Path, run: &str) -> anyhow::Result<Self> {
+    pub(super) fn begin_in(folder: &Path, run_id: &str) -> anyhow::Result<Self> {
         fs::create_dir_all(folder)
             .with_context(|| format!("{} cannot be made", folder.display()))?;
-        let path = folder.join(format!("{run}.jsonl"));
+        let path = folder.join(format!("{run_id}.jsonl"));
         let file = File::options()
             .create_new(true)
             .append(true)
@@ -150,9 +152,9 @@ impl Journal {
     ///
     /// # Errors
     /// The entry did not reach the disk, so the change must not be made.
-    pub fn owes(&self, healing: RepairAction) -> anyhow::Result<Debt> {
+    pub fn owes(&self, repair: RepairAction) -> anyhow::Result<Debt> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        self.write(&JournalEntry::Owes(id, healing))?;
+        self.write(&JournalEntry::Owes(id, repair))?;
         Ok(Debt(id))
     }
 
@@ -160,10 +162,11 @@ impl Journal {
     ///
     /// # Errors
     /// The entry did not reach the disk. `clean` would then repeat the repair, which is harmless.
-    pub fn healed(&self, debt: Debt) -> anyhow::Result<()> {
-        self.write(&JournalEntry::Healed(debt.0))
+    pub fn healed(&self, repair_id: Debt) -> anyhow::Result<()> {
+        self.write(&JournalEntry::Healed(repair_id.0))
     }
 
+    /// Appends one line to the file, and waits until it is on the disk.
     fn write(&self, entry: &JournalEntry) -> anyhow::Result<()> {
         let mut line = serde_json::to_string(entry)?;
         line.push('\n');
@@ -273,13 +276,14 @@ fn journal_paths(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Locks a journal as soon as the last command of its killed run has ended.
+/// Polls until the last command of a killed run has ended, and then locks the run's journal.
 async fn wait_for_lock(file: &File) -> anyhow::Result<()> {
     Until::within(ORPHANED_COMMAND_TIMEOUT)
         .met("the last command of a killed run to end", || async { poll_lock(file) })
         .await
 }
 
+/// Tries once to lock the file. The text of `NotYet` appears in the error if the wait times out.
 fn poll_lock(file: &File) -> anyhow::Result<Look<()>> {
     match file.try_lock() {
         Ok(()) => Ok(Look::Ready(())),
@@ -316,7 +320,8 @@ fn read_pending_repairs(path: &Path) -> anyhow::Result<Vec<RepairAction>> {
             Ok(JournalEntry::Healed(id)) => {
                 pending.remove(&id);
             }
-            // The last line may be half written. Its change was then never begun.
+            // The last line may be half written. The run then never began the change that the line
+            // was about.
             Err(error) if error.is_eof() => {}
             Err(error) => {
                 return Err(error).context(format!(

@@ -67,8 +67,8 @@ pub(super) struct ServedKinds {
     preferred: Vec<ServedKind>,
     /// Every served version, by `apiVersion` and kind name.
     by_version: BTreeMap<(String, String), ServedKind>,
-    /// Each kind of each group once, even if another group uses the same name. In a lookup by name,
-    /// OpenShift's Role hides the one of RBAC.
+    /// Each kind of each group once, even if another group uses the same name. A lookup by name
+    /// would miss some: OpenShift's `Role`, for example, hides the `Role` of RBAC.
     once_per_group: Vec<ServedKind>,
     /// The result of a later discovery, after an operator was installed. It replaces this one.
     newer: OnceLock<Box<Self>>,
@@ -100,6 +100,7 @@ impl ServedKinds {
         Ok(())
     }
 
+    /// Returns the result of the most recent discovery.
     fn latest(&self) -> &Self {
         match self.newer.get() {
             Some(newer) => newer.latest(),

@@ -1,5 +1,11 @@
 //! A Kubernetes cluster as a target: real API server, scheduler, kubelets; each scenario in
 //! namespaces of its own.
+//!
+//! A target is the environment in which a test scenario runs. `source` provides the cluster,
+//! `cluster` holds what all scenarios of a run share, and `scenario` implements the `Target` trait.
+//! `journal` records how to undo each change, so that `repair` can clean up after a killed run.
+//!
+//! `Given`, `Healing`, `Mended` and `mend_all` are earlier names that stay for compatibility.
 
 mod access;
 mod applying;

@@ -1,7 +1,8 @@
 //! Controls the nodes of kind and k3d, which are containers in this machine's Docker.
 //!
 //! Through the `docker` command, it powers nodes off, loads packet filters on them, and sends
-//! signals to the processes of their pods.
+//! signals to the processes of their pods. The run's journal is the file that records how to undo
+//! such faults; the command `clean` reads it after a killed run.
 
 use super::{
     error::broken,
@@ -16,7 +17,7 @@ use std::net::Ipv4Addr;
 const LIST_PROCESSES_SCRIPT: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
 
 /// Sends the signal `$1` to the process ids that follow. It tolerates a process that has ended
-/// since it was listed, as that of a probe may have.
+/// since it was listed, such as the short-lived process of a readiness probe.
 const SIGNAL_EACH_SCRIPT: &str =
     r#"signal=$1; shift; for pid; do kill "$signal" "$pid" || [ ! -e "/proc/$pid" ] || exit; done"#;
 
@@ -169,18 +170,22 @@ impl Nodes {
     /// `clean` does not repair the fault before the command has ended.
     async fn run_fault(
         &self,
-        doing: &str,
+        action: &str,
         arguments: &[&str],
         journal: &Journal,
     ) -> Result<(), TargetError> {
-        let failed = |error: anyhow::Error| broken(doing, error);
-        let journal_lock = journal.share_lock().map_err(failed)?;
-        self.docker.run_with_stdin(journal_lock, arguments, TIMEOUT).await.map_err(failed)?;
+        let to_target_error = |error: anyhow::Error| broken(action, error);
+        let journal_lock = journal.share_lock().map_err(to_target_error)?;
+        self.docker
+            .run_with_stdin(journal_lock, arguments, TIMEOUT)
+            .await
+            .map_err(to_target_error)?;
         Ok(())
     }
 
-    async fn run_docker(&self, doing: &str, arguments: &[&str]) -> Result<String, TargetError> {
-        self.docker.run(arguments, TIMEOUT).await.map_err(|error| broken(doing, error))
+    /// Runs a `docker` command and returns its stdout. `action` describes the command in an error.
+    async fn run_docker(&self, action: &str, arguments: &[&str]) -> Result<String, TargetError> {
+        self.docker.run(arguments, TIMEOUT).await.map_err(|error| broken(action, error))
     }
 }
 

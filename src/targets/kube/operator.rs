@@ -1,4 +1,7 @@
 //! Installs a Kubernetes operator and its CustomResourceDefinitions for the duration of one run.
+//!
+//! If the cluster has an observer node, the operator runs there. That node is reserved for the
+//! test's own pods, so the faults of a scenario do not reach it.
 
 use super::{
     cluster::Cluster,
@@ -29,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_LINES: i64 = 5;
 
 impl Cluster {
-    /// Installs an operator and waits until it is ready. Returns a remark for the user if the
+    /// Installs an operator and waits until it is ready. Returns a note for the user if the
     /// installation was skipped. Implements [`crate::scenario::case::Provider::install_operator`].
     pub(crate) async fn install_operator(
         &self,
@@ -38,6 +41,7 @@ impl Cluster {
         let first_crd =
             crds(objects).next().context("the operator has no CustomResourceDefinition")?;
 
+        // Only the nodes of kind and k3d are under the run's control.
         let is_existing_cluster = self.info.nodes.is_none();
         if is_existing_cluster {
             return Ok(Some(format!(
@@ -110,16 +114,17 @@ impl Cluster {
     ) -> anyhow::Result<()> {
         for container in workload.containers() {
             let image = json::text(container.json, "/image");
-            self.image_availability(image, "")
+            let default_pull_policy = "";
+            self.image_availability(image, default_pull_policy)
                 .await?
                 .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
 
-            let pull_policy = format!("{}/imagePullPolicy", container.pointer);
-            pointer::set(manifest, &pull_policy, json!("IfNotPresent"));
+            let pull_policy_pointer = format!("{}/imagePullPolicy", container.pointer);
+            pointer::set(manifest, &pull_policy_pointer, json!("IfNotPresent"));
             if self.has_observer {
                 // The observer node may run the control plane, which reserves most of a core.
-                let cpu_request = format!("{}/resources/requests/cpu", container.pointer);
-                pointer::set(manifest, &cpu_request, json!("1m"));
+                let cpu_request_pointer = format!("{}/resources/requests/cpu", container.pointer);
+                pointer::set(manifest, &cpu_request_pointer, json!("1m"));
             }
         }
         Ok(())
@@ -159,12 +164,14 @@ impl Cluster {
         let pods = self.operator_pods().await?;
         for pod in &pods {
             let main_container = json::text(pod, "/spec/containers/0/name");
+            // Such as a missing image, or a container that crashes after `RESTARTS` restarts.
             if let Some(obstacle) = permanent_obstacle(pod, main_container, RESTARTS) {
                 anyhow::bail!(obstacle.words);
             }
         }
 
-        if let Some(pod) = pods.iter().find(|pod| !json::holds(pod, "Ready")) {
+        let unready_pod = pods.iter().find(|pod| !json::holds(pod, "Ready"));
+        if let Some(pod) = unready_pod {
             let state = ContainerStatus::first_main(pod).state;
             return Ok(Look::NotYet(format!("{} {state}", scheduler_message(pod))));
         }

@@ -1,6 +1,8 @@
 //! Cuts network links between pods with nftables rules on the cluster's nodes.
 //!
-//! Each scenario has its own nftables table, which is removed when the scenario ends.
+//! Each scenario has its own nftables table, which is removed when the scenario ends. Before a node
+//! gets the table, its removal is recorded as a pending repair in the run's journal, so that it can
+//! be done even after the run is killed.
 
 use super::{journal::RepairAction, scenario::ClusterScenario};
 use crate::{
@@ -48,7 +50,8 @@ impl ClusterScenario {
 
             let is_for_node = |repair: &RepairAction| opens_links_on(repair, node);
             let Some(dropped_traffic) = after.get(node) else {
-                // No link on this node is cut any more.
+                // No link on this node is cut any more. The pending repair removes the node's
+                // table.
                 self.repair_pending(is_for_node).await?;
                 continue;
             };
@@ -72,11 +75,12 @@ impl ClusterScenario {
 
     /// Returns the name of this scenario's nftables table, which is unique on the cluster.
     fn nftables_table(&self) -> String {
-        let [_, (_, scenario_id)] = self.names.labels();
+        let [_run_label, (_scenario_label, scenario_id)] = self.names.labels();
         format!("redis-conformance-{scenario_id}")
     }
 }
 
+/// Whether the repair restores the links on this node.
 fn opens_links_on(repair: &RepairAction, node_name: &str) -> bool {
     matches!(repair, RepairAction::OpenLinks { node, .. } if node == node_name)
 }

@@ -1,4 +1,8 @@
 //! Runs commands in a scenario's containers and reads their logs, through the Kubernetes API.
+//!
+//! A scenario may cut the power of the cluster's nodes, including the API server. That closes no
+//! connection, so the output of an attached command and a streamed log also end when the token
+//! `power_cut` is cancelled.
 
 use super::{
     error::broken,
@@ -79,16 +83,17 @@ impl ClusterScenario {
         command: &[&str],
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
-        let goal = format!("the end of {}", command.first().copied().unwrap_or_default());
+        let waiting_for = format!("the end of {}", command.first().copied().unwrap_or_default());
         let running = self.run_without_timeout(container, command, stdin);
 
-        let Some(result) = at_most(COMMAND_TIMEOUT, &goal, running).await else {
+        let Some(result) = at_most(COMMAND_TIMEOUT, &waiting_for, running).await else {
             let cause = anyhow!("it has not ended within {} s", COMMAND_TIMEOUT.as_secs());
             return Err(command_error(container, command, cause));
         };
         result
     }
 
+    /// Runs a command, feeds it `stdin`, and collects its output and exit code.
     async fn run_without_timeout(
         &self,
         container: &ContainerRef,

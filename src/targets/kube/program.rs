@@ -34,11 +34,11 @@ impl HostProgram {
             return Ok(Self { path });
         }
 
-        // The host check for a known program fails with the command that installs it.
-        let check = [&docker::CLIENT, &docker::KIND, &docker::K3D]
+        // Docker, kind and k3d have a host check, whose error names the command that installs them.
+        let host_check = [&docker::CLIENT, &docker::KIND, &docker::K3D]
             .into_iter()
-            .find(|check| check.name == name);
-        host::require(&ThisHost::default(), check.as_slice())?;
+            .find(|host_check| host_check.name == name);
+        host::require(&ThisHost::default(), host_check.as_slice())?;
         bail!("{name} is not installed; install it with your package manager")
     }
 
@@ -56,8 +56,9 @@ impl HostProgram {
 
     /// Like [`HostProgram::run`], with the given stdin.
     ///
-    /// A command that changes the cluster gets the locked journal file as its stdin. If we are
-    /// killed, the lock keeps `clean` from repairing what the command is still changing.
+    /// A command that changes the cluster gets the locked journal file as its stdin. The journal
+    /// lists the changes that the command `clean` must undo if this process is killed. The lock
+    /// keeps `clean` from repairing what the command is still changing.
     ///
     /// # Errors
     /// As for [`HostProgram::run`].
@@ -75,8 +76,8 @@ impl HostProgram {
         // would leave its work half done.
         command.args(arguments).process_group(0).stdin(stdin).kill_on_drop(true);
 
-        let goal = format!("the end of {command_line}");
-        let Some(output) = at_most(timeout, &goal, command.output()).await else {
+        let waiting_for = format!("the end of {command_line}");
+        let Some(output) = at_most(timeout, &waiting_for, command.output()).await else {
             bail!("{command_line} has not ended within {} s", timeout.as_secs());
         };
         let Output { status, stdout, stderr } =

@@ -1,4 +1,4 @@
-//! Cleans up after killed runs.
+//! Cleans up after killed runs, for the command `clean`.
 //!
 //! Before a run changes a cluster, it writes the way to undo the change into its journal. This
 //! module applies those entries, newest first: it undoes the faults, then deletes what the run
@@ -53,8 +53,9 @@ pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
         let entries = match &abandoned.repairs {
             Ok(entries) => entries,
             Err(error) => {
-                let what = format!("the changes in {} are undone", abandoned.path.display());
-                all_outcomes.push(Repaired { what, problem: Some(format!("{error:#}")) });
+                let description = format!("the changes in {} are undone", abandoned.path.display());
+                all_outcomes
+                    .push(Repaired { what: description, problem: Some(format!("{error:#}")) });
                 continue;
             }
         };
@@ -100,8 +101,8 @@ fn describe(entry: &RepairAction) -> String {
         RepairAction::OpenLinks { node, .. } => {
             format!("packets reach every pod on node {node} again")
         }
-        RepairAction::DefaultClass { class, mark } => {
-            let again_or_not = if mark.as_deref() == Some("true") { "again" } else { "not" };
+        RepairAction::DefaultClass { class, mark: annotation } => {
+            let again_or_not = if annotation.as_deref() == Some("true") { "again" } else { "not" };
             format!("storage class {class} is {again_or_not} the default")
         }
         RepairAction::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
@@ -132,20 +133,20 @@ pub(super) async fn repair(
             let nodes = Nodes::new(HostProgram::find("docker")?);
             Ok(nodes.delete_table(node, table).await?)
         }
-        RepairAction::DefaultClass { class, mark } => {
+        RepairAction::DefaultClass { class, mark: annotation } => {
             let kinds = kinds.await?;
-            restore_default_annotation(&kinds, class, mark.as_deref()).await
+            restore_default_annotation(&kinds, class, annotation.as_deref()).await
         }
         RepairAction::DeleteCluster { tool, name } => source::delete(tool, name).await,
-        RepairAction::DeleteObjects { run, lent, .. } => {
+        RepairAction::DeleteObjects { run: run_id, lent: existing_namespace, .. } => {
             let kinds = kinds.await?;
-            let namespace_result = match lent {
+            let namespace_result = match existing_namespace {
                 Some(namespace) => {
-                    ExistingNamespace { kinds: &kinds, namespace }.release(run).await
+                    ExistingNamespace { kinds: &kinds, namespace }.release(run_id).await
                 }
                 None => Ok(()),
             };
-            let cluster_result = delete_run_objects(&kinds, run).await;
+            let cluster_result = delete_run_objects(&kinds, run_id).await;
             namespace_result.and(cluster_result)
         }
     }

@@ -3,6 +3,9 @@
 //! Scenarios share the cluster, so each one gets its own copies of the manifests' namespaces and
 //! cluster-scoped objects, under unique names. Steps only see the names from the manifests:
 //! [`NameTranslator`] translates in both directions.
+//!
+//! With `--namespace`, the user lends the run one existing namespace (`info.lent`), and all objects
+//! go there. `info.nodes` is `Some` only on kind and k3d, whose nodes the run controls.
 
 use super::{
     access::Access,
@@ -53,6 +56,7 @@ pub(super) struct ClusterScenario {
     state: Mutex<ClusterScenarioState>,
     /// The network links that are cut. The lock is held while the nodes apply a change.
     pub(super) cuts: sync::Mutex<CutLinks>,
+    /// Keeps other scenarios out if this one needs the cluster to itself.
     pub(super) share: ClusterLock,
 }
 
@@ -66,14 +70,16 @@ pub(super) struct ClusterScenarioState {
     /// The UIDs of the events that the namespace of `--namespace` had before this scenario. They
     /// are about earlier objects of the same names.
     pub(super) events_before: BTreeSet<String>,
-    /// The changes to the cluster that must be undone, oldest first.
+    /// The changes to the cluster that must be undone, oldest first, each with its id in the run's
+    /// journal.
     pub(super) pending_repairs: Vec<(Debt, RepairAction)>,
     /// The recorded logs of containers that the scenario has killed.
     pub(super) recorded_logs: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
     /// The node and the ID of each frozen container. The API server forgets both when the pod is
     /// deleted.
     frozen: BTreeMap<ContainerRef, ContainerOnNode>,
-    /// Whether the scenario has asked how much space there is for data.
+    /// Whether the scenario has asked how much space there is for data, and so may fill its
+    /// volumes.
     pub(super) fills_volumes: bool,
     /// Cancelled when the API server loses power, to end the streams that go through it.
     pub(super) power_cut: CancellationToken,
@@ -110,7 +116,7 @@ impl Cluster {
         let fixed_namespace = self.info.lent.clone();
 
         let cluster_lock = Arc::clone(&self.sharing_lock);
-        let share = if alone || fixed_namespace.is_some() {
+        let held_lock = if alone || fixed_namespace.is_some() {
             ClusterLock::Exclusive { _guard: cluster_lock.write_owned().await }
         } else {
             ClusterLock::Shared { _guard: cluster_lock.read_owned().await }
@@ -122,7 +128,7 @@ impl Cluster {
             watches: Watches::default(),
             state: Mutex::default(),
             cuts: sync::Mutex::default(),
-            share,
+            share: held_lock,
         })
     }
 }
@@ -268,11 +274,13 @@ impl Target for ClusterScenario {
         self.cluster.info.target
     }
 
+    /// Fails with [`Unsupported`] if this cluster cannot do what a scenario needs.
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
         let support = match &capability {
             Capability::MemoryLimit => self.cluster.probed().await?.memory,
             Capability::RunAsUser => self.cluster.probed().await?.user,
             Capability::NodeFaults => {
+                // Fails unless the run controls the nodes.
                 self.nodes()?;
                 return self.check_exclusive_use(capability);
             }
@@ -301,7 +309,8 @@ impl Target for ClusterScenario {
                 which::which("kubectl").map(drop).map_err(|_| "kubectl is not installed".into())
             }
             Capability::Program(image) => {
-                self.cluster.image_availability(image, "").await?.map(|_| ())
+                let default_pull_policy = "";
+                self.cluster.image_availability(image, default_pull_policy).await?.map(|_| ())
             }
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
@@ -309,6 +318,7 @@ impl Target for ClusterScenario {
         support.map_err(|reason| Unsupported { capability, reason }.into())
     }
 
+    /// Returns why the scenario proves nothing, if a pod's image cannot be pulled here.
     async fn limit_hit(&self) -> Option<Unsupported> {
         match self.list("Pod", None).await {
             Ok(pods) => pods.iter().find_map(unreachable_image),
@@ -320,11 +330,12 @@ impl Target for ClusterScenario {
     }
 
     fn has_late_policies(&self) -> bool {
-        // The client image of this build waits for late policies. Only a kind or k3d cluster is
-        // known to have that image.
+        // A NetworkPolicy may learn of a pod some seconds after its start. The client image of this
+        // build waits for that, and only a kind or k3d cluster is known to have that image.
         self.cluster.info.nodes.is_some()
     }
 
+    /// Returns how many bytes of data fit on this machine. Unsupported unless the nodes run here.
     async fn room(&self) -> Result<u64, TargetError> {
         self.nodes().map_err(|_| capacity::fill_unsupported())?;
         self.state().fills_volumes = true;
@@ -484,10 +495,10 @@ impl Target for ClusterScenario {
         })
     }
 
-    async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
+    async fn kill(&self, container: &ContainerRef, signal: Kill) -> Result<(), TargetError> {
         let ContainerOnNode { node, id } = self.container_on_node(container).await?;
         self.record_log(container).await?;
-        self.nodes()?.signal(&node, &id, how).await
+        self.nodes()?.signal(&node, &id, signal).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
@@ -508,10 +519,10 @@ impl Target for ClusterScenario {
         self.nodes()?.set_frozen(&node, &id, false).await
     }
 
-    async fn cut(&self, links: &[Link], lost: Loss) -> Result<(), TargetError> {
+    async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
         self.capability(Capability::Partition).await?;
         let mut cuts = self.cuts.lock().await;
-        let wanted = cuts.with_cut(links, lost, self).await?;
+        let wanted = cuts.with_cut(links, loss, self).await?;
         self.replace_cuts(&mut cuts, wanted).await
     }
 
@@ -575,6 +586,7 @@ impl Target for ClusterScenario {
         ))
     }
 
+    /// Undoes the scenario's faults, and deletes what it has created.
     async fn down(&self) -> Result<(), TargetError> {
         if let Err(error) = self.retain_volumes().await {
             tracing::debug!("the volumes go with their claims: {error:#}");

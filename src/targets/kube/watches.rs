@@ -1,8 +1,8 @@
 //! A cache of live objects that Kubernetes watches keep up to date.
 //!
-//! Steps poll this cache instead of the API server. The watch for a kind in a namespace starts at
-//! the first read. After a write, the caller waits for the watch to report it, so that later reads
-//! see the change.
+//! The steps of a test scenario poll this cache instead of the API server. The watch for a kind in
+//! a namespace starts at the first read. After a write, the caller waits for the watch to report
+//! it, so that later reads see the change.
 
 use super::{error::broken, kinds::ServedKind};
 use crate::{
@@ -88,7 +88,8 @@ impl Watches {
 
     /// Stops all watches. The next read starts them again.
     ///
-    /// This is needed after a power cut, because the API server does not close its connections.
+    /// This is needed after a scenario has cut the power of the API server, which then does not
+    /// close its connections.
     pub(super) fn stop_all(&self) {
         *self.lock() = OpenWatches::default();
     }
@@ -163,14 +164,14 @@ impl Watches {
         // Without a watch there is no stale cache: the first read will list the kind.
         let Some(mut receiver) = self.lock().caches.get(&key).cloned() else { return Ok(()) };
 
-        let goal = format!("the API server to tell of a change of a {}", kind.resource.kind);
+        let waiting_for = format!("the API server to tell of a change of a {}", kind.resource.kind);
         let reported = receiver.wait_for(|cache| cache.is_synced && shows_write(cache));
-        match at_most(WRITE_REPORT_TIMEOUT, &goal, reported).await {
+        match at_most(WRITE_REPORT_TIMEOUT, &waiting_for, reported).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(closed)) => Err(broken(goal, closed)),
+            Some(Err(closed)) => Err(broken(waiting_for, closed)),
             None => {
                 let seconds = WRITE_REPORT_TIMEOUT.as_secs();
-                Err(broken(goal, anyhow!("it has not within {seconds} s")))
+                Err(broken(waiting_for, anyhow!("it has not within {seconds} s")))
             }
         }
     }
@@ -294,8 +295,8 @@ impl WatchCache {
         self.objects.insert(name, Arc::new(json));
     }
 
-    /// With Kubernetes' own storage, resource versions are increasing numbers. Other versions are
-    /// ignored, and no write waits for them.
+    /// Raises the cache's version to the object's `resourceVersion`. With Kubernetes' own storage,
+    /// these are increasing numbers. Other versions are ignored, and no write waits for them.
     fn advance_version(&mut self, object: &DynamicObject) {
         let version =
             object.metadata.resource_version.as_deref().and_then(|version| version.parse().ok());
@@ -344,6 +345,7 @@ fn last_exit_in<'a>(previous_pod: &'a Value, status: &Value) -> Option<&'a Value
     // While a container waits for its restart, `lastState` describes the run that has just ended.
     let was_waiting = !previous["state"]["waiting"].is_null();
     let state = match restarts.checked_sub(previous_restarts) {
+        // The container has restarted since, so its state back then is that of the previous run.
         Some(1) if !was_waiting => &previous["state"],
         Some(0 | 1) => &previous["lastState"],
         _ => return None,

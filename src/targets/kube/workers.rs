@@ -1,5 +1,7 @@
 //! Tells worker nodes from the nodes that are reserved for the control plane or for clients, and
 //! decides which nodes a cluster can lose.
+//!
+//! The clients are the test's own pods, which write to Redis and read the data back.
 
 use crate::manifest::json;
 use serde_json::{Value, json};
@@ -13,7 +15,8 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 /// A control plane needs at least this many nodes to survive the loss of one.
 const MIN_REDUNDANT_CONTROL_PLANE: usize = 3;
 
-/// Returns the tolerations for a pod on the observer node, which may also run the control plane.
+/// Returns the tolerations for one of the test's own pods. If the cluster has an observer node,
+/// they include the taint of the control plane, which that node may also run.
 pub(super) fn tolerations(has_observer: bool) -> Value {
     let mut taints = vec![OBSERVER];
     if has_observer {

@@ -1,6 +1,9 @@
-//! Tables of the fields in Kubernetes objects that hold names. The parent module translates these
-//! fields.
+//! Tables of the fields in Kubernetes objects that hold names.
+//!
+//! Test scenarios share a cluster, so each one renames the namespaces and cluster-scoped objects of
+//! its manifests. The parent module uses these tables to rewrite the references to them.
 
+/// The kind of a namespace.
 pub(super) const NAMESPACE: &str = "Namespace";
 /// The label that holds a namespace's name, for use in selectors.
 pub(super) const METADATA_NAME: &str = "kubernetes.io/metadata.name";

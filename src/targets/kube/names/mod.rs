@@ -3,6 +3,9 @@
 //! Namespaces and most cluster-scoped objects get a suffix per scenario, so `mcp` becomes
 //! `mcp-121f-7`. References to them and the host names of Services are rewritten to match. Objects
 //! that are read from the cluster are translated back. This module does no I/O.
+//!
+//! A name is declared when the scenario's manifests create that object, or put an object into that
+//! namespace. Only references to declared names are rewritten.
 
 mod fields;
 #[cfg(test)]
@@ -67,6 +70,7 @@ const RENAMED_KINDS: &[&str] = &[
 pub(super) struct NameTranslator {
     /// Makes this scenario's names unique, for example `121f-7`.
     suffix: String,
+    /// The run's ID, which is the value of [`RUN_LABEL`].
     run: String,
     table: RwLock<NameTable>,
     /// The namespace of `--namespace`, which holds all namespaced objects of the scenario.
@@ -84,11 +88,11 @@ pub(super) struct Outgoing {
 
 impl NameTranslator {
     /// Creates the translator for the scenario with this `number` in a run.
-    pub(super) fn new(run: &str, number: usize) -> Self {
-        let short_run_id = run.rsplit('-').next().unwrap_or(run);
+    pub(super) fn new(run_id: &str, number: usize) -> Self {
+        let short_run_id = run_id.rsplit('-').next().unwrap_or(run_id);
         Self {
             suffix: format!("{short_run_id}-{number}"),
-            run: run.to_owned(),
+            run: run_id.to_owned(),
             table: RwLock::default(),
             fixed_namespace: None,
         }
@@ -146,7 +150,8 @@ impl NameTranslator {
     pub(super) fn outgoing(&self, mut object: Value, namespaced: bool) -> Outgoing {
         let key = key(&object);
         if !namespaced {
-            // Objects of an unknown kind were assumed to be namespaced, so they may have one.
+            // Objects of an unknown kind were assumed to be namespaced when the manifests were
+            // read, so they may have a namespace.
             pointer::remove(&mut object, "/metadata/namespace");
             if !key.name.is_empty() {
                 object["metadata"]["name"] = self.cluster_scoped(&key.kind, &key.name).into();
@@ -192,8 +197,8 @@ impl NameTranslator {
     /// Whether the scenario may see a cluster-scoped object, which it may unless the object belongs
     /// only to other scenarios.
     ///
-    /// The label alone does not decide that: several scenarios can share an object that is not
-    /// renamed, and it has the labels of the last one.
+    /// The scenario label alone does not decide that: several scenarios can share an object that is
+    /// not renamed, and it has the labels of the last scenario that applied it.
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
         let belongs_to_cluster = object["metadata"]["labels"][SCENARIO_LABEL].is_null();
@@ -325,8 +330,8 @@ struct NameEntry {
 }
 
 impl NameTable {
-    /// Translates the name of an object. Returns `None` if the name is unknown, or if it is bound
-    /// for the cluster and not declared.
+    /// Translates the name of an object. Returns `None` if the name is unknown. Towards the
+    /// cluster, it also returns `None` for a name that is not declared.
     fn name(&self, direction: NameDirection, kind: &str, name: &str) -> Option<String> {
         let names = self.by_kind.get(kind)?;
         match direction {
@@ -426,6 +431,7 @@ impl NameTable {
             return None;
         };
         let namespace = self.name(direction, NAMESPACE, namespace)?;
+        // The namespace is the third part, as in the pattern above.
         parts[2] = &namespace;
         Some(parts.join(":"))
     }
@@ -447,6 +453,7 @@ impl<'a> Translation<'a> {
     }
 
     fn translate_object(&mut self, object: Value) -> Value {
+        // Wrap the JSON only to find out where its pod spec is, if it has one.
         let object = Object::made(object, Place::default());
         let pod_spec = Workload::of(&object).map(|workload| workload.pod_spec());
         let mut object = object.json;
@@ -579,6 +586,7 @@ fn append_suffix(name: &str, suffix: &str, max_length: usize) -> String {
     let prefix = (0..=max_prefix_length).rev().find_map(|end| name.get(..end)).unwrap_or_default();
     let prefix = prefix.trim_end_matches(['.', '-']);
 
+    // `Object` is used only for its hash function.
     let hash = Object::made(json!(name), Place::default()).hash();
     let free_length = max_length.saturating_sub(prefix.len() + suffix_and_dashes);
     let digits = free_length.clamp(MIN_HASH_DIGITS, hash.len());

@@ -1,6 +1,7 @@
 //! Probes whether the cluster enforces PodDisruptionBudgets.
 //!
-//! The probe protects a canary pod with a budget, and requests its eviction as a dry run.
+//! The probe starts a canary, a helper pod that does nothing. It protects that pod with a budget,
+//! and requests its eviction as a dry run.
 
 use super::{ProbeVerdict, failure_message};
 use crate::{
@@ -26,7 +27,10 @@ impl Cluster {
             .clone()
     }
 
+    /// Runs the probe. The outer error means that the probe itself failed, and the inner one that
+    /// the budget was not enforced.
     async fn try_budget(&self) -> Result<ProbeVerdict, TargetError> {
+        // With the argument `PAUSE`, the pod only waits until it is stopped.
         let canary = self.start_canary("redis-conformance-kept", &[PAUSE]).await?;
         let budget = json!({
             "apiVersion": "policy/v1",
@@ -35,11 +39,12 @@ impl Cluster {
         });
 
         // Until the controller has processed the budget, the API server refuses every eviction.
-        let goal = "the disruption controller to reckon with a budget";
-        let verdict = match canary.create_owned_object(budget, goal, poll_budget_observed).await {
-            Ok(()) => judge(canary.evict_dry_run().await),
-            Err(error) => Err(error),
-        };
+        let waiting_for = "the disruption controller to reckon with a budget";
+        let verdict =
+            match canary.create_owned_object(budget, waiting_for, poll_budget_observed).await {
+                Ok(()) => judge(canary.evict_dry_run().await),
+                Err(error) => Err(error),
+            };
 
         canary.delete().await;
         verdict

@@ -3,6 +3,9 @@
 //! An API server accepts a memory limit or a NetworkPolicy even if nothing enforces it. This file
 //! probes memory limits and `runAsUser`; its submodules probe NetworkPolicies and
 //! PodDisruptionBudgets. Each result is cached for the run.
+//!
+//! A canary is a helper pod on which a feature is tried. It runs this same program with a hidden
+//! subcommand.
 
 mod budgets;
 mod policies;
@@ -48,8 +51,8 @@ pub(super) fn probe_verdict(outcome: EnforcementCheck) -> Result<ProbeVerdict, T
     outcome.map_err(|reason| broken("trying what the cluster carries out", anyhow!(reason)))
 }
 
-/// Returns a remark on an applied object that depends on the probed feature, or `None` if the
-/// cluster enforces the feature.
+/// Returns a note for the user about an applied object that depends on the probed feature, or
+/// `None` if the cluster enforces the feature.
 pub(super) fn enforcement_remark(outcome: EnforcementCheck) -> Option<String> {
     match outcome {
         Ok(Ok(())) => None,
@@ -91,8 +94,8 @@ impl Cluster {
         self.probed.get_or_try_init(|| self.run_probe_pod()).await.cloned()
     }
 
-    /// Starts a canary and waits until it is ready. A canary is a helper pod on which a feature is
-    /// tried. It runs this program with the internal subcommand in `arguments`.
+    /// Starts a canary and waits until it is ready. `arguments` are its hidden subcommand and the
+    /// arguments of that.
     async fn start_canary(
         &self,
         name: &str,
@@ -124,8 +127,8 @@ impl Cluster {
         Err(error)
     }
 
-    /// Runs a pod with `runAsUser` and a memory limit. It prints its user ID, and then allocates
-    /// more memory than the limit allows.
+    /// Runs a pod with `runAsUser` and a memory limit. Its subcommand, `GLUTTON`, prints its user
+    /// ID, and then allocates more memory than the limit allows.
     async fn run_probe_pod(&self) -> Result<ProbeResults, TargetError> {
         let container = json!({
             "name": "probe",
@@ -151,7 +154,7 @@ impl Cluster {
 /// Derives both verdicts from the probe pod's exit and log.
 fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
     let expected_line = format!("uid {PROBE_USER}");
-    let user = if log.lines().any(|line| line == expected_line) {
+    let user_verdict = if log.lines().any(|line| line == expected_line) {
         Ok(())
     } else {
         let first_line = log.lines().next().unwrap_or_default();
@@ -159,7 +162,7 @@ fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
     };
 
     // The kernel may kill the process without the kubelet seeing why.
-    let memory = if exit_reason == "OOMKilled" || exit_code == EXIT_KILLED {
+    let memory_verdict = if exit_reason == "OOMKilled" || exit_code == EXIT_KILLED {
         Ok(())
     } else {
         Err(format!(
@@ -168,7 +171,7 @@ fn judge(exit_reason: &str, exit_code: i32, log: &str) -> ProbeResults {
         ))
     };
 
-    ProbeResults { memory, user }
+    ProbeResults { memory: memory_verdict, user: user_verdict }
 }
 
 #[cfg(test)]

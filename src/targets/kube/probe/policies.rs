@@ -1,7 +1,8 @@
 //! Probes whether the cluster enforces NetworkPolicies.
 //!
-//! The probe uses two canary pods. The visitor connects to the greeter in a loop, and logs one line
-//! for each attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
+//! The probe uses two canaries, which are helper pods that run a hidden subcommand of this program.
+//! The greeter is a TCP server. The visitor connects to it in a loop, and logs one line for each
+//! attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
 use super::{ProbeVerdict, failure_message};
 use crate::{
@@ -39,6 +40,8 @@ impl Cluster {
             .clone()
     }
 
+    /// Runs the probe. The outer error means that the probe itself failed, and the inner one that
+    /// the policy was not enforced.
     async fn try_policy(&self) -> Result<ProbeVerdict, TargetError> {
         let greeter = self.start_canary("redis-conformance-greeter", &[GREETER]).await?;
         let verdict = self.try_policy_on(&greeter).await;
@@ -70,6 +73,7 @@ async fn deny_ingress_and_observe(
     greeter: &HelperPod<'_>,
     visitor: &HelperPod<'_>,
 ) -> Result<ProbeVerdict, TargetError> {
+    // Without a policy, the visitor must get through.
     Until::within(POD_START_TIMEOUT)
         .every(POLL_INTERVAL)
         .met("one pod of ours to reach the other", || poll_reachability(visitor, true))
@@ -89,7 +93,8 @@ async fn deny_ingress_and_observe(
         })
         .await;
     if let Err(error) = blocked {
-        // A timeout only proves something if the log was readable and still shows connections.
+        // A timeout only proves something if the log was readable and still shows connections. A
+        // timeout is `blind` if no poll returned in time.
         let has_read_log = matches!(&error, TargetError::TimedOut(timeout) if !timeout.blind);
         if has_read_log && reachability(&visitor.log().await?) == Some(true) {
             return Ok(Err(format!(
@@ -135,6 +140,7 @@ fn reachability(log: &str) -> Option<bool> {
         return None;
     }
 
+    // The visitor logs `GREETED` after a successful attempt, and the error after a failed one.
     let successes = latest.iter().filter(|line| **line == GREETED).count();
     match successes {
         AGREEING_ATTEMPTS => Some(true),

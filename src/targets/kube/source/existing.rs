@@ -1,5 +1,7 @@
 //! Runs on an existing cluster that is shared with other users. The run only changes its own
 //! namespaces, or the one given with `--namespace`.
+//!
+//! A [`Source`] provides a run with its cluster, and releases the cluster afterwards.
 
 use super::rights;
 use crate::targets::{
@@ -27,13 +29,16 @@ impl Existing {
 
 #[async_trait]
 impl Source for Existing {
+    /// Connects to the cluster, and checks that the user has the permissions that a run needs.
     async fn get(&self, _journal: &Journal) -> anyhow::Result<ClusterInfo> {
-        let Self(given) = self;
-        let client = given.access.connect().await?;
-        rights::check(&client, given.lent.as_deref()).await?;
-        Ok(given.clone())
+        let Self(info) = self;
+        let client = info.access.connect().await?;
+        let fixed_namespace = info.lent.as_deref();
+        rights::check(&client, fixed_namespace).await?;
+        Ok(info.clone())
     }
 
+    /// Always fails, because images can be imported only into the nodes of kind and k3d.
     async fn bring(
         &self,
         image: &str,
@@ -42,10 +47,12 @@ impl Source for Existing {
         anyhow::bail!("{image} cannot be brought to a cluster that is not ours")
     }
 
+    /// The cluster still exists after the run.
     fn stays(&self) -> bool {
         true
     }
 
+    /// There is nothing to delete at the end of the run.
     async fn give_back(&self, _journal: &Journal) -> anyhow::Result<()> {
         Ok(())
     }

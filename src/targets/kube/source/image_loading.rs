@@ -56,17 +56,17 @@ impl ManagedCluster {
             Ok(id) => id,
             Err(reason) => return Ok(Err(reason)),
         };
-        let version = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
-        let platform = self.docker.run(&version, TIMEOUT).await?;
+        let print_platform = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
+        let platform = self.docker.run(&print_platform, TIMEOUT).await?;
         let platform = platform.trim();
 
-        // The nodes get one platform, which has an ID of its own. A Docker that lacks the flag
-        // saves all platforms.
+        // The nodes get the image for one platform, which has an ID of its own. A Docker that lacks
+        // `--platform` saves all platforms, so the ID of the whole image applies.
         let inspect =
             ["image", "inspect", "--platform", platform, "--format", "{{.ID}}", name.as_str()];
-        let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(image_id);
+        let platform_image_id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(image_id);
 
-        if !self.is_on_all_nodes(&reference.full(), id.trim()).await {
+        if !self.is_on_all_nodes(&reference.full(), platform_image_id.trim()).await {
             let folder = tempfile::tempdir()?;
             let archive = folder.path().join("image.tar").display().to_string();
             self.save(&name, platform, &archive).await?;
@@ -77,14 +77,14 @@ impl ManagedCluster {
 
     /// Writes a stand-in to an archive under the name `image`, and loads it into the nodes.
     ///
-    /// Most stand-ins contain this program. It goes to the nodes once, as a layer of the client
-    /// image.
+    /// Most stand-ins contain this program's executable. That layer goes to the nodes once, with
+    /// the image of the client pods, and later archives leave it out if the tool allows that.
     pub(super) async fn load_stand_in(
         &self,
         image: &str,
         mut stand_in: Image,
     ) -> anyhow::Result<()> {
-        // Probes and scripts expect the shell of a published image.
+        // Probes and scripts expect a well-known public image to have a shell, so add BusyBox.
         let busybox = if Programs::is_published(image) { add_tools(&mut stand_in) } else { None };
 
         let folder = tempfile::tempdir()?;
@@ -141,7 +141,8 @@ impl ManagedCluster {
         match self.docker.run(&inspect, TIMEOUT).await {
             Ok(id) => return Ok(Ok(id)),
             Err(error) if Docker::lacks_image(&error.to_string()) => {}
-            // After any other error, a pull could replace the user's build.
+            // After any other error the image may exist, and a pull could replace one that the user
+            // has built.
             Err(error) => return Err(error),
         }
 
@@ -151,8 +152,8 @@ impl ManagedCluster {
         }
     }
 
-    /// Saves an image of Docker for one platform. With the containerd store, its index also names
-    /// platforms that are not on this machine.
+    /// Writes Docker's image for one platform to `archive`. With Docker's containerd store, the
+    /// image's index also names platforms that are not on this machine.
     async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
         let save_platform = ["save", "--platform", platform, "--output", archive, image];
         if let Err(error) = self.docker.run(&save_platform, LOAD_TIMEOUT).await {

@@ -1,5 +1,9 @@
 //! Creates and deletes clusters with kind or k3d. Their nodes are containers in this machine's
 //! Docker.
+//!
+//! Before a cluster is created, its deletion is recorded as pending in the run's journal, so that
+//! the command `clean` can delete it if the run is killed. A stand-in is an image that is assembled
+//! from programs of this machine.
 
 use super::tools::{ClusterToolSpec, K3D, KIND, KIND_NODES, MIRRORED_NODE, expand_arguments};
 use crate::{
@@ -49,13 +53,15 @@ pub enum ClusterTool {
     K3d,
 }
 
-/// The released name.
+/// The name under which [`ClusterTool`] was first released. It stays for compatibility.
 pub use self::ClusterTool as Maker;
 
 impl ClusterTool {
     /// Fails if this machine can neither create such a cluster, nor has one with that name.
     pub(crate) async fn check(self, name: &str) -> anyhow::Result<()> {
-        let cluster = ManagedCluster::named(self, name.into(), false, PathBuf::new())?;
+        // Nothing is created or written, so neither `keep` nor the folder matters.
+        let keep = false;
+        let cluster = ManagedCluster::named(self, name.into(), keep, PathBuf::new())?;
         cluster.check_host_and_find().await.map(drop)
     }
 }
@@ -91,7 +97,7 @@ pub(super) struct LoadedImages {
     pub(super) own_layer: Option<String>,
 }
 
-/// The released name.
+/// The name under which [`ManagedCluster`] was first released. It stays for compatibility.
 pub use self::ManagedCluster as Made;
 
 impl ManagedCluster {
@@ -103,12 +109,12 @@ impl ManagedCluster {
     /// # Errors
     /// The tool or Docker is not installed.
     pub fn named(
-        maker: ClusterTool,
+        cluster_tool: ClusterTool,
         name: String,
         keep: bool,
         folder: PathBuf,
     ) -> anyhow::Result<Self> {
-        let tool = match maker {
+        let tool = match cluster_tool {
             ClusterTool::Kind => &KIND,
             ClusterTool::K3d => &K3D,
         };
@@ -151,8 +157,8 @@ impl ManagedCluster {
         config.to_owned()
     }
 
-    /// Checks that the host can run the cluster, and create it if necessary. Returns whether the
-    /// cluster exists.
+    /// Returns whether the cluster exists. Fails if the host cannot run it, or if it does not exist
+    /// and the host cannot create it.
     async fn check_host_and_find(&self) -> anyhow::Result<bool> {
         self.require(self.tool.needs).await?;
 
@@ -200,8 +206,8 @@ impl ManagedCluster {
         Ok(Some(image))
     }
 
-    /// Returns the newest node image that kind has pulled before. It has no tag, and a name with
-    /// its digest needs no registry.
+    /// Returns the newest node image that kind has pulled before. Such an image has no tag, so it
+    /// is named by its digest, for which Docker needs no registry.
     async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
         let arguments =
             ["image", "ls", "--digests", "--format", "{{.Repository}}@{{.Digest}}", KIND_NODES];
@@ -209,6 +215,7 @@ impl ManagedCluster {
         Ok(images.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
     }
 
+    /// Creates the cluster. Unless it is to be kept, its deletion is first recorded in the journal.
     async fn create(&self, journal: &Journal, kubeconfig: &Path) -> anyhow::Result<()> {
         let node_image = self.node_image().await?;
         if let Some(image) = &node_image
@@ -339,6 +346,7 @@ impl ManagedCluster {
 
 #[async_trait]
 impl Source for ManagedCluster {
+    /// Creates the cluster unless it exists, and writes its kubeconfig.
     async fn get(&self, journal: &Journal) -> anyhow::Result<ClusterInfo> {
         let kubeconfig = self.kubeconfig();
         let exists = self.check_host_and_find().await?;
@@ -370,6 +378,8 @@ impl Source for ManagedCluster {
         Ok(label.is_some_and(|label| Docker::is_stand_in(image, label)))
     }
 
+    /// Loads an image into the nodes: the `stand_in` if there is one, or else the image of this
+    /// machine's Docker. The inner error says why Docker cannot get it.
     async fn bring(
         &self,
         image: &str,
@@ -384,18 +394,20 @@ impl Source for ManagedCluster {
         self.load_from_docker(image).await
     }
 
-    /// A paused container keeps its address, so the other nodes get their old addresses back when
-    /// they restart.
+    /// Pauses a node for the rest of the run. A paused container keeps its address, so the other
+    /// nodes get their old addresses back when they restart.
     async fn pause(&self, node: &str) -> anyhow::Result<()> {
         self.docker.run(&["pause", node], TIMEOUT).await?;
         self.paused_nodes().push(node.into());
         Ok(())
     }
 
+    /// Whether the cluster still exists after the run.
     fn stays(&self) -> bool {
         self.pending_deletion().is_none()
     }
 
+    /// Deletes the cluster if this run has to, and then the kubeconfig.
     async fn give_back(&self, journal: &Journal) -> anyhow::Result<()> {
         let deletion = self.pending_deletion().take();
         if let Some(deletion) = deletion {
@@ -405,8 +417,8 @@ impl Source for ManagedCluster {
             journal.healed(deletion)?;
         }
 
-        // The kubeconfig holds the key of the cluster's administrator, and evidence gets published.
-        // Only `--keep` and `clean` still need it.
+        // The kubeconfig holds the key of the cluster's administrator, and it is in the run's
+        // evidence folder, which users publish. Only `--keep` and `clean` still need it.
         let kubeconfig = self.kubeconfig();
         let is_still_needed = self.keep || !journal.is_settled()?;
         if !is_still_needed && kubeconfig.exists() {

@@ -1,4 +1,7 @@
 //! Provides the cluster for a run: one that kind or k3d creates, or an existing one.
+//!
+//! Both implement [`Source`], and [`reach`] connects to the cluster of either. `Made` and `Maker`
+//! are earlier names of [`ManagedCluster`] and [`ClusterTool`].
 
 mod existing;
 mod image_loading;

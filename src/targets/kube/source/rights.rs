@@ -89,8 +89,8 @@ fn rights_in(rules: &[RequiredRule]) -> Vec<Right> {
 
 /// Checks the user's rights in the namespace of `--namespace`, or else in the whole cluster.
 ///
-/// One request lists the user's rules. A right is only requested separately if that list cannot
-/// decide it.
+/// One request lists the user's rules. The API server is asked about a single right only if that
+/// list cannot decide it.
 ///
 /// # Errors
 /// The cluster does not answer, or rights are missing. The error lists them.
@@ -99,7 +99,8 @@ pub(super) async fn check(client: &Client, fixed_namespace: Option<&str>) -> any
 
     let mut missing = Vec::new();
     for (right, namespace) in required_rights(fixed_namespace) {
-        // The rules of `--namespace` may list a cluster-scoped resource, but they do not grant it.
+        // With `--namespace`, the review lists the rules of that namespace. They may name a
+        // cluster-scoped resource, but they do not grant it.
         let review_applies = namespace == fixed_namespace;
         if review_applies && grants(&review.resource_rules, right) {
             continue;

@@ -7,8 +7,8 @@ use crate::base::host::{
 
 /// The repository of kind's node images.
 pub(super) const KIND_NODES: &str = "kindest/node";
-/// The node image that comes from a mirror. kind's own has a digest, which only Docker Hub can
-/// serve to Docker.
+/// The node image that is used when images come from a registry mirror. kind's default image is
+/// named by a digest, which only Docker Hub can serve to Docker.
 pub(super) const MIRRORED_NODE: &str = "kindest/node:v1.34.3";
 /// A script for a node that prints the digest and the content of an image's manifest.
 ///
@@ -36,12 +36,13 @@ kubectl -n kube-system rollout status --timeout=300s daemonset/kindnet"#;
 /// The command lines and settings of kind or k3d.
 ///
 /// Upper-case words in the command lines are placeholders, which [`expand_arguments`] fills in.
-/// `NAME` is the cluster's name.
+/// `NAME` is the cluster's name, `SERVER` the container of its control plane, and `CONFIG` and
+/// `KUBECONFIG` are paths.
 pub(super) struct ClusterToolSpec {
     /// The name of the program, and also of the target.
     pub(super) name: &'static str,
     /// The configuration file for a new cluster. The cluster has enough nodes for anti-affinity and
-    /// node failures, has a node for clients, and detects a lost node quickly.
+    /// node failures, has a node for the test's client pods, and detects a lost node quickly.
     pub(super) config: &'static str,
     /// The line of `config` that adds one worker, or `None` if the workers cannot be reduced.
     pub(super) worker: Option<&'static str>,
@@ -60,8 +61,10 @@ pub(super) struct ClusterToolSpec {
     pub(super) server: &'static str,
     /// Docker command lines that finish the setup of a new cluster.
     pub(super) set_up: &'static [&'static str],
-    /// Whether an archive is known to load without a layer that the nodes already have.
+    /// Whether an image archive is known to load even if it leaves out a layer that the nodes
+    /// already have.
     pub(super) takes_partial_archives: bool,
+    /// Deletes the cluster.
     pub(super) delete: &'static str,
     /// The `docker ps` filter for a cluster's containers, once `=<cluster name>` is appended.
     pub(super) cluster_filter: &'static str,
