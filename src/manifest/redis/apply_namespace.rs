@@ -2,7 +2,7 @@
 //!
 //! The user may state that namespace. Otherwise it is inferred from the Redis servers: from the
 //! host names by which they find each other, or from a server that states a namespace and needs an
-//! object that states none.
+//! object that states none. A server is a container that runs Redis or Sentinel.
 
 use super::{
     roles::{HostCall, ScriptCommand, Server},
@@ -70,10 +70,15 @@ impl Object {
 
 impl ManifestSet {
     /// Like [`Self::finalize`], for objects that `kubectl apply` sends and that belong to no
-    /// release. `stated` is the namespace that the user has named.
-    pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>, is_kustomized: bool) {
-        let names_default = self.objects.iter().any(|object| object.namespace() == DEFAULT);
-        if let Some(namespace) = stated {
+    /// release. `given_namespace` is the namespace that the user has named.
+    pub(in crate::manifest) fn settle_in(
+        &mut self,
+        given_namespace: Option<&str>,
+        is_kustomized: bool,
+    ) {
+        let states_default_namespace =
+            self.objects.iter().any(|object| object.namespace() == DEFAULT);
+        if let Some(namespace) = given_namespace {
             for object in &mut self.objects {
                 if object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()) {
                     pointer::set(&mut object.json, NAMESPACE_FIELD, namespace.into());
@@ -82,7 +87,7 @@ impl ManifestSet {
         }
 
         self.finalize();
-        if stated.is_none() && !names_default {
+        if given_namespace.is_none() && !states_default_namespace {
             self.infer_namespace(is_kustomized);
         }
     }
@@ -238,8 +243,8 @@ impl ManifestSet {
             return None;
         }
 
-        // A client may mean another Redis, or be wrong. So may a single Redis, which has no peer to
-        // look for.
+        // Only the host names of servers count, because a client may mean another Redis, or be
+        // wrong. The same is true of a single Redis pod, which has no peer to look for.
         let index = ObjectIndex::new(self);
         let roles =
             Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::from_index(&index) };
@@ -286,8 +291,8 @@ impl ManifestSet {
         index: &ObjectIndex<'_>,
         services: &BTreeSet<&str>,
     ) -> bool {
-        // The host name then leads to the object that is already there. This also rules out
-        // `default` itself.
+        // After a name clash, the host name leads to the object that is already there. This also
+        // rules out `default` itself.
         let has_name_clash = self.has_name_clash(index, namespace);
 
         // A client that is applied with the servers expects them in `default`. The servers' own
@@ -362,7 +367,8 @@ fn is_host_of(host: &str, service: &str) -> bool {
 /// Whether the object is a workload that runs to completion and creates no Redis Cluster.
 fn is_client_job(object: &Object, index: &ObjectIndex<'_>) -> bool {
     let Some(workload) = Workload::of(object) else { return false };
-    !workload.lasts() && !index.commands(&workload).iter().any(ScriptCommand::creates_cluster)
+    let runs_to_completion = !workload.lasts();
+    runs_to_completion && !index.commands(&workload).iter().any(ScriptCommand::creates_cluster)
 }
 
 /// Searches workloads, ConfigMaps and Secrets for host names of these Services. Returns the

@@ -1,6 +1,8 @@
 //! Predicts whether a deployment tool deletes the PersistentVolumeClaim of a Redis in an upgrade.
 //!
-//! A test run never deletes a claim, so it cannot show this loss by itself.
+//! A test run never deletes a claim, so it cannot show this loss by itself. `gate`, the command
+//! that compares two versions of the manifests, makes the prediction and hands it to the upgrade
+//! test.
 
 use super::roles::{Redis, Volume};
 use crate::manifest::{ManifestSet, Object, ObjectKey, ObjectRemoval, pointer};

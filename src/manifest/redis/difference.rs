@@ -158,11 +158,11 @@ fn client_variables<'r>(roles: &'r Roles, redis: &Redis) -> BTreeSet<(&'r Object
     variables
 }
 
-/// Adds the differences at and below the pointer `at`. Lists of different lengths count as one
+/// Adds the differences at and below `field_pointer`. Lists of different lengths count as one
 /// difference.
 fn collect_differences(
     key: &ObjectKey,
-    at: &str,
+    field_pointer: &str,
     before: Option<&Value>,
     after: Option<&Value>,
     differences: &mut Vec<Difference>,
@@ -172,20 +172,26 @@ fn collect_differences(
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
             let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
             for name in names {
-                let field_at = pointer::join(at, name);
-                collect_differences(key, &field_at, before.get(name), after.get(name), differences);
+                let child_pointer = pointer::join(field_pointer, name);
+                collect_differences(
+                    key,
+                    &child_pointer,
+                    before.get(name),
+                    after.get(name),
+                    differences,
+                );
             }
         }
         (Some(Value::Array(before)), Some(Value::Array(after))) if before.len() == after.len() => {
             for (index, (before, after)) in before.iter().zip(after).enumerate() {
-                let item_at = format!("{at}/{index}");
-                collect_differences(key, &item_at, Some(before), Some(after), differences);
+                let item_pointer = format!("{field_pointer}/{index}");
+                collect_differences(key, &item_pointer, Some(before), Some(after), differences);
             }
         }
         (before, after) => {
             differences.push(Difference {
                 key: key.clone(),
-                pointer: at.to_owned(),
+                pointer: field_pointer.to_owned(),
                 before: before.cloned(),
                 after: after.cloned(),
             });

@@ -1,5 +1,5 @@
 //! The libraries that keep jobs in Redis, and how commands, settings and dependency files name
-//! them.
+//! them. Such a library is evidence that an application uses its Redis as a queue.
 
 use crate::{
     base::trust::Trust,

@@ -1,4 +1,5 @@
-//! Applies edits to objects instead of files, so that a repair can be checked before it is written.
+//! Applies the edits of a proposed fix to parsed objects instead of files, so that the fix can be
+//! checked before it is written.
 //!
 //! An edit names its target by a [`Place`], which normally is a file, a line and a column.
 //! [`with_field_addresses`] puts the object's index and the field's JSON pointer where the file
@@ -22,12 +23,12 @@ struct FieldAddress {
 
 impl FieldAddress {
     /// Decodes a place of a set from [`with_field_addresses`]. Returns `None` if the place
-    /// is no address.
+    /// is not a field address.
     fn from_place(place: &Place) -> Option<Self> {
         let path = place.file.to_str()?;
         let pointer_start = path.find('/').unwrap_or(path.len());
-        let (index, at) = path.split_at(pointer_start);
-        Some(Self { object_index: index.parse().ok()?, pointer: at.to_owned() })
+        let (index, field_pointer) = path.split_at(pointer_start);
+        Some(Self { object_index: index.parse().ok()?, pointer: field_pointer.to_owned() })
     }
 }
 
@@ -37,17 +38,17 @@ impl FieldAddress {
 pub(crate) fn with_field_addresses(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {
-        for at in all_pointers(&object.json) {
-            let place = address_as_place(index, &at);
-            object.places.insert(at, place);
+        for field_pointer in all_pointers(&object.json) {
+            let place = address_as_place(index, &field_pointer);
+            object.places.insert(field_pointer, place);
         }
         object.place = address_as_place(index, "");
     }
     set
 }
 
-fn address_as_place(object_index: usize, at: &str) -> Place {
-    Place { line: 1, column: 1, ..Place::of_file(format!("{object_index}{at}")) }
+fn address_as_place(object_index: usize, field_pointer: &str) -> Place {
+    Place { line: 1, column: 1, ..Place::of_file(format!("{object_index}{field_pointer}")) }
 }
 
 /// Returns the JSON pointers of a value and of everything in it.
@@ -179,19 +180,20 @@ impl ObjectEditor {
         let address = FieldAddress::from_place(place)?;
         let object = self.set.objects.get_mut(address.object_index)?;
 
-        // A key of a Compose service is no field of its workload.
+        // A top-level key of a Compose service has no counterpart in the workload that is made from
+        // that service, so there is nothing to set.
         if object.is_of_compose() && address.pointer.is_empty() {
             return Some(());
         }
 
-        let at = match keys {
+        let field_pointer = match keys {
             // Compose's `command` is Kubernetes' `args`.
             [key] if object.is_of_compose() && key == "command" => {
                 pointer::join(&address.pointer, "args")
             }
             _ => keys.iter().fold(address.pointer, |parent, key| pointer::join(&parent, key)),
         };
-        pointer::set(&mut object.json, &at, value.clone());
+        pointer::set(&mut object.json, &field_pointer, value.clone());
         Some(())
     }
 
@@ -209,6 +211,8 @@ impl ObjectEditor {
         self.splices.entry(address).or_default().push(splice);
     }
 
+    /// Replaces `from` with `to`, where `from` follows the text `after` in the field at `place`. If
+    /// that field has no such text, replaces another field whose whole value is `from`.
     fn replace(&mut self, place: &Place, after: &str, from: &str, to: &str) -> Option<()> {
         let address = FieldAddress::from_place(place)?;
         if let Some(text) = self.text_at(&address) {
@@ -221,11 +225,11 @@ impl ObjectEditor {
             }
         }
 
-        let holder = self
+        let value_field = self
             .possible_value_fields(&address)?
             .into_iter()
             .find(|field| self.text_at(field).as_deref() == Some(from))?;
-        self.add_splice(holder, (0..from.len(), to.to_owned()));
+        self.add_splice(value_field, (0..from.len(), to.to_owned()));
         Some(())
     }
 

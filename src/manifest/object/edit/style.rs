@@ -56,16 +56,16 @@ impl FileStyle {
 
     /// Formats a value as it follows the colon of a key. `indent` is the key's indentation.
     pub(super) fn after_key(self, value: &Value, indent: usize) -> String {
-        let dash = indent + self.list_indent;
-        let nested = indent + self.map_indent;
+        let dash_indent = indent + self.list_indent;
+        let nested_indent = indent + self.map_indent;
         match value {
             Value::Null => String::new(),
-            Value::Object(fields) if !fields.is_empty() => self.fields(value, nested),
+            Value::Object(fields) if !fields.is_empty() => self.fields(value, nested_indent),
             Value::Array(items) if !items.is_empty() => items
                 .iter()
-                .map(|item| format!("\n{:dash$}- {}", "", self.entry(item, dash + 2)))
+                .map(|item| format!("\n{:dash_indent$}- {}", "", self.entry(item, dash_indent + 2)))
                 .collect(),
-            _ => format!(" {}", self.entry(value, nested)),
+            _ => format!(" {}", self.entry(value, nested_indent)),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Parses a YAML file or a Helm template into a tree that knows where each value is in the text.
+//! Parses a YAML file or a Helm template into a tree that knows where each value is in the text, so
+//! that a fix can change one value and leave the rest of the file as it is.
 
 use crate::manifest::{
     Place,
@@ -13,7 +14,9 @@ const NO_ANCHOR: usize = 0;
 /// A YAML value with its position in the text.
 #[derive(Default)]
 pub(super) struct SyntaxNode {
+    /// The bytes of the text that the value covers.
     pub(super) range: Range<usize>,
+    /// The line and column at which the value starts.
     mark: YamlMark,
     /// The position of its key. `None` unless the node is a value in a block map.
     pub(super) key: Option<KeyPosition>,
@@ -85,17 +88,18 @@ impl SyntaxTree {
         None
     }
 
-    /// With `is_entry`, returns the list entry or document that starts at a place. Otherwise
+    /// With `wants_entry`, returns the list entry or document that starts at a place. Otherwise
     /// returns the value of the key at that place.
-    pub(super) fn find(&self, text: &str, place: &Place, is_entry: bool) -> Option<&SyntaxNode> {
+    pub(super) fn find(&self, text: &str, place: &Place, wants_entry: bool) -> Option<&SyntaxNode> {
         let line = &text[line_start(text, place.line)?..];
 
-        // A place in a template is the start of its line, so it may be on the dash of an entry.
+        // In a template, a place points to the start of its line, so it may be on the dash of an
+        // entry.
         let is_at_dash =
             line.trim_start().starts_with("- ") && indentation(line) as u64 + 1 == place.column;
         let column = if is_at_dash { place.column + 2 } else { place.column };
 
-        find_in_entries(&self.documents, YamlMark { line: place.line, column }, is_entry)
+        find_in_entries(&self.documents, YamlMark { line: place.line, column }, wants_entry)
     }
 }
 
@@ -164,13 +168,13 @@ impl SyntaxBuilder {
 fn find_in_entries(
     entries: &[SyntaxNode],
     target: YamlMark,
-    is_entry: bool,
+    wants_entry: bool,
 ) -> Option<&SyntaxNode> {
     for entry in entries {
-        if is_entry && entry.starts_at(target) {
+        if wants_entry && entry.starts_at(target) {
             return Some(entry);
         }
-        if let Some(node) = entry.find_below(target, is_entry) {
+        if let Some(node) = entry.find_below(target, wants_entry) {
             return Some(node);
         }
     }
@@ -210,16 +214,16 @@ impl SyntaxNode {
     }
 
     /// Searches everything inside this node. See [`SyntaxTree::find`].
-    fn find_below(&self, target: YamlMark, is_entry: bool) -> Option<&Self> {
+    fn find_below(&self, target: YamlMark, wants_entry: bool) -> Option<&Self> {
         if self.is_list {
-            return find_in_entries(&self.children, target, is_entry);
+            return find_in_entries(&self.children, target, wants_entry);
         }
 
         for (key, value) in self.fields() {
-            if !is_entry && key.starts_at(target) {
+            if !wants_entry && key.starts_at(target) {
                 return Some(value);
             }
-            if let Some(node) = value.find_below(target, is_entry) {
+            if let Some(node) = value.find_below(target, wants_entry) {
                 return Some(node);
             }
         }

@@ -150,7 +150,8 @@ impl Guard {
         self.check()
     }
 
-    /// Spends the memory of strings that are each stored with a place, so empty ones count too.
+    /// Takes the memory of these strings from the budget. Each is stored together with its
+    /// location, so empty ones count too.
     pub(in crate::manifest) fn spend_texts<'t>(
         &self,
         texts: impl Iterator<Item = &'t str>,
@@ -162,7 +163,7 @@ impl Guard {
     /// Fails if a limit was exceeded.
     pub(in crate::manifest) fn check(&self) -> Result<(), GuardError> {
         match self.budget.exceeded.get() {
-            Some(&refused) => Err(refused),
+            Some(&error) => Err(error),
             None => Ok(()),
         }
     }
@@ -195,7 +196,7 @@ pub(crate) fn traverse(
         let guard = match parent_guard.follow(root.real(&path)) {
             Ok(guard) => guard,
             Err(GuardError::Cycle) => continue,
-            Err(refused) => return Err(refused.at(Place::of_file(&path))),
+            Err(error) => return Err(error.at(Place::of_file(&path))),
         };
 
         let targets = match targets_by_path.remove(&path) {

@@ -1,5 +1,8 @@
 //! Evaluates Calico's `NetworkPolicy` and `GlobalNetworkPolicy`.
 //!
+//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
+//! "or".
+//!
 //! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{
@@ -101,7 +104,8 @@ fn field_covers(
     }
 }
 
-/// Whether a rule's `source` or `destination` matches a pod. `pod` is `None` for the name server.
+/// Whether a rule's `source` or `destination` matches a pod. `pod` is `None` for the cluster's DNS
+/// server.
 fn endpoint_matches(
     endpoint: &Value,
     namespace: Option<&str>,
@@ -135,10 +139,10 @@ fn port_matches(port: &Value, traffic: &Traffic<'_>) -> Match {
 
 /// Whether both the `selector` and the `namespaceSelector` among the fields select the pod.
 fn selects(fields: &Value, pod: &PolicyPod<'_>) -> Match {
-    let by_pod = evaluate(text(fields, "/selector"), &|key| pod_label(pod, key));
-    let by_namespace =
+    let matches_pod = evaluate(text(fields, "/selector"), &|key| pod_label(pod, key));
+    let matches_namespace =
         evaluate(text(fields, "/namespaceSelector"), &|key| namespace_label(pod, key));
-    by_pod.min(by_namespace)
+    matches_pod.min(matches_namespace)
 }
 
 /// Looks up a label of the pod, including the labels that Calico adds.

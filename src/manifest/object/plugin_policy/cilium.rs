@@ -1,5 +1,8 @@
 //! Evaluates `CiliumNetworkPolicy` and `CiliumClusterwideNetworkPolicy`.
 //!
+//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
+//! "or".
+//!
 //! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{
@@ -44,7 +47,8 @@ pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_
     }
 }
 
-/// `fromRequires` and `toRequires` narrow the rules of every other policy.
+/// Whether the rule has `fromRequires` or `toRequires`, which narrow the rules of every other
+/// policy.
 fn narrows_other_policies(rule: &Value) -> bool {
     !rule["fromRequires"].is_null() || !rule["toRequires"].is_null()
 }
@@ -119,7 +123,8 @@ fn field_covers_pod(
     }
 }
 
-/// The name server's labels depend on the cluster, so the answer is never [`Match::Yes`].
+/// Whether a field of a rule covers traffic to the cluster's DNS server. That server's labels
+/// depend on the cluster, so the answer is never [`Match::Yes`].
 fn field_covers_name_server(field: &str, entries: &[Value], namespace: Option<&str>) -> Match {
     let is_ruled_out = match field {
         "toFQDNs" => true,

@@ -2,6 +2,7 @@
 //! and which traffic their rules cover.
 //!
 //! Only simple selectors and rules are understood. For the rest, the answer is [`Match::Maybe`].
+//! On [`Match`] values, `min` means "and" and `max` means "or".
 
 mod calico;
 mod calico_selector;

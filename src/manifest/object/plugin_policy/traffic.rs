@@ -1,4 +1,8 @@
-//! Describes a connection from the view of one of its two pods, and the effect of policies on it.
+//! Describes a connection from the view of one of its two pods, and the effect of network policies
+//! on it.
+//!
+//! An answer is a [`Match`]: no, maybe or yes. On these values, `min` means "and" and `max` means
+//! "or".
 
 use super::labels::{Match, PolicyPod};
 use serde_json::Value;
@@ -70,11 +74,14 @@ fn port_number(port: &Value) -> Option<u64> {
 pub(in crate::manifest::object) struct PolicyEffect {
     /// Whether traffic that no rule allows is dropped.
     pub(in crate::manifest::object) isolates: Match,
+    /// Whether a rule allows the connection.
     pub(in crate::manifest::object) allows: Match,
+    /// Whether a rule explicitly denies the connection.
     pub(in crate::manifest::object) denies: Match,
 }
 
 impl PolicyEffect {
+    /// The effect of a policy whose rules are not understood: it may do anything.
     pub(super) const UNKNOWN: Self =
         Self { isolates: Match::Maybe, allows: Match::Maybe, denies: Match::Maybe };
 

@@ -1,11 +1,14 @@
 //! Validates one container: its name, image, ports, environment, resources, probes and mounts.
+//!
+//! Each failed check adds a refusal to `report`: the message with which the API server would reject
+//! the object. Names that are or end in `at` hold JSON pointers into the object.
 
 use super::words::{self, RefusalCollector};
 use crate::manifest::{Container, Quantity, object::pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// `volumes` has the names that the container may mount.
+/// Checks all fields of a container. `volumes` has the names that the container may mount.
 pub(super) fn check(
     report: &mut RefusalCollector<'_>,
     container: &Container<'_>,
@@ -83,7 +86,7 @@ fn check_environment(report: &mut RefusalCollector<'_>, container: &Container<'_
     }
 }
 
-/// `at` is the pointer to the variable's `valueFrom`.
+/// Checks the source of a variable's value. `at` is the pointer to the variable's `valueFrom`.
 fn check_value_from(report: &mut RefusalCollector<'_>, at: &str, variable: &Value) {
     let Some(sources) = variable.get("valueFrom").and_then(Value::as_object) else { return };
 

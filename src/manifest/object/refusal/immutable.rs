@@ -39,16 +39,17 @@ enum ImmutableFieldRank {
 }
 
 impl ImmutableFieldRank {
-    fn for_pointer(at: &str) -> Self {
-        let is_size = at.ends_with("/storage");
-        let is_metadata = at.contains("/metadata/labels") || at.contains("/metadata/annotations");
-        let is_in_template = at.starts_with("/spec/volumeClaimTemplates");
+    fn for_pointer(field_pointer: &str) -> Self {
+        let is_size = field_pointer.ends_with("/storage");
+        let is_metadata = field_pointer.contains("/metadata/labels")
+            || field_pointer.contains("/metadata/annotations");
+        let is_in_template = field_pointer.starts_with("/spec/volumeClaimTemplates");
 
         if is_in_template && is_size {
             Self::ClaimTemplateSize
         } else if is_in_template && !is_metadata {
             Self::ClaimTemplate
-        } else if at.starts_with("/spec/selector") {
+        } else if field_pointer.starts_with("/spec/selector") {
             Self::Selector
         } else if is_size {
             Self::ClaimSize
@@ -79,7 +80,7 @@ impl Object {
         changes
             .into_iter()
             .filter_map(changed_field)
-            .min_by_key(|at| ImmutableFieldRank::for_pointer(at))
+            .min_by_key(|field_pointer| ImmutableFieldRank::for_pointer(field_pointer))
     }
 
     /// Whether this claim names no StorageClass, and `new` differs only by naming one. A cluster

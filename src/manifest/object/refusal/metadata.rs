@@ -1,4 +1,7 @@
 //! Validates names and labels, and the keys of ConfigMaps and Secrets.
+//!
+//! Each failed check adds a refusal to `report`: the message with which the API server would reject
+//! the object. Names that are or end in `at` hold JSON pointers into the object.
 
 use super::words::{self, RefusalCollector};
 use crate::manifest::object::pointer;

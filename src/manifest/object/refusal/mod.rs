@@ -1,5 +1,6 @@
 //! Predicts why an API server would refuse an object, with the server's own messages as far as we
-//! know them. The local target validates objects with these rules too.
+//! know them. The local target, this program's built-in substitute for a cluster, validates objects
+//! with these rules too.
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
 //! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and
@@ -39,8 +40,8 @@ impl Refusal {
     /// `Deployment.apps "redis" is invalid: spec.replicas: …`.
     #[must_use]
     #[track_caller]
-    pub fn of(object: &Object, at: &str, words: &str) -> Self {
-        Self::with_field_name(object, at, &pointer::dotted(&object.json, at), words)
+    pub fn of(object: &Object, at: &str, message: &str) -> Self {
+        Self::with_field_name(object, at, &pointer::dotted(&object.json, at), message)
     }
 
     /// Like [`Self::of`], for a field that the server's message calls `field` instead of its path.
@@ -123,9 +124,9 @@ impl Object {
             return SchemaOutcome::Undecodable(Refusal::verbatim(self, "/apiVersion", reason));
         };
 
-        if let Some(misfit) = decoded.type_mismatch {
-            let reason = schema::type_mismatch_message(api_version, kind, &misfit);
-            return SchemaOutcome::Undecodable(Refusal::verbatim(self, &misfit.pointer, reason));
+        if let Some(mismatch) = decoded.type_mismatch {
+            let reason = schema::type_mismatch_message(api_version, kind, &mismatch);
+            return SchemaOutcome::Undecodable(Refusal::verbatim(self, &mismatch.pointer, reason));
         }
 
         let mut refusals = Vec::new();

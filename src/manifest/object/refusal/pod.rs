@@ -1,4 +1,7 @@
 //! Validates a pod spec: its volumes, containers, DNS policy, security context and affinity.
+//!
+//! Each failed check adds a refusal to `report`: the message with which the API server would reject
+//! the object. Names that are or end in `at` hold JSON pointers into the object.
 
 use super::{
     container,
@@ -13,10 +16,10 @@ const REQUIRED_VOLUME_FIELDS: [(&str, &str); 3] =
     [("persistentVolumeClaim", "claimName"), ("hostPath", "path"), ("secret", "secretName")];
 
 pub(super) fn check(report: &mut RefusalCollector<'_>, workload: &Workload<'_>) {
-    let spec = workload.pod_spec();
+    let spec_at = workload.pod_spec();
 
     // A container may mount a claim template like a volume.
-    let mut volume_names = check_volumes(report, &format!("{spec}/volumes"));
+    let mut volume_names = check_volumes(report, &format!("{spec_at}/volumes"));
     for (_, template) in report.object.items_at("/spec/volumeClaimTemplates") {
         if let Some(name) = template.pointer("/metadata/name").and_then(Value::as_str) {
             volume_names.insert(name);
@@ -25,12 +28,12 @@ pub(super) fn check(report: &mut RefusalCollector<'_>, workload: &Workload<'_>) 
     check_containers(report, workload, &volume_names);
 
     let dns_policies = ["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
-    report.one_of(&format!("{spec}/dnsPolicy"), &dns_policies);
+    report.one_of(&format!("{spec_at}/dnsPolicy"), &dns_policies);
     for field in ["runAsUser", "runAsGroup", "fsGroup"] {
-        container::check_user_id(report, &format!("{spec}/securityContext/{field}"));
+        container::check_user_id(report, &format!("{spec_at}/securityContext/{field}"));
     }
     for field in ["podAffinity", "podAntiAffinity"] {
-        check_affinity(report, &format!("{spec}/affinity/{field}"));
+        check_affinity(report, &format!("{spec_at}/affinity/{field}"));
     }
 }
 

@@ -1,4 +1,7 @@
 //! Validates PodDisruptionBudgets and NetworkPolicies.
+//!
+//! Each failed check adds a refusal to `report`: the message with which the API server would reject
+//! the object. Names that are or end in `at` hold JSON pointers into the object.
 
 use super::words::RefusalCollector;
 use serde_json::Value;

@@ -1,5 +1,6 @@
 //! Records which line of our source code produced each refusal, so that a test can find the rules
-//! that no real API server has confirmed.
+//! that no real API server has confirmed. A refusal is a predicted rejection of an object by the
+//! API server, and its site is the line that produced it.
 
 use super::Refusal;
 use std::{cell::RefCell, panic::Location};

@@ -1,9 +1,10 @@
-//! Collects the refusals of one object and words them as the API server does. Also has the syntax
-//! rules for names, keys and labels.
+//! Collects the refusals of one object, which are the reasons why the API server would reject it,
+//! and words them as that server does. Also has the syntax rules for names, keys and labels.
 //!
-//! The differential test searches the source for calls of the refusing methods, and
-//! `#[track_caller]` shows it which of those calls ran. So a caller must name its variable `report`
-//! and keep the method's name on the same line.
+//! The differential test compares these rules with recorded answers of a real API server. It
+//! searches the source for calls of the refusing methods, and `#[track_caller]` shows it which of
+//! those calls ran. So a caller must name its variable `report` and keep the method's name on the
+//! same line.
 
 use super::Refusal;
 use crate::manifest::Object;

@@ -1,5 +1,8 @@
 //! Validates Deployments, StatefulSets and other workloads: their selector, update strategy and pod
 //! template.
+//!
+//! Each failed check adds a refusal to `report`: the message with which the API server would reject
+//! the object. Names that are or end in `at` hold JSON pointers into the object.
 
 use super::{metadata, pod, words::RefusalCollector};
 use crate::manifest::{Workload, object::selector};
@@ -25,6 +28,7 @@ pub(super) fn check(report: &mut RefusalCollector<'_>) {
         _ => {}
     }
 
+    // `template` is the pointer to the pod template, which a bare Pod does not have.
     if !workload.template.is_empty() {
         metadata::check_labels(report, &format!("{}/metadata/labels", workload.template));
     }

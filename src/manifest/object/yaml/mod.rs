@@ -1,8 +1,8 @@
 //! Composes JSON values with places from YAML (or JSON) text; it decides nothing about Kubernetes.
 //!
-//! The parser's events are first built into a tree in which aliases share their value. The tree is
-//! then expanded into JSON, with the file, line and column of each field.
-//! `docs/decisions/0001-yaml.md` explains why this uses events and not serde.
+//! A place or mark is a position in the file. The parser's events are first built into a tree in
+//! which aliases share their value. The tree is then expanded into JSON, with the file, line and
+//! column of each field. `docs/decisions/0001-yaml.md` explains why this uses events and not serde.
 
 pub(super) mod quotes;
 
@@ -109,6 +109,8 @@ fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
 /// Returns the position of the no-break space that most likely changes the meaning. It prefers
 /// lines that are not comments, and among those the ones where YAML's syntax expects a space.
 fn locate_no_break_space(text: &str) -> YamlMark {
+    // `false` sorts first, so the key prefers lines that are not comments and that break the
+    // syntax.
     let (line, number) = text
         .lines()
         .zip(1_u64..)
@@ -232,6 +234,7 @@ struct Composer<'t> {
     stack: Vec<OpenCollection<'t>>,
     /// The anchored values of the current document, by anchor ID.
     anchors: HashMap<usize, Rc<YamlNode<'t>>>,
+    /// The warnings about odd input, such as duplicate keys.
     remarks: Vec<(Place, String)>,
     guard: Guard,
     /// The tree of the current document, once it is complete.
@@ -352,12 +355,12 @@ impl<'t> Composer<'t> {
     /// The parser's event points at the content. The header ends the nearest line above it that is
     /// not blank.
     fn block_header(&self, span: &Span) -> YamlMark {
-        let content = YamlMark::from_marker(&span.start);
+        let content_mark = YamlMark::from_marker(&span.start);
         let before =
             span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
         let mut lines_above = before.rsplit('\n').skip(1).zip(1_u64..);
         let Some((line, distance)) = lines_above.find(|(line, _)| !line.trim().is_empty()) else {
-            return content;
+            return content_mark;
         };
 
         // The `|` or `>` may be followed by indicators such as `2-`, and by a comment.
@@ -366,10 +369,10 @@ impl<'t> Composer<'t> {
             letter.is_ascii_digit() || matches!(letter, '+' | '-')
         });
         if !header.ends_with(['|', '>']) {
-            return content;
+            return content_mark;
         }
         YamlMark {
-            line: content.line.saturating_sub(distance),
+            line: content_mark.line.saturating_sub(distance),
             column: header.chars().count() as u64,
         }
     }
@@ -423,9 +426,10 @@ impl<'t> Composer<'t> {
             return Err(self.error_at(mark, message));
         }
 
-        let weight = kind.children().map(|child| child.value_count).fold(1, usize::saturating_add);
+        let value_count =
+            kind.children().map(|child| child.value_count).fold(1, usize::saturating_add);
         self.add_node(
-            YamlNode { mark, depth: child_depth + 1, value_count: weight, kind },
+            YamlNode { mark, depth: child_depth + 1, value_count, kind },
             anchor,
             compose_tag,
         )
@@ -447,11 +451,11 @@ impl<'t> Composer<'t> {
         anchor: usize,
         compose_tag: Option<Cow<'t, str>>,
     ) -> Result<(), YamlError> {
-        let YamlNode { mark, depth, value_count: weight, .. } = node;
+        let YamlNode { mark, depth, value_count, .. } = node;
         let mut node = Rc::new(node);
         if let Some(text) = compose_tag {
             let kind = YamlContent::Map(vec![(YamlKey { text, mark, is_merge: false }, node)]);
-            node = Rc::new(YamlNode { mark, depth: depth + 1, value_count: weight, kind });
+            node = Rc::new(YamlNode { mark, depth: depth + 1, value_count, kind });
         }
 
         if anchor != NO_ANCHOR {
@@ -476,9 +480,7 @@ impl<'t> Composer<'t> {
     }
 
     fn spend_values(&self, count: usize, mark: YamlMark) -> Result<(), YamlError> {
-        self.guard
-            .spend(Cost::Values, count)
-            .map_err(|refused| limit_error(refused, mark, self.file))
+        self.guard.spend(Cost::Values, count).map_err(|error| limit_error(error, mark, self.file))
     }
 
     /// Resolves `<<` and duplicate keys in the order of the text. As in kubectl's parser, a later

@@ -1,4 +1,4 @@
-//! Handles quoted values whose continuation lines are indented less than YAML demands.
+//! Handles quoted YAML values whose continuation lines are indented less than YAML demands.
 //!
 //! The parser of kubectl and Compose accepts such values, and ours does not. So they are replaced
 //! with spaces in the text and parsed separately.
