@@ -46,10 +46,11 @@ struct RestoreScript {
 
 /// Lists the claims of the workloads that may restore a backup: those that run to completion, and
 /// Compose services. The claim of a StatefulSet's first pod is also listed without its ordinal.
-pub(super) fn claim_mounts<'s>(set: &ObjectIndex<'s>) -> ClaimMounts<'s> {
+pub(super) fn claim_mounts<'s>(index: &ObjectIndex<'s>) -> ClaimMounts<'s> {
     let mut mounts: ClaimMounts<'s> = HashMap::new();
-    for workload in set.manifests.workloads() {
-        if workload.lasts() && !workload.object.is_of_compose() {
+    for workload in index.manifests.workloads() {
+        let keeps_running = workload.lasts();
+        if keeps_running && !workload.object.is_of_compose() {
             continue;
         }
 
@@ -72,18 +73,19 @@ pub(super) fn claim_mounts<'s>(set: &ObjectIndex<'s>) -> ClaimMounts<'s> {
 /// Finds the restore of a Redis: in its own init containers, or else in another workload that
 /// mounts its data volume.
 pub(super) fn find(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     redis: &Redis,
     mounts: &ClaimMounts<'_>,
 ) -> Option<Restore> {
     let key = &redis.server.id.workload;
-    let workload = Workload::of(set.get(key)?)?;
+    let workload = Workload::of(index.get(key)?)?;
     let data_volume = workload.object.str_at(&format!("{}/name", redis.data.mount))?;
 
     if !workload.object.is_of_compose() {
         for container in workload.containers().filter(|container| container.init) {
             let title = format!("init container {}", container.name());
-            if let Some(restore) = find_in_container(set, redis, &container, data_volume, &title) {
+            if let Some(restore) = find_in_container(index, redis, &container, data_volume, &title)
+            {
                 return Some(restore);
             }
         }
@@ -101,7 +103,8 @@ pub(super) fn find(
 
         let title = mount.workload.object.subject();
         for container in mount.workload.containers() {
-            if let Some(restore) = find_in_container(set, redis, &container, mount.volume, &title) {
+            if let Some(restore) = find_in_container(index, redis, &container, mount.volume, &title)
+            {
                 return Some(restore);
             }
         }
@@ -112,7 +115,7 @@ pub(super) fn find(
 /// Returns a restore if the container writes the snapshot file of `redis` to `volume`. `title`
 /// names the container in reports.
 fn find_in_container(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     redis: &Redis,
     container: &Container<'_>,
     volume: &str,
@@ -123,8 +126,8 @@ fn find_in_container(
     let subdirectory = redis.data.dir.strip_prefix(&redis.data.mount_path)?;
     let data_directory = format!("{mount_path}{subdirectory}");
 
-    let scripts = container_scripts(set, container)?;
-    let variables = set.environment(container);
+    let scripts = container_scripts(index, container)?;
+    let variables = index.environment(container);
     let snapshot_names =
         [redis.server.config.value("dbfilename").unwrap_or("dump.rdb"), "dump.rdb"];
 
@@ -148,7 +151,7 @@ fn find_in_container(
 /// Returns the mounted files that a container's command line names, and then the command line
 /// itself. Returns `None` if the container has neither `command` nor `args`.
 fn container_scripts(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> Option<Vec<RestoreScript>> {
     let items: Vec<_> =
@@ -158,7 +161,7 @@ fn container_scripts(
     let command = words.join(" ");
 
     let mut scripts = Vec::new();
-    for file in set.mounted_files(container) {
+    for file in index.mounted_files(container) {
         if command.contains(&file.path) {
             scripts.push(RestoreScript { text: file.content, place: file.place });
         }
@@ -182,7 +185,7 @@ fn substitute_variables(mut script: String, variables: &[Variable]) -> String {
     script
 }
 
-/// Returns [`Restore::converts`] for a script.
+/// Whether a script converts the snapshot to an append-only file, or starts a Redis itself.
 fn converts_snapshot(script: &str) -> bool {
     let lowercase = script.to_lowercase();
     written_files(script).any(|path| path.contains("appendonly"))

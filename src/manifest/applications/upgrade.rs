@@ -1,7 +1,12 @@
-//! Finds the connections that exist during an upgrade from one version of a set to another.
+//! Finds the connections from applications to Redis that exist during an upgrade from one version
+//! of the manifests to another.
 //!
 //! A container reads its variables once, so a workload that is not restarted keeps the old values.
 //! An old client may therefore meet the new Redis, and a new client the old Redis.
+//!
+//! The [`Dial`] of a connection holds the parameters with which a test client makes the same
+//! connection: hosts, database, TLS and login. The login [`ClientLogin::Ours`] means that the
+//! manifests do not show the credentials, so the test uses its own.
 
 use super::{AppConnection, ApplicationAnalysis, ClientLogin, Dial, connection::Outdated};
 use crate::manifest::{
@@ -20,7 +25,7 @@ struct RunningWorkload<'n> {
     source: FactSource,
 }
 
-/// A connection that works at first, with its dial.
+/// A connection that works at least until a restart or a failover, with its dial.
 #[derive(Clone, Copy)]
 struct DialedConnection<'c> {
     connection: &'c AppConnection,
@@ -66,16 +71,16 @@ fn annotation_requests_restart(key: &str, value: &str, changed: &BTreeSet<String
     }
 }
 
-fn variables(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Variable> {
-    workload.containers().flat_map(|container| set.environment(&container)).collect()
+fn variables(index: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Variable> {
+    workload.containers().flat_map(|container| index.environment(&container)).collect()
 }
 
 /// Returns the name and the value of each variable of a workload.
 fn variable_values(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     workload: &Workload<'_>,
 ) -> Vec<(String, Option<String>)> {
-    variables(set, workload).into_iter().map(|variable| (variable.name, variable.value)).collect()
+    variables(index, workload).into_iter().map(|variable| (variable.name, variable.value)).collect()
 }
 
 /// Returns the workloads that the upgrade does not restart, by the names that reports give them.
@@ -92,7 +97,8 @@ fn running_workloads<'n>(
         let Some(previous) = old_index.get(&workload.object.key()).and_then(Workload::of) else {
             continue;
         };
-        let had_pods = previous.lasts() && previous.replicas() != Some(0);
+        let keeps_running = previous.lasts();
+        let had_pods = keeps_running && previous.replicas() != Some(0);
         let has_new_template =
             previous.object.at(previous.template) != workload.object.at(workload.template);
         if !had_pods || has_new_template || is_reloaded(workload.object, &changed) {
@@ -101,6 +107,7 @@ fn running_workloads<'n>(
 
         let has_other_variables =
             variable_values(&old_index, &previous) != variable_values(&new_index, &workload);
+        // Changed variables are certain to be outdated. For changed files, that is an assumption.
         let source =
             FactSource::written_if(has_other_variables, "it reads its files only at its start");
         running.insert(workload.object.subject(), RunningWorkload { workload, source });
@@ -118,14 +125,14 @@ fn has_unknown_password(redis: &Redis) -> bool {
 /// manifests give them other settings. Returns `None` if there are no such clients.
 fn outdated_client_connection(
     old: &AppConnection,
-    new_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
+    new_connections_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
     running: &HashMap<String, RunningWorkload<'_>>,
 ) -> Option<AppConnection> {
     let old_dial = old.working_dial()?;
 
     let mut clients = Vec::new();
     for client in &old.clients {
-        let Some(new_connections) = new_by_client.get(client) else { continue };
+        let Some(new_connections) = new_connections_by_client.get(client) else { continue };
         let has_changed = new_connections.iter().all(|new| !new.dial.has_settings_of(old_dial));
         if has_changed && running.contains_key(client) {
             clients.push(client.clone());
@@ -138,11 +145,12 @@ fn outdated_client_connection(
     let RunningWorkload { workload, source } = &running[first_client];
 
     // The successor is preferably a connection to the same Redis, and then one by the same setting.
-    let successor = *new_by_client[first_client].iter().min_by_key(|new| {
+    let successor = *new_connections_by_client[first_client].iter().min_by_key(|new| {
         (new.connection.redis != old.redis, new.connection.setting != old.setting)
     })?;
 
     let mut sources = old.sources.clone();
+    // `max` picks the less certain of the two sources.
     sources.host = sources.host.max(source.clone());
     let dial = Dial {
         server: successor.dial.server.clone(),
@@ -241,11 +249,12 @@ impl ApplicationAnalysis {
         before: &Self,
         running: &HashMap<String, RunningWorkload<'_>>,
     ) -> Vec<AppConnection> {
-        let mut new_by_client: HashMap<&String, Vec<DialedConnection<'_>>> = HashMap::new();
+        let mut new_connections_by_client: HashMap<&String, Vec<DialedConnection<'_>>> =
+            HashMap::new();
         for connection in &self.connections {
             let Some(dial) = connection.working_dial() else { continue };
             for client in &connection.clients {
-                new_by_client
+                new_connections_by_client
                     .entry(client)
                     .or_default()
                     .push(DialedConnection { connection, dial });
@@ -255,7 +264,7 @@ impl ApplicationAnalysis {
         before
             .connections
             .iter()
-            .filter_map(|old| outdated_client_connection(old, &new_by_client, running))
+            .filter_map(|old| outdated_client_connection(old, &new_connections_by_client, running))
             .collect()
     }
 
@@ -329,8 +338,8 @@ impl ApplicationAnalysis {
             }
 
             for variable in variables(&index, &workload) {
-                if let Some((holder, _)) = variable.source {
-                    keys.insert(holder);
+                if let Some((config_map_or_secret, _)) = variable.source {
+                    keys.insert(config_map_or_secret);
                 }
             }
             keys.insert(workload.object.key());

@@ -2,6 +2,9 @@
 //!
 //! The evidence comes from its clients, its own settings and its name. The use decides which
 //! findings matter: a cache may lose its data, for example, and a queue may not.
+//!
+//! A purpose is a use together with its evidence. A client's setting is "bundled" if the container
+//! imports it with a whole env file, ConfigMap or Secret, so that it may not need the setting.
 
 use super::{
     client::{BundledSetting, ClientContainer, ClientEvidence},
@@ -105,8 +108,12 @@ impl RedisPurpose {
         matches!(self.origin, UseOrigin::Stated | UseOrigin::Client)
     }
 
-    pub(crate) fn stated(kind: Use) -> Self {
-        Self { kind, origin: UseOrigin::Stated, evidence: "the config file says so".into() }
+    pub(crate) fn stated(redis_use: Use) -> Self {
+        Self {
+            kind: redis_use,
+            origin: UseOrigin::Stated,
+            evidence: "the config file says so".into(),
+        }
     }
 
     /// Returns how certain the use is.
@@ -122,9 +129,9 @@ impl RedisPurpose {
         }
     }
 
-    fn inferred(kind: Use, origin: UseOrigin, evidence: &str, place: &Place) -> Self {
+    fn inferred(redis_use: Use, origin: UseOrigin, evidence: &str, place: &Place) -> Self {
         let line = Place { column: 0, ..place.clone() };
-        Self { kind, origin, evidence: format!("{evidence} ({line})") }
+        Self { kind: redis_use, origin, evidence: format!("{evidence} ({line})") }
     }
 }
 
@@ -137,9 +144,9 @@ impl fmt::Display for RedisPurpose {
 
 /// Returns the use that these words suggest. The name of a job library suggests a queue.
 fn use_from_words(words: &[String]) -> Option<Use> {
-    for (kind, known_words) in USE_WORDS {
+    for (redis_use, known_words) in USE_WORDS {
         if words.iter().any(|word| known_words.contains(&word.as_str())) {
-            return Some(kind);
+            return Some(redis_use);
         }
     }
     job_libraries::named_by(words).map(|_| Use::Queue)
@@ -157,7 +164,7 @@ fn use_from_name(name: &str) -> Option<Use> {
 
     let trailing_uses: Vec<Use> = words.rchunks(1).map_while(use_from_words).collect();
     let last_use = *trailing_uses.first()?;
-    trailing_uses.iter().all(|kind| *kind == last_use).then_some(last_use)
+    trailing_uses.iter().all(|redis_use| *redis_use == last_use).then_some(last_use)
 }
 
 /// Whether a word in the name of a Redis may say something about its use.
@@ -218,11 +225,10 @@ impl ConfiguredAddress<'_> {
         use_from_name(host.split('.').next()?)
     }
 
-    /// Returns the use that this address is dedicated to, as seen from the `current` address. A
-    /// host name counts only if it suggests another use than the current host's.
+    /// Returns the use that this address is dedicated to, which the `current` address then does not have. The name of its setting decides. Its host name counts only if that suggests another use than the host of `current` does.
     fn dedicated_use(&self, current: &ConfiguredAddress<'_>) -> Option<Use> {
         use_from_words(&self.setting.words)
-            .or(self.use_of_host().filter(|kind| current.use_of_host() != Some(*kind)))
+            .or(self.use_of_host().filter(|redis_use| current.use_of_host() != Some(*redis_use)))
     }
 
     /// Whether the address is a bare word of a command, as in `wait-for-it page-cache:6379`. That
@@ -236,17 +242,17 @@ impl ClientContainer<'_> {
     /// Builds a purpose whose evidence is a statement about this client, such as "runs Celery".
     fn purpose(
         &self,
-        kind: Use,
+        redis_use: Use,
         origin: UseOrigin,
         statement: &str,
         place: &Place,
     ) -> RedisPurpose {
         let evidence = format!("{} {statement}", self.container.workload.object.subject());
-        RedisPurpose::inferred(kind, origin, &evidence, place)
+        RedisPurpose::inferred(redis_use, origin, &evidence, place)
     }
 
-    fn purpose_from_setting(&self, kind: Use, setting: &ContainerSetting) -> RedisPurpose {
-        self.purpose(kind, UseOrigin::Client, &format!("has {}", setting.name), &setting.place)
+    fn purpose_from_setting(&self, redis_use: Use, setting: &ContainerSetting) -> RedisPurpose {
+        self.purpose(redis_use, UseOrigin::Client, &format!("has {}", setting.name), &setting.place)
     }
 
     fn has_other_broker(&self) -> bool {
@@ -381,20 +387,20 @@ impl ClientContainer<'_> {
         all_addresses: &[ConfiguredAddress<'_>],
     ) -> Vec<RedisPurpose> {
         // A name such as `CACHE_URL` settles the question.
-        if let Some(kind) = use_from_words(&configured.setting.words) {
-            let holds_only_job_results = kind == Use::Queue
+        if let Some(redis_use) = use_from_words(&configured.setting.words) {
+            let holds_only_job_results = redis_use == Use::Queue
                 && configured.setting.has_word(&["result", "results"])
                 && self.has_other_broker();
             if holds_only_job_results {
                 return Vec::new();
             }
-            return vec![self.purpose_from_setting(kind, configured.setting)];
+            return vec![self.purpose_from_setting(redis_use, configured.setting)];
         }
 
         let mut purposes = Vec::new();
         for setting in &self.settings {
-            if let Some(kind) = self.use_shown_by(network, setting) {
-                purposes.push(self.purpose_from_setting(kind, setting));
+            if let Some(redis_use) = self.use_shown_by(network, setting) {
+                purposes.push(self.purpose_from_setting(redis_use, setting));
             }
         }
 
@@ -416,10 +422,10 @@ impl ClientContainer<'_> {
     /// Returns the use that a setting shows by choosing Redis as a backend, or by being named after
     /// a job library.
     fn use_shown_by(&self, network: &RedisNetwork<'_>, setting: &ContainerSetting) -> Option<Use> {
-        if let Some(kind) = backend_use(setting)
+        if let Some(redis_use) = backend_use(setting)
             && chooses_redis(setting)
         {
-            return Some(kind);
+            return Some(redis_use);
         }
 
         let library = job_libraries::named_by(&setting.words)?;
@@ -458,43 +464,47 @@ impl ClientContainer<'_> {
     }
 }
 
-/// Infers the use of a Redis. `hints` has the result of [`ClientContainer::uses`] for each address that
-/// leads to it.
-pub(super) fn infer(hints: &[Vec<RedisPurpose>], redis: &Redis) -> Option<RedisPurpose> {
-    let needs_data = hints
+/// Infers the use of a Redis. `purposes_by_address` has the result of [`ClientContainer::uses`] for each address that leads to it.
+pub(super) fn infer(
+    purposes_by_address: &[Vec<RedisPurpose>],
+    redis: &Redis,
+) -> Option<RedisPurpose> {
+    // A queue or a store wins over a cache. Among those, a use that is written down comes first,
+    // and then a queue.
+    let purpose_needing_data = purposes_by_address
         .iter()
         .flatten()
         .filter(|purpose| purpose.kind != Use::Cache)
         .min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
-    if let Some(purpose) = needs_data {
+    if let Some(purpose) = purpose_needing_data {
         return Some(purpose.clone());
     }
 
-    // All hints say "cache" now. One client without a hint may still need its data. That outweighs
-    // the others, unless the Redis itself looks like a cache.
+    // Every known purpose is a cache now. A client whose purpose is unknown may still need its
+    // data. That outweighs the others, unless the Redis itself looks like a cache.
     let own_purpose = purpose_from_redis(redis);
-    let is_only_cache = hints.iter().all(|purposes| !purposes.is_empty())
+    let is_only_cache = purposes_by_address.iter().all(|purposes| !purposes.is_empty())
         || own_purpose.as_ref().is_some_and(is_cache);
-    if is_only_cache && let Some(cache) = hints.iter().flatten().next() {
+    if is_only_cache && let Some(cache) = purposes_by_address.iter().flatten().next() {
         return Some(cache.clone());
     }
     own_purpose
 }
 
-/// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use.
-/// A name alone is not enough, because many a Redis called `cache` holds jobs.
+/// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use. A name alone is not enough, because a Redis that is called `cache` often holds jobs.
 pub(super) fn evident_cache<'h>(
-    hints: &'h [Vec<RedisPurpose>],
+    purposes_by_address: &'h [Vec<RedisPurpose>],
     redis: &Redis,
 ) -> Option<&'h RedisPurpose> {
-    let clients_agree =
-        hints.iter().all(|purposes| !purposes.is_empty() && purposes.iter().all(is_cache));
+    let clients_agree = purposes_by_address
+        .iter()
+        .all(|purposes| !purposes.is_empty() && purposes.iter().all(is_cache));
     let redis_agrees =
         purpose_from_redis(redis).as_ref().is_some_and(is_cache) && !is_append_only(redis);
     if !clients_agree || !redis_agrees {
         return None;
     }
-    hints.iter().flatten().next()
+    purposes_by_address.iter().flatten().next()
 }
 
 fn is_cache(purpose: &RedisPurpose) -> bool {
@@ -509,12 +519,13 @@ fn is_append_only(redis: &Redis) -> bool {
 /// "queue": the settings might then lose the jobs.
 fn purpose_from_redis(redis: &Redis) -> Option<RedisPurpose> {
     let id = &redis.server.id;
-    let from_name =
-        |kind| RedisPurpose::inferred(kind, UseOrigin::Name, "its name says so", &id.place);
+    let from_name = |redis_use| {
+        RedisPurpose::inferred(redis_use, UseOrigin::Name, "its name says so", &id.place)
+    };
     match use_from_name(&id.workload.name) {
         Some(Use::Queue) => Some(from_name(Use::Queue)),
         Some(Use::Cache) if is_append_only(redis) => purpose_from_config(redis),
-        kind => purpose_from_config(redis).or(kind.map(from_name)),
+        redis_use => purpose_from_config(redis).or(redis_use.map(from_name)),
     }
 }
 

@@ -162,10 +162,14 @@ fn choose_workers(
 pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
     let roles = Roles::of(set);
     let applications = ApplicationAnalysis::from_set(set);
+    let stated_use = None;
+    let hides_findings = false;
     let queues: ObjectKeys = roles
         .redis
         .iter()
-        .filter(|redis| applications.usage(redis, None, false).kind() == Some(Use::Queue))
+        .filter(|redis| {
+            applications.usage(redis, stated_use, hides_findings).kind() == Some(Use::Queue)
+        })
         .map(|redis| redis.server.id.workload.clone())
         .collect();
 
@@ -198,12 +202,12 @@ struct ApplicationLinks {
 
 /// Returns the links of each workload that is not part of a Redis deployment, except for CronJobs.
 fn links_by_application(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     roles: &Roles,
 ) -> BTreeMap<ObjectKey, ApplicationLinks> {
-    let proxies = roles.proxies(set);
-    let dns = Dns::new(set.manifests);
-    let network = RedisNetwork::new(set, roles, &proxies);
+    let proxies = roles.proxies(index);
+    let dns = Dns::new(index.manifests);
+    let network = RedisNetwork::new(index, roles, &proxies);
 
     let mut redis_parts: BTreeSet<&ObjectKey> =
         roles.servers().map(|server| &server.id.workload).collect();
@@ -215,7 +219,7 @@ fn links_by_application(
         .collect();
 
     let mut links = BTreeMap::new();
-    for workload in set.manifests.workloads() {
+    for workload in index.manifests.workloads() {
         let key = workload.object.key();
         let containers: Vec<_> = workload
             .containers()
@@ -225,7 +229,7 @@ fn links_by_application(
             continue;
         }
 
-        let backends = backends(set, &dns, &workload);
+        let backends = backends(index, &dns, &workload);
         let has_redis_backend = backends.iter().any(|backend| redis_parts.contains(backend));
         let redis = used_redis(&network, &containers, &key.namespace, has_redis_backend);
         let is_job = workload.object.kind() == "Job";
@@ -255,6 +259,8 @@ fn used_redis(
         connections.iter().filter(|connection| !connection.is_external).collect();
     let mut redis: ObjectKeys =
         internal.iter().flat_map(|connection| connection.redis.clone()).collect();
+    // The keys of `hints` are the Redis workloads for which purposes, such as a queue, were
+    // recorded.
     redis.extend(applications.hints.into_keys());
 
     let may_use_redis = !internal.is_empty() || (connections.is_empty() && has_redis_backend);
@@ -267,11 +273,11 @@ fn used_redis(
 
 /// Returns the other workloads that a workload connects to: those behind the Services that its
 /// settings and commands name, and those that a Compose service depends on.
-fn backends<'s>(set: &ObjectIndex<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> ObjectKeys {
+fn backends<'s>(index: &ObjectIndex<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> ObjectKeys {
     let mut texts = Vec::new();
     for container in workload.containers() {
         texts.extend(
-            settings::for_container(set, &container)
+            settings::for_container(index, &container)
                 .into_iter()
                 .filter_map(|setting| setting.value),
         );
@@ -280,11 +286,11 @@ fn backends<'s>(set: &ObjectIndex<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -
 
     let namespace = workload.object.namespace();
     let hosts = texts.iter().flat_map(|text| text.split(is_host_separator));
-    let named_services = hosts.filter_map(|host| service_of_host(set, host, namespace));
+    let named_services = hosts.filter_map(|host| service_of_host(index, host, namespace));
 
     let mut keys = ObjectKeys::new();
     for service in named_services.chain(dns.dependencies(workload.object)) {
-        let selected = set
+        let selected = index
             .selectable_workloads(service)
             .iter()
             .filter(|other| service_selects(service, other));
@@ -300,19 +306,19 @@ fn is_host_separator(letter: char) -> bool {
 
 /// Finds the Service of a host that is `SERVICE`, `SERVICE.NAMESPACE` or `POD.SERVICE`.
 fn service_of_host<'s>(
-    set: &ObjectIndex<'s>,
+    index: &ObjectIndex<'s>,
     host: &str,
     own_namespace: &str,
 ) -> Option<&'s Object> {
     let labels: Vec<&str> = host.split('.').take(3).collect();
     for pair in labels.windows(2) {
         if let [name, namespace] = *pair
-            && let Some(service) = set.named("Service", namespace, name)
+            && let Some(service) = index.named("Service", namespace, name)
         {
             return Some(service);
         }
     }
-    set.named("Service", own_namespace, labels.last()?)
+    index.named("Service", own_namespace, labels.last()?)
 }
 
 /// Returns the worker, its direct and indirect backends, and the Jobs that prepare one of these,

@@ -256,11 +256,13 @@ impl DeploymentCandidate {
 
     /// Loads the candidate from its files as they are now.
     pub(crate) async fn load(&self, options: &LoadOptions) -> DiscoveredDeployment {
-        self.clone().load_parsed(BTreeMap::new(), false, options).await
+        let is_alone = false;
+        self.clone().load_parsed(BTreeMap::new(), is_alone, options).await
     }
 
-    /// Loads the candidate, and takes the files in `parsed` from there. A deployment that
-    /// `is_alone` is compared with no other, so its fingerprint is left empty.
+    /// Loads the candidate. Files that are in `parsed` are not parsed again. Set `is_alone` if the
+    /// deployment is compared with no other: its fingerprint, the digest by which deployments with
+    /// the same Redis are recognized, is then left empty.
     pub(super) async fn load_parsed(
         self,
         parsed: BTreeMap<PathBuf, ManifestSet>,

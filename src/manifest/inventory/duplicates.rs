@@ -8,7 +8,8 @@ use crate::manifest::{
 };
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-/// Keeps the first of the deployments that give the same Redis, and lists the others in it.
+/// Keeps the first of the deployments that give the same Redis, and lists the others in it. They
+/// give the same Redis if their fingerprints (digests of its objects) are equal.
 ///
 /// Copies whose Redis is defined in another file stay, because each has its own lines to correct.
 pub(super) fn merge_duplicates(
@@ -55,8 +56,8 @@ struct FindingInputs {
     has_open_port: bool,
 }
 
-/// Returns the inputs for each Redis of the deployment. A Redis that is named for development gets
-/// only hints, and is left out.
+/// Returns the inputs for each Redis of the deployment. A Redis whose name marks it as for
+/// development is left out, because its findings are only hints.
 fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
     let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
     let index = ObjectIndex::new(set);
@@ -66,7 +67,9 @@ fn finding_inputs(deployment: &DiscoveredDeployment) -> Vec<FindingInputs> {
     let mut inputs = Vec::new();
     for redis in &roles.redis {
         let Some(workload) = index.get(&redis.server.id.workload) else { continue };
-        let usage = applications.usage(redis, None, true);
+        let stated_use = None;
+        let hides_findings = true;
+        let usage = applications.usage(redis, stated_use, hides_findings);
         if usage.development == Some(Development::Named) {
             continue;
         }

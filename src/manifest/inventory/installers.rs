@@ -43,8 +43,9 @@ pub(crate) struct Installer {
 }
 
 impl Installer {
-    /// Whether the command may create a Service with this name. A chart begins the names of its
-    /// Services with that of the release. Of a name with a variable, only the start is compared.
+    /// Whether the command may create a Service with the name `host`. A chart begins the names of
+    /// its Services with that of the release. If the installed name contains a variable, only the
+    /// part before the variable is compared.
     pub(crate) fn may_serve(&self, host: &str) -> bool {
         match self.name.split_once(['$', '{']) {
             Some((prefix, _)) => host.starts_with(prefix),

@@ -3,6 +3,10 @@
 //!
 //! A scan groups the files into candidates without rendering them. The candidates are then loaded,
 //! and those without a Redis, or with the same Redis as another, are set aside.
+//!
+//! A candidate is a group of files that are loaded together: a kustomization, a chart, a Compose
+//! project or plain manifests. A release is what a Flux, Argo CD or helmfile declaration installs.
+//! A candidate that such a release names is "declared".
 
 mod candidate;
 mod duplicates;
@@ -121,12 +125,13 @@ impl Inventory {
         options: &LoadOptions,
     ) -> Result<(), ManifestError> {
         let root = options.root();
-        let takes_declared = !options.charts.selects_releases();
-        let loaded = load_all(&mut scan, on_error, takes_declared, options).await;
+        let loads_declared = !options.charts.selects_releases();
+        let loaded = load_all(&mut scan, on_error, loads_declared, options).await;
         let mut deployments = without_redundant_failures(loaded, root);
 
         skip_unrelated_failures(&mut deployments, &mut scan, options);
         if let Some(index) = deployments.iter().position(DiscoveredDeployment::has_missing_path) {
+            // `loaded` is the error about the missing path.
             return deployments.remove(index).loaded.map(drop);
         }
 
@@ -309,11 +314,11 @@ fn is_of_this_machine(error: &ManifestError) -> bool {
 ///
 /// The first wave has the candidates that stand alone. A candidate that another one applies is
 /// loaded later, and only if that one could not read it. Candidates that a release declares are
-/// loaded last, and only if `takes_declared` is set.
+/// loaded last, and only if `loads_declared` is set.
 async fn load_all(
     scan: &mut Scan,
     on_error: OnBuildError,
-    takes_declared: bool,
+    loads_declared: bool,
     options: &LoadOptions,
 ) -> Vec<DiscoveredDeployment> {
     let mut pending = std::mem::take(&mut scan.candidates);
@@ -337,7 +342,7 @@ async fn load_all(
                     && parts_of_failed.contains(&candidate.folder())
             })
             .collect();
-        if wave.is_empty() && takes_declared {
+        if wave.is_empty() && loads_declared {
             wave = take_next_declared(&mut pending, &scan.declaring_paths);
         }
         if wave.is_empty() {
@@ -376,14 +381,15 @@ fn parts_of_failed(deployments: &[DiscoveredDeployment], root: &BaseFolder) -> B
         .collect()
 }
 
-/// Takes the declared candidates to load next out of `pending`. A folder comes before those that it
-/// may lead to, so folders that are `declaring` releases go first, and then the shallowest.
+/// Takes the declared candidates to load next out of `pending`. A folder must come before those
+/// that it may lead to. So the folders in `declaring_paths`, which declare releases themselves, go
+/// first, and among equals the shallowest.
 fn take_next_declared(
     pending: &mut Vec<DeploymentCandidate>,
-    declaring: &BTreeSet<PathBuf>,
+    declaring_paths: &BTreeSet<PathBuf>,
 ) -> Vec<DeploymentCandidate> {
     let rank = |candidate: &DeploymentCandidate| {
-        (!declaring.contains(&candidate.folder()), candidate.depth())
+        (!declaring_paths.contains(&candidate.folder()), candidate.depth())
     };
     let best_rank = pending
         .iter()
@@ -468,8 +474,8 @@ fn without_redundant_failures(
     deployments
 }
 
-/// Whether a folder that a release could not read was loaded by itself, with a result that stands
-/// for the release too.
+/// Whether a folder that a release could not read was also loaded as a candidate of its own, with a
+/// result that applies to the release too.
 fn is_covered_by_own_load(
     folder: &AppliedFolder,
     failed_by_folder: &BTreeMap<PathBuf, bool>,
@@ -487,7 +493,8 @@ impl DiscoveredDeployment {
         Some(releases)
     }
 
-    /// Whether the deployment has loaded, and needed no stand-ins for values.
+    /// Whether the deployment has loaded without any made-up substitute for a missing value or
+    /// file.
     fn is_complete(&self) -> bool {
         self.releases().is_some_and(|releases| releases.stand_ins.is_empty())
     }
@@ -541,7 +548,8 @@ pub(crate) fn in_repository(
     top: &Path,
     options: &LoadOptions,
 ) -> Result<Vec<DeploymentCandidate>, ManifestError> {
-    let mut candidates = Scan::for_path(top, false, options)?.candidates;
+    let allow_whole_folder = false;
+    let mut candidates = Scan::for_path(top, allow_whole_folder, options)?.candidates;
     candidates.retain(|candidate| candidate.role != CandidateRole::Base);
     Ok(candidates)
 }
@@ -555,7 +563,7 @@ pub struct FoundSet {
     pub home: PathBuf,
 }
 
-/// The released name.
+/// The name under which earlier versions published [`FoundSet`].
 pub use self::FoundSet as Found;
 
 /// Lists the sets below `top` that may deploy a Redis, sorted by path.

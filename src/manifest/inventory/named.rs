@@ -45,7 +45,7 @@ impl NamedPath {
         let written_count = set.objects.len();
         set.finalize();
 
-        // Settling removes duplicates, so a folder whose count shrinks may hold alternatives.
+        // `finalize` removes duplicates, so a folder whose count shrinks may hold alternatives.
         let is_folder = path.under(root).is_dir();
         let has_alternatives = is_folder && set.objects.len() < written_count;
         if written_count == 0 || has_alternatives || !untested::needing_controllers(&set).is_empty()
@@ -111,9 +111,9 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
         return groups;
     }
 
-    let named: Vec<NamedPath> =
+    let named_paths: Vec<NamedPath> =
         paths.iter().filter_map(|path| NamedPath::read(path, options)).collect();
-    let joined: Vec<Vec<PathBuf>> = combinations(&named)
+    let joined: Vec<Vec<PathBuf>> = combinations(&named_paths)
         .into_iter()
         .map(dependent_paths)
         .filter(|group| group.len() > 1)
@@ -126,11 +126,11 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
 
 /// Returns the combinations of paths that can be applied together: one for each path that has an
 /// alternative. If no path has one, the only combination has all paths.
-fn combinations(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
+fn combinations(named_paths: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
     let mut combinations = Vec::new();
-    for path in named {
-        if named.iter().any(|other| path.is_alternative_to(other)) {
-            combinations.push(combination_with(path, named));
+    for path in named_paths {
+        if named_paths.iter().any(|other| path.is_alternative_to(other)) {
+            combinations.push(combination_with(path, named_paths));
         }
     }
     if !combinations.is_empty() {
@@ -139,7 +139,7 @@ fn combinations(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
 
     // The order matters only if an object is defined twice. Otherwise the master can go last, where
     // it names the deployment.
-    let mut paths: Vec<&NamedPath> = named.iter().collect();
+    let mut paths: Vec<&NamedPath> = named_paths.iter().collect();
     if !any_overlap(&paths) {
         paths.sort_by_key(|path| (path.has_redis(), path.has_master()));
     }
@@ -148,9 +148,9 @@ fn combinations(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
 
 /// Returns the paths that can be applied beside `main`, followed by `main` itself, because the last
 /// path names a deployment.
-fn combination_with<'n>(main: &'n NamedPath, named: &'n [NamedPath]) -> Vec<&'n NamedPath> {
+fn combination_with<'n>(main: &'n NamedPath, named_paths: &'n [NamedPath]) -> Vec<&'n NamedPath> {
     let mut combination = vec![main];
-    for other in named {
+    for other in named_paths {
         if combination.iter().all(|member| member.path != other.path && !member.overlaps(other)) {
             combination.push(other);
         }
@@ -180,8 +180,8 @@ fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
         return Vec::new();
     }
 
-    // Unrelated files stay, because a shell pattern names them too. An unrelated folder is left
-    // out: the user named it for a Redis that it does not have.
+    // Unrelated files stay, because a shell pattern such as `*.yaml` names them too. An unrelated
+    // folder is left out: the user named it expecting a Redis, and it has none.
     let needed: BTreeSet<ObjectKey> = index.relevant(&roles).map(Object::key).collect();
     paths.retain(|named| !named.is_folder || !named.keys.is_disjoint(&needed));
 

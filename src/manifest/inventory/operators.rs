@@ -21,7 +21,8 @@ pub(crate) async fn load_for_api_group(
         return Ok(Vec::new());
     }
 
-    let tree = walk(top, false, root)?.tree;
+    let is_repository_root = false;
+    let tree = walk(top, is_repository_root, root)?.tree;
     let mut paths = BTreeSet::new();
     for file in &tree.files {
         // A file that cannot be read is not part of an operator that can run.

@@ -1,5 +1,7 @@
 //! Groups the plain manifests of a directory tree into candidates.
 //!
+//! A candidate is a group of files that are loaded together as one possible deployment.
+//!
 //! Plain manifests have no kustomization or chart that says which files belong together. A folder
 //! becomes one candidate if its files can be applied together. Otherwise each file with a Redis
 //! becomes a candidate, together with the other files that this Redis needs.
@@ -244,7 +246,7 @@ fn key_with_namespace(object: &Object) -> ObjectKey {
     key
 }
 
-/// Returns one settled set with copies of the files' objects, without the locations of their
+/// Returns one finalized set with copies of the files' objects, without the locations of their
 /// fields.
 fn combined_set<'f>(files: impl IntoIterator<Item = &'f PlainFile>) -> ManifestSet {
     let objects = files
@@ -295,7 +297,7 @@ fn seems_to_define(text: &str, key: &ObjectKey) -> bool {
     has_field(&format!("kind: {}", key.kind)) && has_field(&format!("name: {}", key.name))
 }
 
-/// Whether one file or subfolder of `top` has every Redis and release.
+/// Whether all Redis servers and releases are in a single file or subfolder of `top`.
 pub(super) fn is_in_one_part(top: &Path, files: &[PlainFile]) -> bool {
     let entries: BTreeSet<PathBuf> = files
         .iter()
@@ -430,20 +432,31 @@ impl<'a> Grouping<'a> {
         }
     }
 
-    /// Adds the candidate at `path`, which consists of its `own` files, the files `beside` it, and
-    /// files from elsewhere that define the objects it still lacks.
+    /// Adds the candidate at `path`. It consists of `own_files`, `files_beside`, and files from
+    /// elsewhere (providers) that define the objects which it still lacks.
     ///
     /// Each environment may have its own version of such an object. Then there is one candidate for
     /// each version.
-    fn add_candidates(&mut self, path: &Path, own: &[&PlainFile], beside: &[&PlainFile]) {
-        let providers = self.providers_of_missing(path, own, beside);
+    fn add_candidates(
+        &mut self,
+        path: &Path,
+        own_files: &[&PlainFile],
+        files_beside: &[&PlainFile],
+    ) {
+        let providers = self.providers_of_missing(path, own_files, files_beside);
         let Some(versions) = providers.iter().find(|files| files.len() > 1) else {
-            self.candidates.push(build_candidate(path, own, beside, &providers, None));
+            self.candidates.push(build_candidate(path, own_files, files_beside, &providers, None));
             return;
         };
 
         for &version in versions {
-            self.candidates.push(build_candidate(path, own, beside, &providers, Some(version)));
+            self.candidates.push(build_candidate(
+                path,
+                own_files,
+                files_beside,
+                &providers,
+                Some(version),
+            ));
         }
     }
 
@@ -451,18 +464,19 @@ impl<'a> Grouping<'a> {
     fn providers_of_missing(
         &self,
         path: &Path,
-        own: &[&PlainFile],
-        beside: &[&PlainFile],
+        own_files: &[&PlainFile],
+        files_beside: &[&PlainFile],
     ) -> Vec<Vec<&'a PlainFile>> {
         // Only a file that is not among them can add an object.
-        if own.len() >= self.all_files.len() {
+        if own_files.len() >= self.all_files.len() {
             return Vec::new();
         }
 
         let defined: BTreeSet<ObjectKey> =
-            own.iter().chain(beside).flat_map(|file| file.keys()).collect();
-        own.iter()
-            .chain(beside)
+            own_files.iter().chain(files_beside).flat_map(|file| file.keys()).collect();
+        own_files
+            .iter()
+            .chain(files_beside)
             .flat_map(|file| &file.analysis().missing)
             .filter(|key| !defined.contains(key))
             .map(|key| self.nearest_providers(key, path, &defined))
@@ -583,29 +597,34 @@ fn needed_files<'f>(file: &PlainFile, mut neighbors: Vec<&'f PlainFile>) -> Vec<
 /// among several which define one object. That file then names the candidate.
 fn build_candidate(
     path: &Path,
-    own: &[&PlainFile],
-    beside: &[&PlainFile],
+    own_files: &[&PlainFile],
+    files_beside: &[&PlainFile],
     providers: &[Vec<&PlainFile>],
     version: Option<&PlainFile>,
 ) -> DeploymentCandidate {
-    let mut with: BTreeSet<PathBuf> = beside.iter().map(|file| file.path.clone()).collect();
+    let mut supporting_paths: BTreeSet<PathBuf> =
+        files_beside.iter().map(|file| file.path.clone()).collect();
     for files in providers {
         if let Some(provider) = pick_provider(files, version) {
-            with.insert(provider.path.clone());
+            supporting_paths.insert(provider.path.clone());
         }
     }
 
-    let files = own.iter().map(|file| file.path.clone()).chain(with.iter().cloned()).collect();
+    let files = own_files
+        .iter()
+        .map(|file| file.path.clone())
+        .chain(supporting_paths.iter().cloned())
+        .collect();
     let plan = RenderPlan { files, ..RenderPlan::default() };
 
     let mut name = path;
     if let Some(version) = version {
-        with.remove(&version.path);
-        with.insert(path.to_owned());
+        supporting_paths.remove(&version.path);
+        supporting_paths.insert(path.to_owned());
         name = &version.path;
     }
     DeploymentCandidate {
-        with: with.into_iter().collect(),
+        with: supporting_paths.into_iter().collect(),
         plan: Some(plan),
         ..DeploymentCandidate::new(CandidateKind::Manifests, name)
     }
@@ -623,8 +642,9 @@ fn pick_provider<'f>(
     itself.or(sibling).or(providers.first()).copied()
 }
 
-/// Whether the files cannot be applied together: two of them define the same Redis or release, or
-/// two folders define the same object of one.
+/// Whether the files cannot be applied together. That is so if two of them define the same Redis or
+/// release, or if files in different folders define the same object and a Redis or release has or
+/// needs it.
 fn are_alternatives(files: &[&PlainFile]) -> bool {
     let needed = LazyCell::new(|| {
         files.iter().flat_map(|file| &file.analysis().missing).collect::<BTreeSet<_>>()
@@ -641,11 +661,12 @@ fn are_alternatives(files: &[&PlainFile]) -> bool {
                 continue;
             }
 
-            let with_redis = [first, file].iter().filter(|file| !file.is_supporting()).count();
+            let files_with_redis =
+                [first, file].iter().filter(|file| !file.is_supporting()).count();
             let is_conflict = if first.is_in_same_folder(file) {
-                with_redis == 2 && !SHAREABLE_KINDS.contains(&key.kind.as_str())
+                files_with_redis == 2 && !SHAREABLE_KINDS.contains(&key.kind.as_str())
             } else {
-                with_redis > 0 || needed.contains(&key)
+                files_with_redis > 0 || needed.contains(&key)
             };
             if is_conflict {
                 return true;

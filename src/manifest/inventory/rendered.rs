@@ -169,7 +169,9 @@ impl<'t> RenderedPaths<'t> {
         candidates
     }
 
-    /// Returns `None` for a component, for a part of a chart, and if it cannot have a Redis.
+    /// Returns the candidate (a possible deployment) for the kustomization in `folder`. Returns
+    /// `None` for a component, for a part of a chart, and for a kustomization that cannot have a
+    /// Redis.
     fn kustomization_candidate(
         &self,
         folder: &Path,

@@ -60,8 +60,8 @@ impl DiscoveredDeployment {
     }
 }
 
-/// Builds a copy of the candidate, and repairs one error after each failed build. Returns `None`
-/// if that does not lead to a usable deployment.
+/// Builds a copy of the candidate's files, and repairs one error after each failed build. Returns
+/// `None` if that does not lead to a usable deployment.
 async fn load_repaired(
     original: &DeploymentCandidate,
     options: &LoadOptions,

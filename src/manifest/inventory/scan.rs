@@ -1,7 +1,8 @@
 //! Reads a directory tree once and sorts its files into candidates.
 //!
 //! A candidate is something that may be a deployment: a kustomization, a chart, a Compose project
-//! or a group of plain manifests. Nothing is rendered here.
+//! or a group of plain manifests. Nothing is rendered here. A release is what a Flux, Argo CD or
+//! helmfile declaration installs.
 
 use super::{
     CandidateKind, DeploymentCandidate,
@@ -60,7 +61,10 @@ impl Scan {
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
         match paths {
-            [path] => Self::for_path(path, true, options),
+            [path] => {
+                let allow_whole_folder = true;
+                Self::for_path(path, allow_whole_folder, options)
+            }
             _ => Ok(Self::with_named_candidate(DeploymentCandidate::from_paths(paths, options))),
         }
     }
@@ -101,7 +105,8 @@ impl Scan {
         scan.candidates = rendered.candidates(top, &options.charts, root);
         let is_merged = allow_whole_folder && scan.merge_plain_files(top, &plain_files, root)?;
         if !is_merged {
-            // If there are Compose files, the name of the folder stands for those too.
+            // If there are Compose files, the name of the folder stands for those too. Plain files
+            // whose Redis is in one file or subfolder are then named after that instead.
             let has_own_name =
                 !compose_files.is_empty() && plain::is_in_one_part(top, &plain_files);
             let may_use_folder = allow_whole_folder && !has_own_name;
@@ -130,9 +135,10 @@ impl Scan {
         let root = options.root();
         let mut scan = Self::with_named_candidate(DeploymentCandidate::from_path(path, options));
 
+        let is_repository_root = false;
         // Errors are ignored here: loading the chart reports the files that it cannot read.
         if path.join("Chart.yaml").under(root).is_file()
-            && let Ok(walked) = walk(path, false, root)
+            && let Ok(walked) = walk(path, is_repository_root, root)
         {
             let tree = &walked.tree;
             let rendered = RenderedPaths::read(path, tree, &options.trust);

@@ -1,4 +1,5 @@
-//! Lists the candidates of one version of a repository without loading them.
+//! Lists the candidates of one version of a repository without loading them. A candidate is a group
+//! of files that may deploy a Redis, such as a kustomization or a chart.
 //!
 //! `gate` uses the list to load only the candidates that a change can affect.
 
@@ -40,7 +41,8 @@ impl Survey {
         options: &LoadOptions,
         is_wanted: impl Fn(&DeploymentCandidate) -> bool,
     ) -> Result<(), ManifestError> {
-        let mut scan = Scan::for_path(Path::new("."), false, options)?;
+        let allow_whole_folder = false;
+        let mut scan = Scan::for_path(Path::new("."), allow_whole_folder, options)?;
         scan.candidates.retain(is_wanted);
         self.add_scan(scan);
         Ok(())
@@ -110,7 +112,8 @@ impl Survey {
         }
         scan.declaring_paths.clone_from(&self.declaring_paths);
 
-        let loaded = load_all(&mut scan, OnBuildError::Stop, true, options).await;
+        let loads_declared = true;
+        let loaded = load_all(&mut scan, OnBuildError::Stop, loads_declared, options).await;
         let mut deployments = without_bare_charts(loaded, options.root());
         for deployment in &mut deployments {
             let name = names_by_path[deployment.candidate.path()].clone();
@@ -121,7 +124,8 @@ impl Survey {
 
     /// Returns every chart of the repository, with or without a Redis.
     pub(crate) fn charts(root: &BaseFolder) -> Result<Vec<PathBuf>, ManifestError> {
-        let tree = walk(Path::new("."), true, root)?.tree;
+        let is_repository_root = true;
+        let tree = walk(Path::new("."), is_repository_root, root)?.tree;
         Ok(tree.charts.iter().map(|chart| files::normalize_path(chart)).collect())
     }
 }

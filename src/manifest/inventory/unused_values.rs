@@ -1,6 +1,8 @@
-//! Finds Helm values files that are not an environment of a chart, such as its examples.
+//! Finds Helm values files that nothing reads, such as the examples of a chart. The values file of
+//! an environment, such as `values-prod.yaml`, is not among them.
 //!
-//! Such a file is only tested if the user passes it with `--values`, so a remark points that out.
+//! Such a file is only tested if the user passes it with `--values`, so a remark in the report
+//! points that out.
 
 use super::rendered::RenderedPaths;
 use crate::{
