@@ -1,4 +1,5 @@
-//! Methods that earlier versions of the library offered and the program no longer uses.
+//! Methods that released versions of the library offered, and that the program itself no longer
+//! uses. They stay so that code which depends on the library still compiles.
 
 use crate::{
     manifest::{
@@ -91,7 +92,7 @@ impl Style {
 }
 
 impl Image {
-    /// The field `fixture`.
+    /// Returns the name of the example program that runs in place of the image, if there is one.
     #[must_use]
     pub fn fixture_name(&self) -> Option<&'static str> {
         self.fixture
@@ -99,7 +100,8 @@ impl Image {
 }
 
 impl Programs {
-    /// The version of the Redis that stands in for an image, if the tag asks for another.
+    /// Returns the version of the Redis program that runs in place of `image`, if the image's tag
+    /// asks for another version.
     #[must_use]
     pub fn other_version(&self, image: &str) -> Option<&str> {
         let reference = ImageRef::parse(image);

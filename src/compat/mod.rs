@@ -1,15 +1,18 @@
 //! Keeps the paths, types and methods of released versions of the library working. Only
 //! `src/lib.rs` imports it.
 //!
-//! Each public module here has a released name. It offers the public items of the module that has
-//! moved, and those that have left it. Start with the list in this file.
+//! Each public module here has the name under which it was released. It re-exports the module
+//! that now has that code, and any items that have since moved elsewhere. Start with the list in
+//! this file.
 //!
-//! `config.rs` and `verdict/` keep the released shapes of `Config`, `ScenarioResult`, `Changes` and
-//! `Event`, and of `Verdict` and `Guarantee`, which hold results. They are converted to and from
-//! the engine's types of the same names, so those may grow. The released shapes must not change.
+//! The engine is the rest of the crate. `config.rs` and `verdict/` keep copies of the released
+//! `Config`, `ScenarioResult`, `Changes` and `Event`, and of `Verdict` and `Guarantee`, which hold
+//! results. The copies are converted to and from the engine's types of the same names. So the
+//! engine's types may gain fields and variants, while the released shapes must not change.
 //!
 //! `conversions.rs` has the methods that take or return these shapes, and `methods.rs` those that
-//! the program no longer uses. `built_in.rs` passes the built-in systems for released functions.
+//! the program no longer uses. `built_in.rs` wraps engine functions that now take the built-in
+//! example systems as an argument.
 
 mod built_in;
 mod collection;
@@ -28,7 +31,7 @@ pub mod monitoring {
     pub const OF_THE_CLIENT: [&str; 3] = crate::systems::aikernel::METRICS.names();
 }
 
-/// Mutants and their trials.
+/// Mutants (deliberate mistakes in manifests), and the trials that run scenarios under them.
 pub mod mutants {
     pub use crate::{
         compat::built_in::mutants as all,
@@ -37,7 +40,8 @@ pub mod mutants {
     };
 }
 
-/// The names under which this program is an example server.
+/// The names under which this program acts as a server of a built-in example, when it is started
+/// under such a name.
 pub mod servers {
     use crate::{
         plan::example_server,
@@ -47,7 +51,7 @@ pub mod servers {
 
     /// The MCP servers.
     pub const MCP_SERVER: &str = mcp::SERVER.program;
-    /// The stand-in for MinIO.
+    /// The object store that runs in place of MinIO.
     pub const OBJECT_STORE: &str = mcp::OBJECT_STORE.program;
     /// The dispatcher of jobs.
     pub const DISPATCHER: &str = agentsmith::DISPATCHER.program;
@@ -73,6 +77,7 @@ pub mod spec {
     /// The name of each built-in system, and the kustomization that its document applies.
     pub const BUILT_IN: &[(&str, &str)] = &{
         let mut all = [("", ""); BUILT_INS.0.len()];
+        // A constant cannot use iterators. `BUILT_INS.0` is the slice of systems.
         let mut index = 0;
         while index < all.len() {
             all[index] = (BUILT_INS.0[index].name, BUILT_INS.0[index].entry);

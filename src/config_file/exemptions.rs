@@ -1,4 +1,5 @@
-//! The key `exempt` of a system: guarantees that a team has decided not to test.
+//! Reads `systems.NAME.exempt` in the config file: the guarantees (Gherkin `Rule`s) that a team has
+//! decided not to test, each with a reason.
 
 use super::ConfigError;
 use crate::manifest::Place;

@@ -31,11 +31,14 @@ impl ClientConfig {
     pub(super) fn resolve(
         &mut self,
         folder: &Path,
-        file: &Path,
+        config_file: &Path,
         root: &BaseFolder,
     ) -> Result<(), ConfigError> {
         let invalid = |problem: &str| {
-            Err(ConfigError::Invalid { place: file.display().to_string(), problem: problem.into() })
+            Err(ConfigError::Invalid {
+                place: config_file.display().to_string(),
+                problem: problem.into(),
+            })
         };
         if self.password_env.is_some() && self.password_file.is_some() {
             return invalid(
@@ -54,7 +57,7 @@ impl ClientConfig {
             ("key-file", key_file),
         ] {
             if let Some(path) = path {
-                *path = existing(folder, path, file, format!("clients.{key}"), root)?;
+                *path = existing(folder, path, config_file, format!("clients.{key}"), root)?;
             }
         }
         Ok(())
@@ -71,11 +74,11 @@ impl ClientConfig {
     }
 }
 
-/// `wanted` is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`.
+/// Whether `wanted` names this workload. It may be `NAME`, `KIND/NAME` or `NAMESPACE/NAME`.
 pub(super) fn names_workload(wanted: &str, kind: &str, namespace: &str, name: &str) -> bool {
     match wanted.split_once('/') {
-        Some((scope, wanted)) => {
-            wanted == name && (scope == namespace || scope.eq_ignore_ascii_case(kind))
+        Some((scope, wanted_name)) => {
+            wanted_name == name && (scope == namespace || scope.eq_ignore_ascii_case(kind))
         }
         None => wanted == name,
     }

@@ -1,4 +1,6 @@
-//! The `mcp` section of the config file: what `tools/list` does not reveal about a server.
+//! Reads the `mcp` section of the config file, for the built-in system that tests MCP (Model
+//! Context Protocol) servers. The section says how to use a server where its `tools/list` does not
+//! reveal that.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -24,7 +26,8 @@ pub enum ServerKind {
 /// The settings of all servers.
 pub type McpConfig = BTreeMap<ServerKind, ServerConfig>;
 
-/// The schema of a map would allow any key.
+/// Returns the schema of the section, with its keys limited to the known servers. The usual schema
+/// of a map would allow any key.
 pub(super) fn schema(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = generator.subschema_for::<McpConfig>();
     schema.insert("propertyNames".into(), generator.subschema_for::<ServerKind>().into());

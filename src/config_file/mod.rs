@@ -1,6 +1,8 @@
 //! Reads `redis-conformance.yaml`: which systems there are, which program stands for an image, how
 //! registries are reached; unknown keys are errors.
 //!
+//! A system is a set of manifests together with the feature files that test it.
+//!
 //! `Config` is the whole file. Start at `Config::find`, which reads the named file, or else the one
 //! in the current folder. Without either, the configuration is empty. Paths in the file are
 //! relative to it. A file that cannot be used gives a `ConfigError`.
@@ -121,7 +123,7 @@ pub struct Acceptance {
     pub(crate) path: Option<PathBuf>,
 }
 
-/// The key may have only comments below it.
+/// Reads `uses`. The key may have only comments below it, which YAML reads as null.
 fn uses<'de, D: serde::Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<String, Use>, D::Error> {
@@ -290,12 +292,13 @@ impl Config {
         self.built_ins.find(name)
     }
 
-    /// The sections that change what the steps of a system do, as a text to compare.
+    /// Returns the sections that change what the steps of a system do, as text. `gate` compares
+    /// this text between two versions of the config file.
     pub(crate) fn read_by_steps(&self, system: &str) -> String {
         format!("{:?} {:?}", self.systems.start.get(system), self.mcp)
     }
 
-    /// The entry of `accept` for this rule in this file.
+    /// Returns the entry of `accept` that covers the finding with this id in this manifest file.
     pub(crate) fn acceptance(&self, id: &str, file: &Path) -> Option<&Acceptance> {
         let is_below = |path: &PathBuf| {
             crate::manifest::normalize_path(file).starts_with(crate::manifest::normalize_path(path))
@@ -307,10 +310,13 @@ impl Config {
 
     /// Returns how the applications use a Redis.
     pub(crate) fn usage(&self, applications: &ApplicationAnalysis, redis: &Redis) -> RedisUsage {
-        applications.usage(redis, self.stated_use(&redis.server.id.workload), !self.all_findings)
+        let stated_use = self.stated_use(&redis.server.id.workload);
+        let hides_findings = !self.all_findings;
+        applications.usage(redis, stated_use, hides_findings)
     }
 
-    /// The value of the longest key of `uses` that names a workload.
+    /// Returns the use (cache, queue or store) that `uses` gives a workload. If several keys name
+    /// the workload, the longest counts.
     pub(crate) fn stated_use(&self, key: &ObjectKey) -> Option<Use> {
         self.uses
             .iter()
@@ -332,9 +338,9 @@ impl Config {
     /// The shortest `operator-failover` of the entries at or above one of these paths.
     pub(crate) fn operator_failover(&self, paths: &[&Path]) -> Option<Duration> {
         let mut timeouts = Vec::new();
-        for (top, limits) in &self.limits {
+        for (limited_path, limits) in &self.limits {
             if let Some(timeout) = limits.operator_failover
-                && paths.iter().any(|path| self.is_at_or_below(path, top))
+                && paths.iter().any(|path| self.is_at_or_below(path, limited_path))
             {
                 timeouts.push(timeout);
             }
@@ -343,16 +349,20 @@ impl Config {
     }
 
     /// Compares two paths with their links followed. Both must exist.
-    fn is_at_or_below(&self, path: &Path, top: &Path) -> bool {
+    fn is_at_or_below(&self, path: &Path, ancestor: &Path) -> bool {
         let Ok(path) = path.under(&self.root_of_paths).canonicalize() else { return false };
-        let Ok(top) = top.under(&self.root_of_paths).canonicalize() else { return false };
-        path.starts_with(top)
+        let Ok(ancestor) = ancestor.under(&self.root_of_paths).canonicalize() else { return false };
+        path.starts_with(ancestor)
     }
 
     /// The top of the Git repository that the file is in, or else its folder, as an absolute path.
     pub(crate) fn root(&self) -> PathBuf {
         let folder = self.root_of_paths.real(&self.folder);
-        folder.ancestors().find(|above| above.join(".git").exists()).unwrap_or(&folder).to_owned()
+        folder
+            .ancestors()
+            .find(|ancestor| ancestor.join(".git").exists())
+            .unwrap_or(&folder)
+            .to_owned()
     }
 
     /// Reads the named file, or else the one in the current folder. Without either, the
@@ -361,17 +371,18 @@ impl Config {
         Self::find_before(named, None, root)
     }
 
-    /// Like [`Self::find`], but the file may name `feature` although that is not written yet.
+    /// Like [`Self::find`], but the file may name `unwritten_feature`, a feature file that does not
+    /// exist yet.
     pub(crate) fn find_before(
         named: Option<&Path>,
-        feature: Option<&Path>,
+        unwritten_feature: Option<&Path>,
         root: &BaseFolder,
     ) -> Result<Self, ConfigError> {
         let default_file = Path::new(FILE);
         match named {
-            Some(path) => Self::read_before(path, feature, root),
+            Some(path) => Self::read_before(path, unwritten_feature, root),
             None if default_file.under(root).exists() => {
-                Self::read_before(default_file, feature, root)
+                Self::read_before(default_file, unwritten_feature, root)
             }
             None => Ok(Self { root_of_paths: root.clone(), ..Self::default() }),
         }
@@ -382,9 +393,10 @@ impl Config {
         Self::read_before(path, None, BaseFolder::CURRENT)
     }
 
+    /// Reads and checks a config file, and resolves its paths. `unwritten_feature` need not exist.
     fn read_before(
         path: &Path,
-        feature: Option<&Path>,
+        unwritten_feature: Option<&Path>,
         root: &BaseFolder,
     ) -> Result<Self, ConfigError> {
         let mut config = parse(&text_of(path, root)?, path)?;
@@ -409,7 +421,7 @@ impl Config {
             .check()
             .map_err(|cause| ConfigError::Registries { file: path.to_path_buf(), cause })?;
 
-        config.systems.resolve(folder, path, feature, root)?;
+        config.systems.resolve(folder, path, unwritten_feature, root)?;
         for (manifests, limits) in std::mem::take(&mut config.limits) {
             let manifests = existing(folder, &manifests, path, "limits".into(), root)?;
             config.limits.insert(manifests, limits);
@@ -419,7 +431,8 @@ impl Config {
     }
 }
 
-/// Compose allows names that Kubernetes does not.
+/// Whether a key of `uses` names this workload. The key is also tried in Kubernetes spelling,
+/// because a Compose service may have capitals, `_` and `.` in its name.
 fn names_redis(name: &str, key: &ObjectKey) -> bool {
     [name, &name.replace(['_', '.'], "-").to_lowercase()]
         .iter()
@@ -448,7 +461,7 @@ fn parse(text: &str, path: &Path) -> Result<Config, ConfigError> {
 
 fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
     let place = match error.location() {
-        Some(at) => format!("{}:{}:{}", path.display(), at.line(), at.column()),
+        Some(location) => format!("{}:{}:{}", path.display(), location.line(), location.column()),
         None => path.display().to_string(),
     };
     if matches!(error.without_snippet(), serde_saphyr::Error::NullIntoString { .. }) {
@@ -462,11 +475,11 @@ fn invalid_file(error: &serde_saphyr::Error, path: &Path) -> ConfigError {
     ConfigError::Invalid { place, problem: problem.trim_start_matches("error: ").to_owned() }
 }
 
-/// Joins `path` to `folder` and checks that it exists. The error names `file` and `key`.
+/// Joins `path` to `folder` and checks that it exists. The error names `config_file` and `key`.
 fn existing(
     folder: &Path,
     path: &Path,
-    file: &Path,
+    config_file: &Path,
     key: String,
     root: &BaseFolder,
 ) -> Result<PathBuf, ConfigError> {
@@ -474,7 +487,7 @@ fn existing(
     if path.under(root).exists() {
         Ok(path)
     } else {
-        Err(ConfigError::Missing { file: file.to_path_buf(), key, path })
+        Err(ConfigError::Missing { file: config_file.to_path_buf(), key, path })
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) fn schema() -> String {
     format!("{:#}\n", settings.into_generator().into_root_schema_for::<Config>().as_value())
 }
 
+/// Adapts one part of the schema to how people write the YAML file in an editor.
 fn for_yaml(schema: &mut Schema) {
     // An editor would insert the defaults, which are only Rust's empty values.
     schema.remove("default");
@@ -27,10 +28,12 @@ fn for_yaml(schema: &mut Schema) {
     }
 }
 
+/// The schema of a size such as `8 GiB`, or of a number of bytes.
 pub(super) fn size(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": ["string", "integer"], "pattern": "^[0-9][0-9.]* *([KMGTPEkmgtpe][Ii]?)?[Bb]?$", "minimum": 0 })
 }
 
+/// The schema of a duration such as `15s`.
 pub(super) fn duration(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "pattern": "[0-9] *[A-Za-zµ]|:[0-9]" })
 }

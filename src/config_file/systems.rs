@@ -1,4 +1,9 @@
-//! The key `systems` of the config file. An entry without `features` is for a built-in system.
+//! Reads the key `systems` of the config file.
+//!
+//! A system is a set of manifests together with the feature files that test it. An entry without
+//! `features` is for a built-in system, whose features come with this program. A variant is another
+//! form of a system's manifests that steps can name, and a document is a Markdown file that states
+//! the guarantees.
 
 use super::{ConfigError, Exemption, SystemPaths, existing};
 use crate::{
@@ -17,13 +22,14 @@ use std::{
 /// The entries below `systems`, split into maps by the name of the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Systems {
-    /// Those with features of their own. Of several Compose files, `manifests` is the last.
+    /// The systems with their own features. If one lists several Compose files, `manifests` is the
+    /// last of them.
     pub(crate) own: BTreeMap<String, SystemPaths>,
-    /// Those with manifests and without features, each with its line.
+    /// The systems that have manifests and no features, each with its line in the config file.
     built_in: BTreeMap<String, Place>,
-    /// The manifests of both kinds.
+    /// The manifests of the systems in `own` and in `built_in`.
     pub(crate) sources: BTreeMap<String, ManifestArguments>,
-    /// By system and name. One without manifests has those of its system.
+    /// The variants, by system and name. A variant without manifests uses those of its system.
     pub(crate) variants: BTreeMap<String, BTreeMap<String, ManifestArguments>>,
     /// The Markdown files of each system that has an entry.
     pub(crate) documents: BTreeMap<String, Vec<PathBuf>>,
@@ -47,6 +53,7 @@ pub(crate) struct ManifestArguments {
     pub(crate) releases: Vec<String>,
 }
 
+// The value of a key that takes one string or a list of them.
 #[derive(Deserialize, JsonSchema)]
 #[serde(
     untagged,
@@ -62,17 +69,17 @@ enum Texts {
     Number(serde_json::Number),
 }
 
-/// The items of a key, or `others` if it is left out.
-fn items_or<T: Clone + From<String>>(key: Option<&Texts>, others: &[T]) -> Vec<T> {
-    match key {
-        None => others.to_vec(),
+/// Returns the items in the value of a key, or `default` if the key is left out.
+fn items_or<T: Clone + From<String>>(value: Option<&Texts>, default: &[T]) -> Vec<T> {
+    match value {
+        None => default.to_vec(),
         Some(Texts::One(text)) => vec![text.clone().into()],
         Some(Texts::Several(texts)) => texts.iter().cloned().map(T::from).collect(),
         Some(Texts::Number(number)) => vec![number.to_string().into()],
     }
 }
 
-/// A list whose items are all commented out is empty, and not left out.
+/// Reads a list. If all its items are commented out, it counts as empty and not as left out.
 fn empty_if_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
@@ -106,7 +113,8 @@ macro_rules! with_source {
         }
 
         impl $name {
-            /// Keys that it leaves out are those of `base`, except for the manifests.
+            /// Returns the entry's arguments. Keys that it leaves out come from `base`, except for
+            /// `manifests`.
             fn source(&self, base: &ManifestArguments) -> ManifestArguments {
                 ManifestArguments {
                     manifests: items_or(self.manifests.as_ref(), &[]),
@@ -262,48 +270,48 @@ impl Systems {
     }
 
     /// Checks the entries and resolves their paths against the folder of the config file. The
-    /// `unwritten` feature need not exist.
+    /// file `unwritten_feature` need not exist.
     pub(super) fn resolve(
         &mut self,
         folder: &Path,
-        file: &Path,
-        unwritten: Option<&Path>,
+        config_file: &Path,
+        unwritten_feature: Option<&Path>,
         root: &BaseFolder,
     ) -> Result<(), ConfigError> {
         for (name, paths) in &mut self.own {
-            if let Some(feature) = unwritten
+            if let Some(feature) = unwritten_feature
                 && normalize_path(&folder.join(&paths.features)) == normalize_path(feature)
             {
                 paths.features = feature.to_path_buf();
             } else {
                 let key = format!("systems.{name}.features");
-                paths.features = existing(folder, &paths.features, file, key, root)?;
+                paths.features = existing(folder, &paths.features, config_file, key, root)?;
             }
         }
         for place in self.built_in.values_mut() {
-            place.file = file.to_owned().into();
+            place.file = config_file.to_owned().into();
         }
 
         // The two maps have the same keys.
         for ((name, source), variants) in self.sources.iter_mut().zip(self.variants.values_mut()) {
-            source.resolve(folder, file, &format!("systems.{name}"), root)?;
+            source.resolve(folder, config_file, &format!("systems.{name}"), root)?;
             if let Some(paths) = self.own.get_mut(name) {
                 paths.manifests = source.manifests.last().cloned().unwrap_or_default();
             }
             for (variant, source) in variants {
                 let key = format!("systems.{name}.variants.{variant}");
-                source.resolve(folder, file, &key, root)?;
+                source.resolve(folder, config_file, &key, root)?;
             }
         }
         for document in self.documents.values_mut().flatten() {
             *document = folder.join(&*document);
         }
-        self.exemptions.iter_mut().try_for_each(|exemption| exemption.resolve(file))
+        self.exemptions.iter_mut().try_for_each(|exemption| exemption.resolve(config_file))
     }
 }
 
 impl ManifestArguments {
-    /// Whether its path alone gives the same objects.
+    /// Whether these arguments are a single path of manifests and nothing else.
     pub(crate) fn is_one_path(&self) -> bool {
         let first_path = self.manifests.iter().take(1).cloned().collect();
         *self == Self { manifests: first_path, ..Self::default() }
@@ -312,7 +320,7 @@ impl ManifestArguments {
     fn resolve(
         &mut self,
         folder: &Path,
-        file: &Path,
+        config_file: &Path,
         key: &str,
         root: &BaseFolder,
     ) -> Result<(), ConfigError> {
@@ -327,17 +335,17 @@ impl ManifestArguments {
             ("values", &mut self.values),
         ] {
             for path in paths.iter_mut().filter(|path| name != "manifests" || !is_remote(path)) {
-                *path = existing(folder, path, file, format!("{key}.{name}"), root)?;
+                *path = existing(folder, path, config_file, format!("{key}.{name}"), root)?;
             }
         }
 
         let invalid = |problem: String| {
-            Err(ConfigError::Invalid { place: file.display().to_string(), problem })
+            Err(ConfigError::Invalid { place: config_file.display().to_string(), problem })
         };
         if let Some(problem) = not_one_project(&self.manifests, "`with`", root) {
             return invalid(format!("{key}.manifests: {problem}"));
         }
-        // The entry is not quoted: it may be a password.
+        // The message does not quote the entry, because it may hold a password.
         match self.set.iter().position(|set| !set.contains('=')) {
             Some(index) => {
                 invalid(format!("entry {} of {key}.set has no `=`; write KEY=VALUE", index + 1))
@@ -347,19 +355,23 @@ impl ManifestArguments {
     }
 }
 
-/// Why these paths cannot be the manifests of one system. `with` is the key or the flag for further
-/// manifests.
-pub(crate) fn not_one_project(paths: &[PathBuf], with: &str, root: &BaseFolder) -> Option<String> {
+/// Returns the reason why these paths cannot be the manifests of one system, or `None` if they can.
+/// `with_option` is the config key or the flag that the message suggests for further manifests.
+pub(crate) fn not_one_project(
+    paths: &[PathBuf],
+    with_option: &str,
+    root: &BaseFolder,
+) -> Option<String> {
     let [first, _, ..] = paths else { return None };
-    let (kind, other) = if is_compose_file(first, root) {
+    let (kind, misfit) = if is_compose_file(first, root) {
         ("Compose files", paths.iter().find(|path| !is_compose_file(path, root))?)
     } else {
         ("plain manifests", paths.iter().find(|path| plain_files(path, root).is_none())?)
     };
     Some(format!(
         "this list can only have {kind}, and {} is none; name one path, and the others under \
-         {with}",
-        other.display()
+         {with_option}",
+        misfit.display()
     ))
 }
 

@@ -1,4 +1,7 @@
-//! The released shape of what a change does.
+//! Keeps the released shape of `Changes`, the comparison of two versions of the manifests.
+//!
+//! The program itself uses `verdicts::change::Changes`, here called `Engine`, which may gain
+//! fields. This copy converts to that type and lets it do the work.
 
 use super::{Ending, Reported, Verdict};
 use crate::verdicts::change::Changes as Engine;

@@ -1,4 +1,7 @@
-//! The released shapes of a scenario's result and of the types that hold one.
+//! Keeps the released shapes of a scenario's result and of the types that hold one.
+//!
+//! The program itself uses the types of the same names in `verdicts`, here called `engine`, which
+//! may gain fields. These copies convert to those types and let them do the work.
 
 pub mod change;
 pub mod survival;
@@ -8,6 +11,8 @@ use crate::{manifest::Place, verdicts as engine};
 use serde::{Deserialize, Serialize};
 use std::{path::PathBuf, time::Duration};
 
+/// Defines the released `ScenarioResult` with these fields, and its conversions from and to the
+/// engine's type.
 macro_rules! scenario_result {
     ($($field:ident: $type:ty,)+) => {
         /// One finished scenario.
@@ -70,7 +75,7 @@ impl ScenarioResult {
         self.clone().into()
     }
 
-    /// Whether the scenario was skipped because the manifests lack its subject.
+    /// Whether the scenario was skipped because the manifests lack the thing that it tests.
     #[must_use]
     pub fn is_absent(&self) -> bool {
         self.engine().is_absent()
@@ -187,7 +192,8 @@ impl Verdict {
         )
     }
 
-    /// The most scenarios that ran beside one while its outage was measured.
+    /// Returns the largest number of other scenarios that ran while one scenario measured an
+    /// outage.
     #[must_use]
     pub fn beside_outages(&self) -> usize {
         self.engine().beside_outages()
@@ -199,8 +205,8 @@ impl Verdict {
         self.engine().exit(strict)
     }
 
-    /// The exit code that these events ask for: a loss fails, and so does an event that was not
-    /// tried.
+    /// Like [`Self::exit`], but each Redis must also survive the `required` events. The run fails
+    /// if one of them loses writes or was not tried.
     #[must_use]
     pub fn exit_with(&self, strict: bool, required: &[survival::Event]) -> Ending {
         self.engine().exit_with_required(

@@ -1,10 +1,14 @@
-//! The released events, which programs match exhaustively. The engine's list may grow.
+//! Keeps the released list of events (disruptions such as a deleted pod).
+//!
+//! Users of the library match this enum exhaustively, so it must not gain variants. The program
+//! itself uses `survival::Event`, here called `Engine`, which may.
 
 use crate::survival::Event as Engine;
 pub use crate::verdicts::survival::*;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
+/// Defines the released `Event` with these variants, and its conversion to the engine's type.
 macro_rules! released {
     ($($variant:ident)+) => {
         /// Something that can happen to a Redis, in the order of the report.
@@ -36,7 +40,7 @@ released! {
 }
 
 impl Event {
-    /// `None` for an event that came later.
+    /// Returns `None` for an event that was added after this list was released.
     pub(in crate::compat) fn from_engine(event: Engine) -> Option<Self> {
         Self::ALL.iter().copied().find(|released| *released == event)
     }

@@ -1,5 +1,8 @@
-//! A container that may be a client of Redis: its settings, and whether it may have further
-//! settings that the manifests do not show.
+//! Describes a container that may be a client of Redis: its settings, and whether it may have
+//! further settings that the manifests do not show.
+//!
+//! A setting is an environment variable, an argument or a line of a mounted file. A worker is an
+//! application that takes jobs from a queue.
 
 use crate::manifest::{
     Container, ObjectIndex,
@@ -46,13 +49,13 @@ pub(super) struct ClientContainer<'c> {
 }
 
 impl<'c> ClientContainer<'c> {
-    pub(super) fn new(set: &ObjectIndex<'_>, container: &'c Container<'c>) -> Self {
-        let mut settings = settings::for_container(set, container);
+    pub(super) fn new(objects: &ObjectIndex<'_>, container: &'c Container<'c>) -> Self {
+        let mut settings = settings::for_container(objects, container);
         if settings.iter().any(ContainerSetting::is_bundled) && has_non_client_image(container) {
             settings.retain(|setting| !setting.is_bundled());
         }
 
-        Self { container, settings, has_hidden_settings: has_hidden_settings(set, container) }
+        Self { container, settings, has_hidden_settings: has_hidden_settings(objects, container) }
     }
 
     /// Whether the container is built from the project's code or mounts files. Either may supply
@@ -94,6 +97,7 @@ fn mounted_volumes<'c>(container: &'c Container<'c>) -> impl Iterator<Item = &'c
 fn has_project_files(volume: &Value) -> bool {
     let kinds_with_files = ["configMap", "secret", "projected", "hostPath"];
     let claim = json::text(volume, "/persistentVolumeClaim/claimName");
+    // A folder that a Compose service mounts from its project becomes a claim named `folder-...`.
     kinds_with_files.iter().any(|kind| volume.get(kind).is_some()) || claim.starts_with("folder-")
 }
 

@@ -2,6 +2,10 @@
 //!
 //! A connection records two things: how a test client can connect in the same way (its [`Dial`]),
 //! and the [`ConnectionFault`] that the manifests show, if any.
+//!
+//! The set is all objects of the manifests. An entrance is a port of a Service at which a Redis, a
+//! Sentinel or a proxy answers. A `FactSource` says how certain a fact is: written in the files, or
+//! inferred under an assumption that its text states.
 
 use super::{
     client::{BundledSetting, ClientContainer},
@@ -64,6 +68,7 @@ pub(crate) struct AppConnection {
     /// `None` if a test cannot try the connection.
     pub(crate) dial: Option<Dial>,
     pub(crate) fault: Option<ConnectionFault>,
+    /// How certain each fact about the client is, such as its host, port and password.
     pub(crate) sources: FactSources,
     /// Why the manifests do not show whether the connection, or a part of it, works.
     pub(crate) unknown: Option<String>,
@@ -73,7 +78,8 @@ pub(crate) struct AppConnection {
     pub(crate) is_external: bool,
     /// Whether all clients only form the Redis Cluster, and use no data.
     pub(crate) is_cluster_setup: bool,
-    /// `None` if the setting is written for this container alone.
+    /// The env files, ConfigMaps or Secrets from which the container takes the setting along with
+    /// all others. `None` if the setting is written for this container alone.
     pub(super) bundled: Option<BundledSetting>,
     /// Whether the connection has a fault while the workload may not use Redis at all: the only
     /// sign is an env file that the workload shares with a client.
@@ -253,10 +259,10 @@ impl AppConnection {
             ..Self::new(workload, configured.setting, address)
         };
 
-        if let Some(flaw) = configured.address.flaw {
+        if let Some(url_error) = configured.address.flaw {
             let source = FactSource::inferred("its library refuses such a URL, as most do");
             connection.address.clear();
-            connection.report_fault(ConnectionFaultKind::Url, flaw, source);
+            connection.report_fault(ConnectionFaultKind::Url, url_error, source);
             return Some(connection);
         }
 
@@ -292,13 +298,14 @@ impl AppConnection {
             .filter(|connection| connection.dial.is_some())?;
 
         let may_be_overridden = switch.is_in_file && client.has_hidden_settings;
-        let finality =
+        let finality_source =
             FactSource::written_if(!may_be_overridden, "no other setting overrides this one");
         let fault = ConnectionFault {
             kind: ConnectionFaultKind::SwitchedOff,
             why: format!("{} switches it off", switch.name),
             place: switch.place.clone(),
-            source: switch.source.clone().max(finality),
+            // The less certain of the two sources is the greater.
+            source: switch.source.clone().max(finality_source),
         };
         Some(Self {
             dial: None,
@@ -477,7 +484,8 @@ impl AppConnection {
 
         let is_for_reading =
             is_for_readers(&self.setting) || is_for_readers(service.written_name());
-        let writes = workload.lasts() && !is_for_reading;
+        let is_long_running = workload.lasts();
+        let writes = is_long_running && !is_for_reading;
         if writes && route.leads_to_one_pod(&via) && network.fails_over(route.redis) {
             let why = "it writes to one Redis, which is a replica after a failover";
             self.report_fault(ConnectionFaultKind::Replica, why, FactSource::Written);
@@ -496,7 +504,7 @@ impl AppConnection {
         }
     }
 
-    /// Returns [`Dial::hosts`].
+    /// Returns the fully qualified hosts and the ports that a test client connects to.
     fn hosts_to_dial(&self, route: &RouteToRedis<'_>) -> Vec<(String, u16)> {
         let ports = &route.ports;
         let port = match (ports.requested, ports.exact) {
@@ -564,7 +572,9 @@ impl AppConnection {
         self.report_fault(ConnectionFaultKind::Database, why, source);
     }
 
-    /// Checks whether the network policies admit the connection. Returns [`Dial::pod`].
+    /// Checks whether the network policies admit the connection. Returns the client's namespace and
+    /// which pod selectors match the client, or `None` unless NetworkPolicies decide the
+    /// connection.
     fn check_policies(
         &mut self,
         set: &ObjectIndex<'_>,
@@ -621,7 +631,7 @@ fn workload_keys(servers: &[&Redis]) -> Vec<ObjectKey> {
     servers.iter().map(|redis| redis.server.id.workload.clone()).collect()
 }
 
-/// Returns [`AppConnection::address`].
+/// Returns the hosts and ports of an address as the user's files spell them, separated by commas.
 fn written_address(
     network: &RedisNetwork<'_>,
     client: &Object,
@@ -651,7 +661,8 @@ fn reached_redis<'s>(
     }
 }
 
-/// Returns the client's login for the Sentinels, given its login for Redis.
+/// Returns the client's login for the Sentinels, given its login for Redis. Unless the manifests
+/// show both, the test uses its own credentials.
 fn sentinel_login(configured: &ConfiguredAddress<'_>, redis_login: &ClientLogin) -> ClientLogin {
     match configured.sentinel_password.and_then(ContainerSetting::known_value) {
         Some(password) if *redis_login != ClientLogin::Ours && !password.is_empty() => {
@@ -672,6 +683,7 @@ fn last_database(redis: &Redis) -> Option<u32> {
 
     let count = match config.value(setting) {
         Some(count) => count,
+        // The default only applies if the manifests show the whole start command.
         None if redis.hidden_start.is_none() => default,
         None => return None,
     };

@@ -1,5 +1,9 @@
-//! Reads the containers of a set, and collects their connections to Redis, their passwords and the
-//! hints at what they use Redis for.
+//! Reads the containers in the manifests, and collects their connections to Redis, their passwords
+//! and the hints at what they use Redis for (cache, queue or store).
+//!
+//! A setting is bundled if the container gets it with all other variables of an env file, ConfigMap
+//! or Secret, and so may not use it. A connection's `dial` says how a test client can connect in
+//! the same way.
 
 use super::{
     AppConnection, ApplicationAnalysis, ConnectionFaultKind,
@@ -130,7 +134,8 @@ impl ApplicationAnalysis {
     ) -> Vec<AppConnection> {
         let resolved = resolve_addresses(network, client, addresses);
         let write_addresses = write_addresses(&resolved);
-        let working_stems: Vec<&[String]> = resolved
+        // The stem is the part of a setting's name before `host` or `url`.
+        let working_name_prefixes: Vec<&[String]> = resolved
             .iter()
             .filter(|address| address.connection.fault.is_none())
             .map(|address| address.configured.stem)
@@ -154,14 +159,15 @@ impl ApplicationAnalysis {
                 assume_read_only(&mut connection);
             }
 
-            let has_working_variant = working_stems.contains(&configured.stem);
+            let has_working_sibling = working_name_prefixes.contains(&configured.stem);
             let may_be_overridden = configured.setting.is_in_file && client.has_hidden_settings;
-            if connection.fault.is_some() && (has_working_variant || may_be_overridden) {
+            if connection.fault.is_some() && (has_working_sibling || may_be_overridden) {
                 connection.sources.host =
                     FactSource::inferred("no other setting overrides this one");
             }
 
-            if !client.container.image().is_official() {
+            let runs_redis_image = client.container.image().is_official();
+            if !runs_redis_image {
                 let purposes = client.uses(network, configured, addresses);
                 if !purposes.is_empty() || !configured.only_mentions_a_cache() {
                     for redis in &connection.redis {
@@ -280,6 +286,7 @@ fn only_forms_cluster(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool 
     commands.iter().any(ScriptCommand::creates_cluster) && commands.iter().all(leaves_data_alone)
 }
 
+/// Whether a `redis-cli` command only manages or pings the cluster, and touches no keys.
 fn leaves_data_alone(command: &ScriptCommand) -> bool {
     let has_any = |words: &[&str]| words.iter().any(|word| command.has_argument(word));
     has_any(&["--cluster", "cluster", "ping"]) && !has_any(&["call", "import"])

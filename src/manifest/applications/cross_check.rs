@@ -3,6 +3,10 @@
 //! A connection that looks broken by itself may be harmless. For example, a workload may get
 //! `REDIS_URL` from a shared env file and never use it. The other clients show how certain each
 //! fault is.
+//!
+//! A bundle is an env file, ConfigMap or Secret from which a container takes all variables. A
+//! program is a Dockerfile or an image. A fault is certain if its `FactSource` is `Written`, and a
+//! guess if it is inferred. A connection has a `dial` if a test can try it.
 
 use super::{
     AppConnection, ConnectionFaultKind,

@@ -3,6 +3,9 @@
 //!
 //! The services of a Compose project are converted to workloads and Services when it is loaded, so
 //! both kinds of lookup end at a Service.
+//!
+//! The set is all objects of the manifests. A `FactSource` says how certain a fact is: written in
+//! the files, or inferred under an assumption that its text states.
 
 use crate::{
     base::products,
@@ -108,7 +111,7 @@ impl<'s> RedisNetwork<'s> {
         let server_services = roles.servers().flat_map(|server| &server.services);
         let service_creators =
             set.manifests.objects.iter().filter(|object| may_create_services(object));
-        let brokers = set.manifests.workloads().filter(runs_rabbitmq);
+        let rabbitmq_workloads = set.manifests.workloads().filter(runs_rabbitmq);
         let mut network = Self {
             set,
             servers: HashMap::new(),
@@ -126,7 +129,9 @@ impl<'s> RedisNetwork<'s> {
             service_creators: service_creators.collect(),
             compose_dns: Dns::new(set.manifests),
             acl_user_objects: OnceCell::new(),
-            namespaces_with_rabbitmq: brokers.map(|workload| workload.object.namespace()).collect(),
+            namespaces_with_rabbitmq: rabbitmq_workloads
+                .map(|workload| workload.object.namespace())
+                .collect(),
         };
 
         for redis in &roles.redis {
@@ -153,13 +158,13 @@ impl<'s> RedisNetwork<'s> {
     /// may watch.
     pub(super) fn redis_behind(&self, workload: &ObjectKey) -> Vec<&'s Redis> {
         let in_namespace = self.redis_in(&workload.namespace);
-        let own: Vec<&Redis> = in_namespace
+        let in_workload: Vec<&Redis> = in_namespace
             .iter()
             .copied()
             .filter(|redis| redis.server.id.workload == *workload)
             .collect();
-        if !own.is_empty() {
-            return own;
+        if !in_workload.is_empty() {
+            return in_workload;
         }
 
         let monitored_names = self.monitored_names(workload);
@@ -283,8 +288,8 @@ impl<'s> RedisNetwork<'s> {
                     _ => Destination::Loopback { is_of_host },
                 }
             }
-            DnsAnswer::Missing(absence) => {
-                self.no_such_service("service", host, namespace, absence)
+            DnsAnswer::Missing(absence_source) => {
+                self.no_such_service("service", host, namespace, absence_source)
             }
             DnsAnswer::External => Destination::External,
             DnsAnswer::Unknown(why) => Destination::Unknown(why.into()),
@@ -318,20 +323,20 @@ impl<'s> RedisNetwork<'s> {
         let has_other_dns = has_host_network
             || matches!(json::text(pod, "/dnsPolicy"), "None" | "Default")
             || !json::list(pod, "/dnsConfig/searches").is_empty();
-        let absence = FactSource::written_if(
+        let absence_source = FactSource::written_if(
             !has_other_dns,
             "the pod's own DNS settings do not resolve this name",
         );
-        self.resolve_in_cluster(host, client.object, absence)
+        self.resolve_in_cluster(host, client.object, absence_source)
     }
 
-    /// Resolves a host by the cluster's DNS. `absence` says how it is known that a name without a
-    /// Service does not resolve.
+    /// Resolves a host by the cluster's DNS. `absence_source` says how it is known that a name
+    /// without a Service does not resolve.
     fn resolve_in_cluster(
         &self,
         host: &str,
         client: &Object,
-        absence: FactSource,
+        absence_source: FactSource,
     ) -> Destination<'s> {
         let short_host = strip_cluster_suffix(host);
         let has_cluster_suffix = short_host.is_some();
@@ -359,7 +364,7 @@ impl<'s> RedisNetwork<'s> {
         match self.set.named("Service", namespace, name) {
             Some(service) => self.follow_service(service, pod),
             None if self.namespaces.contains(namespace) => {
-                self.service_not_in_namespace(name, namespace, absence)
+                self.service_not_in_namespace(name, namespace, absence_source)
             }
             None => Destination::External,
         }
@@ -379,7 +384,7 @@ impl<'s> RedisNetwork<'s> {
         &self,
         name: &str,
         namespace: &str,
-        absence: FactSource,
+        absence_source: FactSource,
     ) -> Destination<'s> {
         let creator = self.service_creators.iter().find(|creator| name.contains(creator.name()));
         if let Some(creator) = creator {
@@ -387,21 +392,21 @@ impl<'s> RedisNetwork<'s> {
         }
 
         match self.server_services.get(name) {
-            Some(other) if namespace == "default" || other.namespace == "default" => {
+            Some(elsewhere) if namespace == "default" || elsewhere.namespace == "default" => {
                 Destination::Unknown(format!(
-                    "it depends on the namespace that {other} and its client are applied to"
+                    "it depends on the namespace that {elsewhere} and its client are applied to"
                 ))
             }
-            Some(other) => Destination::Missing {
+            Some(elsewhere) => Destination::Missing {
                 why: format!(
                     "Service {name} is in namespace {}, not in {namespace}",
-                    other.namespace
+                    elsewhere.namespace
                 ),
-                namespace: other.namespace.clone(),
-                source: absence,
+                namespace: elsewhere.namespace.clone(),
+                source: absence_source,
             },
             None if self.redis_in(namespace).is_empty() => Destination::External,
-            None => self.no_such_service("Service", name, namespace, absence),
+            None => self.no_such_service("Service", name, namespace, absence_source),
         }
     }
 
@@ -412,18 +417,21 @@ impl<'s> RedisNetwork<'s> {
         kind: &str,
         name: &str,
         namespace: &str,
-        absence: FactSource,
+        absence_source: FactSource,
     ) -> Destination<'s> {
         let services = self.redis_in(namespace).iter().flat_map(|redis| &redis.server.services);
         let known_names =
             services.filter_map(|service| self.set.get(&service.key)).map(Object::written_name);
-        let nearest = known_names
-            .min_by_key(|known| (!is_typo_of(known, name), known.ends_with("headless"), *known));
+        // `false` sorts first: prefer a name that the client may have mistyped, then one that is
+        // not headless.
+        let nearest = known_names.min_by_key(|known_name| {
+            (!is_typo_of(known_name, name), known_name.ends_with("headless"), *known_name)
+        });
 
-        let is_misspelled = nearest.is_some_and(|known| is_typo_of(known, name));
+        let is_misspelled = nearest.is_some_and(|known_name| is_typo_of(known_name, name));
         let source = if is_misspelled {
-            absence
-        } else if absence == FactSource::Written {
+            absence_source
+        } else if absence_source == FactSource::Written {
             FactSource::inferred(NOT_ELSEWHERE)
         } else {
             return Destination::Unknown(format!(
@@ -431,8 +439,9 @@ impl<'s> RedisNetwork<'s> {
             ));
         };
 
-        let suggestion =
-            nearest.map(|known| format!("; Redis has the {kind} {known}")).unwrap_or_default();
+        let suggestion = nearest
+            .map(|known_name| format!("; Redis has the {kind} {known_name}"))
+            .unwrap_or_default();
         Destination::Missing {
             why: format!("there is no {kind} {name}{suggestion}"),
             namespace: namespace.into(),
@@ -522,6 +531,7 @@ impl<'s> RedisNetwork<'s> {
         let key = &server.id.workload;
         let workload = self.set.get(key).and_then(Workload::of);
         let has_relay = workload.as_ref().is_some_and(has_relay_container);
+        // If the image or a script decides how Redis starts, it may set other ports.
         let has_hidden_start =
             self.redis_behind(key).iter().any(|redis| redis.hidden_start.is_some());
         if has_relay || has_hidden_start {

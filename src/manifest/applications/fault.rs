@@ -1,5 +1,8 @@
 //! The ways in which an application's connection to Redis can be misconfigured, and how certain
 //! the manifests make each of them.
+//!
+//! A `FactSource` says how one fact is known: observed, written in the files, inferred or assumed.
+//! `FactSources` has one for each fact about a client, such as its host, port and password.
 
 use crate::manifest::{FactSource, Place, redis::roles::clients::configured::FactSources};
 use std::iter;
@@ -80,6 +83,7 @@ impl FactSources {
         }
 
         let mut sources = self.relevant_to(Some(fault.kind)).chain([&fault.source]);
+        // `FactSource` is ordered from the most certain to the least certain.
         sources.all(|source| *source <= FactSource::Written)
     }
 }

@@ -1,4 +1,9 @@
 //! Determines how a client logs in, and whether the manifests show that Redis refuses that login.
+//!
+//! A setting is an environment variable, an argument or a line of a mounted file. Its holder is the
+//! Secret or ConfigMap key that it comes from. The stand-in password is the made-up value that
+//! every unset password gets, so a match with it proves nothing. A Redis has a hidden start if its
+//! image or a script decides part of its configuration.
 
 use super::{
     ConnectionFault, ConnectionFaultKind,
@@ -22,6 +27,7 @@ use crate::{
 use std::fmt;
 
 const NO_PASSWORD: &str = "Redis asks for a password, and it has none";
+/// Completes "its password was not tested:" if the password of the client or of Redis is unknown.
 const EITHER_PASSWORD_UNKNOWN: &str = "no file holds it, or that of Redis";
 
 /// The fault of a client that sends a password to a Redis without one: first the cause, then the
@@ -101,8 +107,10 @@ pub(super) fn read(
         return login_without_password(configured, client, redis);
     }
 
-    let is_same = server_password(redis) == Some(password.as_str());
-    if !is_same && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis)) {
+    let matches_server_password = server_password(redis) == Some(password.as_str());
+    if !matches_server_password
+        && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis))
+    {
         return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
     }
 
@@ -211,10 +219,10 @@ fn password_of_data_source<'s>(
     settings: &'s [ContainerSetting],
 ) -> Option<&'s ContainerSetting> {
     let name = format!("{}.secureJsonData.password", address.name.strip_suffix(".url")?);
-    let below = settings.iter().filter(|other| {
+    let later_lines = settings.iter().filter(|other| {
         other.place.file == address.place.file && other.place.line > address.place.line
     });
-    below.take_while(|other| other.name != address.name).find(|other| other.name == name)
+    later_lines.take_while(|other| other.name != address.name).find(|other| other.name == name)
 }
 
 /// Whether a run gives this Redis a made-up password in place of the one it has in production.
@@ -287,7 +295,8 @@ fn acl_users(set: &ObjectIndex<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
 /// Returns the words of each `user` line, or `None` if a line is known only at run time.
 fn user_lines(config: &Config) -> Option<Vec<Vec<String>>> {
     let lines = config.settings("user");
-    if config.has_unknown_lines() || lines.iter().any(|line| line.open) {
+    let has_runtime_value = lines.iter().any(|line| line.open);
+    if config.has_unknown_lines() || has_runtime_value {
         return None;
     }
 
@@ -307,6 +316,7 @@ fn acl_refusal(rules: &[String], password: Option<&str>) -> Option<&'static str>
         return Some("its ACL user is turned off");
     }
 
+    // In an ACL rule, `>` begins a password and `#` the hash of one.
     let has_password = rules.iter().any(|rule| rule.starts_with(['>', '#']));
     if !has_password || rules.iter().any(|rule| rule_may_accept(rule, password)) {
         return None;

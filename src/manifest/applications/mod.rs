@@ -1,8 +1,12 @@
 //! Analyzes how the applications of a set use each Redis: their connections, the purpose of the
 //! Redis, and the restore of its backup.
 //!
-//! The analysis reads the whole set as it is written, without stand-ins. A stand-in for a missing
-//! Secret would decide whether a password matches.
+//! The set is all objects of the manifests. The analysis reads it as it is written, without the
+//! placeholders that a run adds for missing objects. A placeholder for a missing Secret would
+//! decide whether a password matches.
+//!
+//! The use of a Redis is cache, queue or store, and a purpose is a use with its evidence. A dial
+//! holds the parameters with which a test client repeats an application's connection.
 
 mod client;
 mod connection;
@@ -222,7 +226,7 @@ impl ApplicationAnalysis {
     }
 
     /// Returns how the applications use one Redis. `stated` is the use that the config file gives
-    /// it.
+    /// it. With `hides_findings`, a finding that does not matter for the use is only a hint.
     pub(crate) fn usage(
         &self,
         redis: &Redis,
@@ -232,7 +236,8 @@ impl ApplicationAnalysis {
         let key = &redis.server.id.workload;
         let hints = self.hints.get(key).map_or(&[][..], Vec::as_slice);
         let purpose = match (stated, self.evident_cache(redis)) {
-            // `gate` states this use too, so the config file may not be the evidence.
+            // The command `gate` may have stated this use in place of the config file. So the
+            // purpose keeps the evidence from the manifests.
             (Some(Use::Cache), Some(evident)) => {
                 Some(RedisPurpose { origin: UseOrigin::Stated, ..evident.clone() })
             }
@@ -241,11 +246,9 @@ impl ApplicationAnalysis {
         };
 
         let is_written = purpose.as_ref().is_some_and(RedisPurpose::is_written);
-        let development = self
-            .for_development
-            .get(key)
-            .copied()
-            .filter(|sign| hides_findings && sign.outweighs(stated.is_some(), is_written));
+        let development = self.for_development.get(key).copied().filter(|development_sign| {
+            hides_findings && development_sign.outweighs(stated.is_some(), is_written)
+        });
 
         RedisUsage {
             development,
@@ -402,7 +405,7 @@ fn add_objects_of_dial(
         objects.entry(service.key()).or_insert_with(|| service.clone());
     }
 
-    let Some((namespace, _)) = &dial.pod else { return };
+    let Some((namespace, _selector_matches)) = &dial.pod else { return };
     let policies = set.of_kind("NetworkPolicy", namespace).iter().copied();
     for object in policies.chain(set.named("Namespace", "", namespace)) {
         objects.entry(object.key()).or_insert_with(|| object.clone());

@@ -1,4 +1,4 @@
-//! Explains how the network policies of a set affect connections to Redis.
+//! Explains how the network policies in the manifests affect connections to Redis.
 //!
 //! A run enforces only standard NetworkPolicies. The policies of network plugins such as Calico and
 //! Cilium are not enforced, so a connection that one of them may block is reported as undecided.
@@ -138,10 +138,10 @@ pub(super) fn undecided_links(
     let followers = followers_by_namespace(roles);
     for target in roles.servers() {
         let namespace = &target.id.workload.namespace;
-        let nearby = followers.get(namespace.as_str()).into_iter().flatten().copied();
+        let namespace_followers = followers.get(namespace.as_str()).into_iter().flatten().copied();
 
         // The pods of one workload may connect to each other too.
-        let peers = nearby.filter(|follower| follower.id != target.id).chain([target]);
+        let peers = namespace_followers.filter(|follower| follower.id != target.id).chain([target]);
         let undecided = peers.filter_map(|peer| undecided_link(set, peer, target));
         links.entry(namespace.clone()).or_default().extend(undecided);
     }
@@ -182,7 +182,7 @@ fn bus_port(server: &Server) -> Option<u16> {
         .value("cluster-port")
         .and_then(|port| port.parse::<u16>().ok())
         .filter(|port| *port != 0);
-    let (client_port, _) = server.entrance();
+    let (client_port, _tls) = server.entrance();
     configured.or(client_port.checked_add(BUS_PORT_OFFSET))
 }
 
@@ -190,7 +190,7 @@ fn undecided_link(set: &ObjectIndex<'_>, from: &Server, to: &Server) -> Option<U
     let client = Workload::of(set.get(&from.id.workload)?)?;
     let server = Workload::of(set.get(&to.id.workload)?)?;
 
-    let (client_port, _) = to.entrance();
+    let (client_port, _tls) = to.entrance();
     let mut ports = vec![client_port];
     ports.extend(bus_port(to));
     let policy =
@@ -300,6 +300,7 @@ pub(super) fn selector_matches(
     let mut matches = Vec::new();
     for spec in policies.map(|policy| &policy.json["spec"]) {
         let peers = list(spec, "/ingress").iter().flat_map(|rule| list(rule, "/from"));
+        // The policy's `spec` has a `podSelector` just as each peer does.
         matches.extend(peers.chain([spec]).map(|peer| pod.is_selected_by(&peer["podSelector"])));
     }
     matches
