@@ -1,4 +1,8 @@
-//! Lists the files of a repository that may deploy something.
+//! Lists the files of a repository that may deploy something. The search for Redis deployments
+//! starts from this list.
+//!
+//! Paths are relative to a [`BaseFolder`], the current folder or a copy of it. `path.under(root)`
+//! gives the path for the operating system.
 
 use crate::{
     base::{
@@ -39,7 +43,8 @@ pub(crate) fn is_in_excluded_folder(file: &Path) -> bool {
 
 /// Returns the Markdown files of a repository, except those that git ignores.
 pub(crate) fn markdown_files(top: &Path) -> Result<Vec<PathBuf>, ManifestError> {
-    let WalkResult { tree, ignored, .. } = walk(top, true, BaseFolder::CURRENT)?;
+    let is_repository_root = true;
+    let WalkResult { tree, ignored, .. } = walk(top, is_repository_root, BaseFolder::CURRENT)?;
     Ok(tree.markdown_files.into_iter().filter(|file| !ignored.contains(file)).collect())
 }
 
@@ -79,12 +84,14 @@ pub(super) fn walk(
     Ok(WalkResult { tree, ignored, unreadable_folders: unreadable.into_inner() })
 }
 
+/// Whether to list a manifest file. Files of development tools are left out.
 fn is_wanted_file(file: &Path, root: &BaseFolder) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     if is_tool_file(&name) {
         return false;
     }
-    // A broken link is skipped, unless its name mentions Redis. Then it must be an error.
+    // A broken link is skipped, unless its name mentions Redis. Such a link is kept, so that it is
+    // reported as an error.
     mentions_redis(&name) || file.under(root).exists()
 }
 

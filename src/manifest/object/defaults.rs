@@ -1,6 +1,7 @@
 //! Fills in the default values that the Kubernetes API server adds to an object.
 //!
-//! Only the fields that a controller, `kubectl get` or a step reads are covered.
+//! Only those fields are covered that this program's own controllers, its `kubectl get` or a
+//! Gherkin step reads. Fields are addressed by JSON pointers, in which `~1` stands for a slash.
 
 use super::{
     json::{has, list, map, number, text},
@@ -51,8 +52,8 @@ fn fill_network_policy(policy: &mut Value) {
     };
     set_default(policy, "/spec/policyTypes", policy_types);
 
-    for rules in ["/spec/ingress", "/spec/egress"] {
-        for rule in items_mut(policy.pointer_mut(rules)) {
+    for rules_pointer in ["/spec/ingress", "/spec/egress"] {
+        for rule in items_mut(policy.pointer_mut(rules_pointer)) {
             for port in items_mut(rule.get_mut("ports")) {
                 set_default(port, "/protocol", json!("TCP"));
             }
@@ -130,7 +131,7 @@ fn fill_claim_or_volume(object: &mut Value) {
     fill_missing(object, defaults);
 }
 
-/// Also moves the entries of `stringData` to `data`, encoded as base64.
+/// Fills in the Secret's type, and moves the entries of `stringData` to `data`, encoded as base64.
 fn fill_secret(secret: &mut Value) {
     set_default(secret, "/type", json!("Opaque"));
 
@@ -180,9 +181,9 @@ fn fill_pod(pod: &mut Value) {
     set_default(pod, "/spec/enableServiceLinks", json!(true));
     default_requests_to_limits(pod);
 
-    let grace_period = "/spec/terminationGracePeriodSeconds";
-    if number(pod, grace_period).is_some_and(|seconds| seconds < 0) {
-        set(pod, grace_period, json!(1));
+    let grace_period_pointer = "/spec/terminationGracePeriodSeconds";
+    if number(pod, grace_period_pointer).is_some_and(|seconds| seconds < 0) {
+        set(pod, grace_period_pointer, json!(1));
     }
 }
 
@@ -219,11 +220,12 @@ fn fill_pod_spec(object: &mut Value, pointer: &str) {
 ///
 /// Only pods get this default. In a template, the request would stay when the limit is lowered.
 fn default_requests_to_limits(pod: &mut Value) {
-    for containers in ["/spec/containers", "/spec/initContainers"] {
-        for container in items_mut(pod.pointer_mut(containers)) {
+    for containers_pointer in ["/spec/containers", "/spec/initContainers"] {
+        for container in items_mut(pod.pointer_mut(containers_pointer)) {
             for (resource, limit) in map(container, "/resources/limits").clone() {
-                let request = format!("/resources/requests/{}", resource.replace('/', "~1"));
-                set_default(container, &request, limit);
+                let request_pointer =
+                    format!("/resources/requests/{}", resource.replace('/', "~1"));
+                set_default(container, &request_pointer, limit);
             }
         }
     }

@@ -1,4 +1,8 @@
-//! The errors of loading a manifest set. Each message says what is wrong, where, and what to do.
+//! The errors of loading a manifest set: the Kubernetes objects of a file, a folder, a
+//! kustomization, a Helm chart or a Compose file.
+//!
+//! Each message says what is wrong, where, and what to do. A [`Place`] is a file with a line and
+//! column.
 
 use crate::manifest::Place;
 use std::{io::ErrorKind, path::PathBuf};
@@ -168,9 +172,10 @@ pub enum ManifestError {
 }
 
 impl ManifestError {
-    /// Whether kustomize or kubectl refuses the manifests, which breaks their guarantees.
+    /// Whether kustomize or kubectl refuses the manifests. That is a fault of the manifests, which
+    /// is reported as a finding.
     ///
-    /// After any other error the guarantees are unknown: the input cannot be read, or this machine
+    /// Any other error says nothing about the manifests: the input cannot be read, or this machine
     /// lacks a program.
     #[must_use]
     pub fn is_a_finding(&self) -> bool {
@@ -179,7 +184,7 @@ impl ManifestError {
 
     /// Whether the file is invalid YAML because it is an unrendered template.
     pub(crate) fn is_template(&self) -> bool {
-        matches!(self, Self::NotYaml { words, .. } if words.ends_with(TEMPLATE))
+        matches!(self, Self::NotYaml { words: message, .. } if message.ends_with(TEMPLATE))
     }
 
     /// Returns the location that the error is about.

@@ -2,7 +2,8 @@
 
 use super::guard::{Cost, Guard, GuardError};
 
-/// Like [`expand`], but fails if the inserted values exceed the size budget of `guard`.
+/// Like [`expand`], but fails if the inserted values are too large. `guard` holds the size budget,
+/// which keeps variables that refer to each other from growing without bound.
 pub(crate) fn expand_within_budget(
     guard: &Guard,
     text: &str,

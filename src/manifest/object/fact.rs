@@ -1,20 +1,24 @@
-//! Records how a fact is known: observed, written in the files, inferred or assumed.
+//! Records how a fact about a deployment is known: observed, written in the files, inferred or
+//! assumed.
 //!
-//! A finding rests on facts. The least certain of them limits the finding's severity.
+//! A finding, that is a reported problem, rests on facts. The least certain of them limits the
+//! finding's severity.
 
 use crate::base::assumption::{Assumption, AssumptionKind};
 
 /// How a fact is known. The variants are ordered from the most certain to the least certain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum FactSource {
-    /// Seen in a run of the real image, or in a way that no stand-in can have caused.
+    /// Seen in a run of the real image, or seen in a way that a local substitute for the image
+    /// cannot have caused.
     Observed,
-    /// Written in the files. If the fact relates two things, both of them are.
+    /// Written in the files. If the fact relates two things, both of them are written there.
     #[default]
     Written,
     /// Inferred from a name, a convention or an absence. The text completes "This assumes that …".
     Inferred(String),
-    /// Possibly caused by a difference between a run and production. `remedy` is a full sentence.
+    /// Possibly caused by a difference between a test run and production. `record` describes the
+    /// difference, and `remedy` is a full sentence of advice.
     Assumed { record: Box<Assumption>, remedy: String },
 }
 
@@ -27,6 +31,7 @@ impl FactSource {
     /// enforces such a policy.
     pub(crate) fn left_to_plugin(policy: &str, remedy: &str) -> Self {
         let reason = "only its network plugin enforces that policy";
+        // A hindering assumption is one that can explain a failure.
         Self::assumed(Assumption::hindering(AssumptionKind::Ignored, policy, reason), remedy)
     }
 

@@ -1,4 +1,7 @@
 //! Accessors for the fields of one Kubernetes object, and for their locations in its file.
+//!
+//! An [`Object`] holds its content as JSON. Its `place` is the file and line at which it begins,
+//! and `places` maps the JSON pointer of each field to that field's location.
 
 use super::{json::list, pointer, pointer::field};
 use crate::manifest::{Object, ObjectKey, Place};
@@ -67,6 +70,7 @@ impl Object {
             && self.group() != "networking.k8s.io"
     }
 
+    /// Returns a string field of `metadata`; empty if it is not set.
     #[inline]
     fn metadata(&self, key: &str) -> &str {
         field(&self.json, "metadata")

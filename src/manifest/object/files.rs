@@ -1,5 +1,8 @@
 //! File system helpers for manifests: reads files up to a size limit, lists folders and normalizes
 //! paths. YAML files are recognized by their names only.
+//!
+//! Paths are relative to a [`BaseFolder`], the current folder or a copy of it. `path.under(root)`
+//! gives the path for the operating system.
 
 use super::encoding;
 use crate::{
@@ -103,7 +106,7 @@ pub(in crate::manifest) fn walk_filtered(
     root: &BaseFolder,
     is_wanted: impl Fn(&Path, bool) -> bool,
 ) -> Result<FolderListing, ManifestError> {
-    let mut tree = FolderListing::default();
+    let mut listing = FolderListing::default();
     let mut pending_folders = vec![top.to_owned()];
 
     while let Some(folder) = pending_folders.pop() {
@@ -119,26 +122,26 @@ pub(in crate::manifest) fn walk_filtered(
                 }
             } else if is_manifest_name(&path) {
                 if is_wanted(&path, false) && resolves_to_file(&path, root)? {
-                    tree.files.push(path);
+                    listing.files.push(path);
                 }
             } else if has_extension(&path, &["md", "markdown"]) {
-                tree.markdown_files.push(path);
+                listing.markdown_files.push(path);
             }
         }
 
         if kustomization_in(&folder, root).is_some() {
-            tree.kustomizations.push(folder.clone());
+            listing.kustomizations.push(folder.clone());
         }
         if folder.join("Chart.yaml").under(root).is_file() {
-            tree.charts.push(folder);
+            listing.charts.push(folder);
         }
     }
 
-    tree.files.sort();
-    tree.kustomizations.sort();
-    tree.charts.sort();
-    tree.markdown_files.sort();
-    Ok(tree)
+    listing.files.sort();
+    listing.kustomizations.sort();
+    listing.charts.sort();
+    listing.markdown_files.sort();
+    Ok(listing)
 }
 
 /// Whether the path is a regular file or a link to one. A broken link is an error, unless it is
@@ -196,9 +199,9 @@ fn ends_with_name(path: &Path) -> bool {
 
 /// Returns the relative path that leads from the folder `from` to `to`. Both must be absolute.
 pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
-    let shared = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
-    let up = from.components().skip(shared).map(|_| Component::ParentDir);
-    let down = to.components().skip(shared);
+    let shared_length = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
+    let up = from.components().skip(shared_length).map(|_| Component::ParentDir);
+    let down = to.components().skip(shared_length);
 
     let path: PathBuf = up.chain(down).collect();
     if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }

@@ -75,7 +75,8 @@ impl GitQuery<'_> {
         names.iter().map(|name| self.repository.join(OsStr::from_bytes(name))).collect()
     }
 
-    /// Runs a command, whose words are separated by spaces, and returns the entries of its output.
+    /// Runs a git subcommand, whose words are separated by spaces, on the folders. Returns the
+    /// NUL-separated entries of its output.
     fn list(&self, command: &str) -> Vec<Vec<u8>> {
         let mut arguments: Vec<&OsStr> = self.config_options.iter().map(OsStr::new).collect();
         arguments.extend(["--literal-pathspecs", "--no-optional-locks"].map(OsStr::new));
@@ -88,8 +89,9 @@ impl GitQuery<'_> {
     }
 }
 
-/// Returns the `-c` options that clear each filter in the repository's config, because `git status`
-/// would run them. Returns `None` if a filter has a name that `-c` cannot express.
+/// Returns the `-c` options that clear each content filter in the repository's config. A filter is
+/// a command, which `git status` would run. Returns `None` if a filter has a name that `-c` cannot
+/// express.
 fn options_to_disable_filters(repository: &Path) -> Option<Vec<String>> {
     let arguments = ["config", "-z", "--name-only", "--get-regexp", r"^filter\."].map(OsStr::new);
     let keys = String::from_utf8(run_git(repository, &arguments)).ok()?;
@@ -154,7 +156,7 @@ fn run_git(folder: &Path, arguments: &[&OsStr]) -> Vec<u8> {
     }
 
     let mut git = Command::new("git");
-    // Inside a git hook, these are set for another folder.
+    // If this program runs inside a git hook, these variables point to another folder.
     for variable in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
         git.env_remove(variable);
     }

@@ -3,8 +3,8 @@
 use crate::base::products;
 use std::fmt;
 
-/// Words that may stand beside `redis` in the name of a server. The empty word lies between two
-/// digits or separators.
+/// Words that may stand beside `redis` in the name of a server. The empty word is included because
+/// splitting a name yields it between two digits or separators.
 const SERVER_ROLES: [&str; 13] = [
     "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
     "store", "queue", "cluster",
@@ -123,15 +123,19 @@ impl ImageRef {
         self.tag.as_deref()?.split(['.', '-']).next()?.parse().ok()
     }
 
-    /// Whether the tag looks like one of the official image. A private registry may have a copy of
-    /// that image, or an image of its own with the same name.
+    /// Whether the tag looks like a tag of the official image. That is the only hint whether
+    /// `redis` in a private registry is a copy of the official image, or another image with the
+    /// same name.
     fn has_official_tag(&self) -> bool {
         match &self.tag {
+            // The range holds the plausible major versions of Redis.
             Some(tag) => tag.starts_with("alpine") || matches!(self.major(), Some(3..=20)),
             None => self.digest.is_some(),
         }
     }
 
+    /// Whether the name is that of a server such as Dragonfly, which speaks the protocol of Redis
+    /// but is configured differently.
     pub(in crate::manifest) fn is_other_server(&self) -> bool {
         products::is_other_server(self.base())
     }

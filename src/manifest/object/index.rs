@@ -1,5 +1,8 @@
-//! Indexes a manifest set, so that objects can be found by name, kind or label without a scan of
-//! the whole set.
+//! Indexes a manifest set (the Kubernetes objects of one deployment), so that objects can be found
+//! by name, kind or label without a scan of the whole set.
+//!
+//! A workload is any object that runs pods. A "selector" here is an object that selects pods by
+//! their labels: a Service, a PodDisruptionBudget or a NetworkPolicy.
 
 use super::{
     json::{map, text},
@@ -18,7 +21,7 @@ use std::{
 /// The kind, namespace and name of an object.
 type BorrowedKey<'s> = (&'s str, &'s str, &'s str);
 
-/// Stands for the workloads of a namespace whose pods have a certain label.
+/// The map key for the workloads of a namespace whose pods have a certain label.
 #[derive(PartialEq, Eq, Hash)]
 struct LabelKey<'s> {
     namespace: &'s str,
@@ -30,7 +33,8 @@ struct LabelKey<'s> {
 pub(crate) struct ObjectIndex<'s> {
     /// The set that is indexed.
     pub(crate) manifests: &'s ManifestSet,
-    /// The folder that the set's file paths are relative to, for a repair that reads a file.
+    /// The folder that the set's file paths are relative to. A suggested fix that reads a file
+    /// needs it.
     pub(crate) root: &'s BaseFolder,
     /// The policies that only a network plugin enforces, such as those of Cilium or Calico.
     pub(in crate::manifest) plugin_policies: Vec<&'s Object>,
@@ -115,6 +119,7 @@ impl<'s> ObjectIndex<'s> {
         self.positions.get(&(kind, namespace, name)).copied()
     }
 
+    /// Returns the object with this kind, namespace and name.
     pub(crate) fn named(&self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
         self.manifests.objects.get(self.position(kind, namespace, name)?)
     }
@@ -194,21 +199,22 @@ pub(in crate::manifest) fn selected_pod_labels(
     service: &Object,
     workload: &Workload<'_>,
 ) -> Option<Map<String, Value>> {
-    let wanted = map(&service.json, "/spec/selector");
-    let selects_one = wanted.contains_key(POD_NAME) || wanted.contains_key(POD_INDEX);
-    if !selects_one || workload.object.kind() != "StatefulSet" {
+    let wanted_labels = map(&service.json, "/spec/selector");
+    let selects_one_pod =
+        wanted_labels.contains_key(POD_NAME) || wanted_labels.contains_key(POD_INDEX);
+    if !selects_one_pod || workload.object.kind() != "StatefulSet" {
         return None;
     }
 
     // A pod name shows which StatefulSet is meant, even if that does not have the pod yet.
-    let labels_of_pods = match wanted.get(POD_NAME) {
+    let labels_of_pods = match wanted_labels.get(POD_NAME) {
         Some(pod_name) => {
             let (_, ordinal) = pod_name.as_str()?.rsplit_once('-')?;
             vec![workload.labels_of_pod(ordinal.parse().ok()?)]
         }
         None => workload.pod_labels(),
     };
-    labels_of_pods.into_iter().find(|labels| selector::holds(wanted, labels))
+    labels_of_pods.into_iter().find(|labels| selector::holds(wanted_labels, labels))
 }
 
 #[cfg(test)]

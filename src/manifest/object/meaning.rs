@@ -40,7 +40,7 @@ fn significant_text(text: &str, is_yaml: bool) -> String {
 
 /// Returns the YAML documents as JSON with sorted keys, or `None` if the text is not valid YAML.
 fn canonical_json(text: &str) -> Option<String> {
-    let (documents, _remarks) = yaml::read(text, &Arc::default()).ok()?;
+    let (documents, _notes) = yaml::read(text, &Arc::default()).ok()?;
     let mut canonical = String::new();
     for mut document in documents {
         document.json.sort_all_objects();
@@ -49,7 +49,8 @@ fn canonical_json(text: &str) -> Option<String> {
     Some(canonical)
 }
 
-/// A shebang, or a line with a template action, does not count as a comment.
+/// Whether the line is blank or a `#` comment. A shebang, or a line with a template action (`{{`),
+/// does not count as a comment.
 fn is_blank_or_comment(line: &str) -> bool {
     let line = line.trim();
     let is_comment = line.starts_with('#') && !line.starts_with("#!") && !line.contains("{{");

@@ -1,8 +1,11 @@
-//! Decides which connections NetworkPolicies allow.
+//! Decides from the manifests which connections NetworkPolicies allow.
 //!
-//! Predictions, the explanations of steps and the local target's packet filter all use this
-//! module. A *plugin policy* is one that Kubernetes does not define, such as one of Cilium or
-//! Calico. No run enforces those, so they can leave a connection undecided.
+//! The rules of `check`, the explanations of failed steps and the packet filter of the local pod
+//! runtime all use this module. A [`PolicyPod`] is a pod as a policy sees it: its namespace, labels
+//! and spec.
+//!
+//! A *plugin policy* is one that Kubernetes does not define, such as one of Cilium or Calico. No
+//! test run enforces those, so they can leave a connection undecided.
 
 pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, PolicyPod};
 pub use super::plugin_policy::traffic::Direction;
@@ -89,16 +92,17 @@ pub(crate) struct SelectorTerm {
 
 impl SelectorTerm {
     fn new(key: &str, text: String, labels: &Map<String, Value>) -> Self {
-        let found = labels.get(key).and_then(Value::as_str).map(str::to_owned);
-        Self { key: key.to_owned(), text, actual_value: found }
+        let actual_value = labels.get(key).and_then(Value::as_str).map(str::to_owned);
+        Self { key: key.to_owned(), text, actual_value }
     }
 }
 
 impl<'a> PolicyPod<'a> {
     /// Describes the pods that the workload would create.
-    pub(crate) fn for_workload(set: &ObjectIndex<'a>, workload: &Workload<'a>) -> Self {
+    pub(crate) fn for_workload(index: &ObjectIndex<'a>, workload: &Workload<'a>) -> Self {
         let namespace = workload.object.namespace();
-        let namespace_object = set.named("Namespace", "", namespace);
+        // A Namespace object has no namespace of its own.
+        let namespace_object = index.named("Namespace", "", namespace);
         Self {
             namespace,
             labels: workload.labels(),
@@ -122,10 +126,11 @@ impl<'a> PolicyPod<'a> {
     /// Returns the standard NetworkPolicies of a set that isolate this pod.
     pub(crate) fn policies(
         &self,
-        set: &'a ObjectIndex<'_>,
+        index: &'a ObjectIndex<'_>,
         direction: Direction,
     ) -> Vec<&'a Object> {
-        set.of_kind("NetworkPolicy", self.namespace)
+        index
+            .of_kind("NetworkPolicy", self.namespace)
             .iter()
             .copied()
             .filter(|policy| !policy.is_plugin_policy())
@@ -136,20 +141,21 @@ impl<'a> PolicyPod<'a> {
     /// Returns the first of [`Self::plugin_policies`].
     pub(crate) fn plugin_policy<'s>(
         &self,
-        set: &ObjectIndex<'s>,
+        index: &ObjectIndex<'s>,
         direction: Direction,
     ) -> Option<&'s Object> {
-        self.plugin_policies(set, direction).first().copied()
+        self.plugin_policies(index, direction).first().copied()
     }
 
     /// Returns the plugin policies that may select this pod. Such a policy can allow or deny any of
     /// the pod's connections in this direction.
     pub(crate) fn plugin_policies<'s>(
         &self,
-        set: &ObjectIndex<'s>,
+        index: &ObjectIndex<'s>,
         direction: Direction,
     ) -> Vec<&'s Object> {
-        set.plugin_policies
+        index
+            .plugin_policies
             .iter()
             .copied()
             .filter(|policy| plugin_policy::may_select(policy, self, direction))
@@ -157,19 +163,19 @@ impl<'a> PolicyPod<'a> {
     }
 
     /// Whether an egress rule of a plugin policy may allow this pod's DNS queries.
-    pub(crate) fn may_get_dns_from_plugin(&self, set: &ObjectIndex<'_>) -> bool {
-        self.plugin_effect_on_dns(set).allows != Match::No
+    pub(crate) fn may_get_dns_from_plugin(&self, index: &ObjectIndex<'_>) -> bool {
+        self.plugin_effect_on_dns(index).allows != Match::No
     }
 
     /// Whether a plugin policy may isolate this pod's egress, while no policy allows DNS.
-    fn may_lose_dns_by_plugin(&self, set: &'a ObjectIndex<'_>) -> bool {
-        let effect = self.plugin_effect_on_dns(set);
+    fn may_lose_dns_by_plugin(&self, index: &'a ObjectIndex<'_>) -> bool {
+        let effect = self.plugin_effect_on_dns(index);
         effect.isolates != Match::No
             && effect.allows == Match::No
-            && !may_allow_dns(&self.policies(set, Direction::Egress))
+            && !may_allow_dns(&self.policies(index, Direction::Egress))
     }
 
-    fn plugin_effect_on_dns(&self, set: &ObjectIndex<'_>) -> PolicyEffect {
+    fn plugin_effect_on_dns(&self, index: &ObjectIndex<'_>) -> PolicyEffect {
         let dns_query = Traffic {
             direction: Direction::Egress,
             own: self,
@@ -177,7 +183,7 @@ impl<'a> PolicyPod<'a> {
             protocol: "UDP",
             port: DNS_PORT,
         };
-        plugin_policy::effect(&set.plugin_policies, &dns_query)
+        plugin_policy::effect(&index.plugin_policies, &dns_query)
     }
 
     /// Returns the reasons why the selectors of a peer do not match this pod; none if they match.
@@ -207,6 +213,7 @@ impl<'a> PolicyPod<'a> {
 
     /// Whether the peer of a rule matches this pod. `Maybe` if that depends on the cluster.
     fn matches_peer(&self, peer: &Value, policy_namespace: &str) -> Match {
+        // Pod addresses, and the labels that controllers add, are known only in a cluster.
         if !peer["ipBlock"].is_null() || is_added_later(&peer["podSelector"].to_string()) {
             return Match::Maybe;
         }
@@ -221,6 +228,7 @@ impl<'a> PolicyPod<'a> {
         }
     }
 
+    /// Whether the mismatch is certain, whatever cluster the manifests are applied to.
     fn holds_in_any_cluster(&self, reason: &PeerMismatch) -> bool {
         match reason {
             // If no file defines the namespace, only its name is known. Even that is uncertain for
@@ -348,23 +356,26 @@ pub(crate) enum PolicyDecision<'a> {
 /// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, and by the
 /// client's for `Egress`.
 pub(crate) fn decide<'a>(
-    set: &'a ObjectIndex<'_>,
+    index: &'a ObjectIndex<'_>,
     direction: Direction,
     client: &PolicyPod<'a>,
     server: &PolicyPod<'a>,
     port: u16,
 ) -> PolicyDecision<'a> {
-    let (own, other) = match direction {
+    let (selected_pod, peer_pod) = match direction {
         Direction::Ingress => (server, client),
         Direction::Egress => (client, server),
     };
-    let standard_decision = decide_by_standard_policies(set, direction, own, other, port);
-    let Some(first_plugin_policy) = own.plugin_policy(set, direction) else {
+    let standard_decision =
+        decide_by_standard_policies(index, direction, selected_pod, peer_pod, port);
+    let Some(first_plugin_policy) = selected_pod.plugin_policy(index, direction) else {
         return standard_decision;
     };
 
-    let traffic = Traffic { direction, own, peer: Some(other), protocol: "TCP", port };
-    let plugin_effect = plugin_policy::effect(&set.plugin_policies, &traffic);
+    // A plugin policy selects the pod. Estimate whether all policies together allow the connection.
+    let traffic =
+        Traffic { direction, own: selected_pod, peer: Some(peer_pod), protocol: "TCP", port };
+    let plugin_effect = plugin_policy::effect(&index.plugin_policies, &traffic);
     let seems_allowed = match standard_decision {
         PolicyDecision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
         PolicyDecision::Allowed => true,
@@ -372,13 +383,14 @@ pub(crate) fn decide<'a>(
         _ => plugin_effect.allows == Match::Yes,
     };
 
-    for policy in set.plugin_policies.iter().copied() {
+    // A deny rule that may match can override any rule that allows the connection.
+    for policy in index.plugin_policies.iter().copied() {
         if plugin_policy::effect(&[policy], &traffic).denies != Match::No {
             return PolicyDecision::LeftToPlugin(policy);
         }
     }
 
-    let may_lose_dns = direction == Direction::Egress && own.may_lose_dns_by_plugin(set);
+    let may_lose_dns = direction == Direction::Egress && selected_pod.may_lose_dns_by_plugin(index);
     if !seems_allowed || may_lose_dns {
         return PolicyDecision::LeftToPlugin(first_plugin_policy);
     }
@@ -389,23 +401,25 @@ pub(crate) fn decide<'a>(
     ))
 }
 
-/// Decides by the NetworkPolicies that select `own`. `other` is the other end of the connection.
+/// Decides by the NetworkPolicies that select `selected_pod`. `peer_pod` is the other end of the
+/// connection.
 fn decide_by_standard_policies<'a>(
-    set: &'a ObjectIndex<'_>,
+    index: &'a ObjectIndex<'_>,
     direction: Direction,
-    own: &PolicyPod<'a>,
-    other: &PolicyPod<'a>,
+    selected_pod: &PolicyPod<'a>,
+    peer_pod: &PolicyPod<'a>,
     port: u16,
 ) -> PolicyDecision<'a> {
-    let server = if direction == Direction::Ingress { own } else { other };
-    let policies = own.policies(set, direction);
+    let server = if direction == Direction::Ingress { selected_pod } else { peer_pod };
+    let policies = selected_pod.policies(index, direction);
     let Some(&first_policy) = policies.first() else { return PolicyDecision::Open };
 
     let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules_pointer()));
     let mut decision = PolicyDecision::Denied(first_policy);
     for rule in rules.filter(|rule| server.has_port_in(rule, port)) {
         let peers = direction.peers(rule);
-        let best_match = peers.iter().map(|peer| other.matches_peer(peer, own.namespace)).max();
+        let best_match =
+            peers.iter().map(|peer| peer_pod.matches_peer(peer, selected_pod.namespace)).max();
         match best_match {
             // A rule without peers allows all of them.
             None | Some(Match::Yes) => return PolicyDecision::Allowed,
@@ -422,15 +436,15 @@ fn decide_by_standard_policies<'a>(
 /// Returns a plugin policy, at either end, that may drop a connection between the pods of two
 /// workloads.
 pub(crate) fn blocking_plugin_policy<'a>(
-    set: &'a ObjectIndex<'a>,
+    index: &'a ObjectIndex<'a>,
     client: &Workload<'a>,
     server: &Workload<'a>,
     port: u16,
 ) -> Option<&'a Object> {
-    let client_pod = PolicyPod::for_workload(set, client);
-    let server_pod = PolicyPod::for_workload(set, server);
+    let client_pod = PolicyPod::for_workload(index, client);
+    let server_pod = PolicyPod::for_workload(index, server);
     for direction in Direction::BOTH {
-        let decision = decide(set, direction, &client_pod, &server_pod, port);
+        let decision = decide(index, direction, &client_pod, &server_pod, port);
         if let PolicyDecision::LeftToPlugin(policy) = decision {
             return Some(policy);
         }

@@ -1,7 +1,7 @@
 //! Turns YAML documents into the objects that `kubectl apply` would send to the API server.
 //!
 //! Lists are unpacked, namespaces are filled in, and of several definitions of one object only one
-//! is kept. A remark records what was left out.
+//! is kept. A remark, a note for the user with a location, records what was left out.
 
 use super::{
     json::{controller, text},
@@ -86,7 +86,8 @@ impl ManifestSet {
         let removed: Vec<Object> =
             self.objects.extract_if(.., |object| has_controller_among(object, &keys)).collect();
 
-        // An owner has another UID in each cluster.
+        // Drop the remaining owner references too, because an owner has another UID in each
+        // cluster.
         for object in &mut self.objects {
             pointer::remove(&mut object.json, OWNERS_FIELD);
         }
@@ -162,12 +163,16 @@ fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
 fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestError> {
     let version = document.api_version();
     let kind = document.kind();
-    if let Some(meant) = schema::correct_kind_spelling(version, kind) {
-        let words = format!("{version} has no kind {kind}: write {meant}");
-        return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
+    if let Some(correct_kind) = schema::correct_kind_spelling(version, kind) {
+        let message = format!("{version} has no kind {kind}: write {correct_kind}");
+        return Err(ManifestError::NotAnObject {
+            place: document.place_of("/kind"),
+            words: message,
+        });
     }
 
-    let refusal = |words| ManifestError::NotAnObject { place: document.place.clone(), words };
+    let refusal =
+        |message| ManifestError::NotAnObject { place: document.place.clone(), words: message };
     if version.is_empty() && kind.is_empty() {
         return Ok(Some("no object of Kubernetes (it has neither apiVersion nor kind): left out"));
     }
@@ -237,7 +242,8 @@ fn has_controller_among(object: &Object, keys: &BTreeSet<ObjectKey>) -> bool {
         || deployment_of_replica_set(&owner_key).is_some_and(|key| keys.contains(&key))
 }
 
-/// A ReplicaSet has the name of its Deployment and a hash. Returns `None` for any other kind.
+/// Returns the key of the Deployment that owns a ReplicaSet, whose name is that of the Deployment
+/// and a hash. Returns `None` for any other kind.
 fn deployment_of_replica_set(key: &ObjectKey) -> Option<ObjectKey> {
     if key.kind != "ReplicaSet" {
         return None;
@@ -265,7 +271,8 @@ fn find_replacements(objects: &[Object]) -> BTreeMap<usize, usize> {
             *kept = index;
         }
     }
-    if kept_by_key.len() == keys.len() {
+    let has_no_duplicates = kept_by_key.len() == keys.len();
+    if has_no_duplicates {
         return BTreeMap::new();
     }
 

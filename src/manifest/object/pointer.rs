@@ -46,15 +46,15 @@ pub(in crate::manifest) fn item(list: &str, index: usize) -> String {
 
 /// Like [`item`], but in place.
 pub(in crate::manifest) fn push_index(pointer: &mut String, index: usize) {
-    // A single digit needs no allocation.
+    // For an index below 10, take its digit from a constant string, which saves an allocation.
     match "0123456789".get(index..=index) {
         Some(digit) => push(pointer, digit),
         None => push(pointer, &index.to_string()),
     }
 }
 
-/// Returns the number of bytes before the first `/` or `~`. Keys are too short for `str::find` to
-/// pay off.
+/// Returns the number of bytes before the first `/` or `~`. It uses a plain loop, because keys are
+/// too short for `str::find` to pay off.
 fn plain_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let mut length = 0;

@@ -9,12 +9,11 @@ pub struct Quantity {
     nanos: i128,
 }
 
-/// A text that is no amount.
+/// The error for a value that is not a quantity. The message is that of the API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )]
-/// The error for a value that is not a quantity. The message is that of the API server.
 pub struct NotAQuantity;
 
 /// The number of decimal places that a [`Quantity`] stores.

@@ -88,6 +88,7 @@ impl Resource {
         group == self.group || group.strip_prefix("v1.") == Some(self.group)
     }
 
+    /// Appends the API group to a name, as in `deployments.apps`, unless it is the core group.
     fn with_group(&self, name: &str) -> String {
         if self.group.is_empty() { name.to_owned() } else { format!("{name}.{}", self.group) }
     }

@@ -42,7 +42,7 @@ fn keyword(text: &str) -> Option<Value> {
 /// Whether the text is a boolean only in YAML 1.1, like `yes` or `off`. YAML 1.2, and most readers,
 /// take it for a string.
 pub(in crate::manifest) fn is_old_boolean(text: &str) -> bool {
-    // All of those are shorter than `true`.
+    // Every boolean that only YAML 1.1 has is shorter than `true`.
     text.len() < "true".len() && matches!(keyword(text), Some(Value::Bool(_)))
 }
 

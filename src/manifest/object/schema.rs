@@ -148,6 +148,7 @@ impl<'de> Decoder<'de, '_> {
         result.map_err(|error| self.locate(error))
     }
 
+    /// Adds this value's location to an error that has none yet.
     fn locate(&self, error: TypeMismatch) -> TypeMismatch {
         error.with_location(&self.pointer, self.owner)
     }
@@ -158,6 +159,7 @@ impl<'de> Decoder<'de, '_> {
         let actual = match self.value {
             Value::Null => Unexpected::Unit,
             Value::Bool(value) => Unexpected::Bool(*value),
+            // The message names only the type, so the value does not matter.
             Value::Number(_) => Unexpected::Unsigned(0),
             Value::String(text) => Unexpected::Str(text),
             Value::Array(_) => Unexpected::Seq,
@@ -268,12 +270,13 @@ pub(in crate::manifest) struct SchemaProblems {
     pub(in crate::manifest) type_mismatch: Option<TypeMismatch>,
 }
 
+/// Deserializes `value` as a `T`, and returns only the problems that this finds.
 fn decode<T: DeserializeOwned>(value: &Value) -> SchemaProblems {
     let unknown_fields = RefCell::new(Vec::new());
     let decoder =
         Decoder { value, pointer: String::new(), owner: "", unknown_fields: &unknown_fields };
-    let type_error = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
-    SchemaProblems { unknown_fields: unknown_fields.into_inner(), type_mismatch: type_error }
+    let type_mismatch = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
+    SchemaProblems { unknown_fields: unknown_fields.into_inner(), type_mismatch }
 }
 
 type DecodeFn = fn(&Value) -> SchemaProblems;
@@ -406,8 +409,9 @@ pub(in crate::manifest) fn correct_kind_spelling(
         .map(|(_, name, _)| *name)
 }
 
-/// For an object that [`decode_object`] does not know: whether the API server has its kind under
-/// another API version. Examples are `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
+/// Whether the API server has this kind under another API version. Call it for an object that
+/// [`decode_object`] does not know, such as one with `extensions/v1beta1`, or with `v1` where
+/// `apps/v1` is meant.
 pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
     const GROUPS_WITH_RETIRED_VERSIONS: &[&str] = &[
         "extensions",

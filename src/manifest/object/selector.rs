@@ -17,8 +17,8 @@ pub fn matches(selector: &Value, labels: &Map<String, Value>) -> bool {
 /// Whether a selector that is a plain map, like a Service's, matches the labels. An empty map
 /// matches nothing.
 #[must_use]
-pub fn selects(wanted: &Value, labels: &Map<String, Value>) -> bool {
-    wanted.as_object().is_some_and(|wanted| !wanted.is_empty() && holds(wanted, labels))
+pub fn selects(selector: &Value, labels: &Map<String, Value>) -> bool {
+    selector.as_object().is_some_and(|selector| !selector.is_empty() && holds(selector, labels))
 }
 
 /// Whether every entry of `wanted` is among the labels. True if `wanted` is empty.
@@ -63,6 +63,7 @@ pub(crate) fn is_spread(pod: &Value) -> bool {
 /// constraints.
 pub(crate) fn spreading_terms(pod: &Value) -> impl Iterator<Item = &Value> {
     let rule_lists = map(pod, "/spec/affinity/podAntiAffinity").values();
+    // The empty pointer means the value itself.
     let rules = rule_lists.flat_map(|rules| list(rules, ""));
     // A preferred rule wraps its term in `podAffinityTerm`; a required rule is the term itself.
     let terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule));

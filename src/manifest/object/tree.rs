@@ -1,7 +1,8 @@
 //! The tree of a parsed YAML document, and its conversion to JSON.
 //!
 //! Each node has its position in the file, and an alias shares the node of its anchor. JSON has no
-//! aliases, so a small document can expand to a huge one. The conversion therefore has a limit.
+//! aliases, so a small document can expand to a huge one. The conversion therefore charges its
+//! output to a [`Guard`], which holds the size budget of the input and refuses to exceed it.
 
 use super::{
     guard::{Cost, Guard, GuardError},
@@ -96,8 +97,8 @@ impl YamlNode<'_> {
         places: &mut Vec<(String, Place)>,
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
-        if let Err(refused) = guard.spend(Cost::Values, self.value_count) {
-            return Err(limit_error(refused, self.innermost_oversized_mark(), file));
+        if let Err(guard_error) = guard.spend(Cost::Values, self.value_count) {
+            return Err(limit_error(guard_error, self.innermost_oversized_mark(), file));
         }
 
         places.reserve(self.value_count);
@@ -129,7 +130,7 @@ impl YamlNode<'_> {
         let text_length = if let YamlContent::Text(text) = &self.kind { text.len() } else { 0 };
         guard
             .spend(Cost::Content, pointer_length + text_length)
-            .map_err(|refused| limit_error(refused, self.mark, file))?;
+            .map_err(|guard_error| limit_error(guard_error, self.mark, file))?;
 
         match &self.kind {
             YamlContent::Text(text) => Ok(Value::from(&**text)),
@@ -161,12 +162,12 @@ impl YamlNode<'_> {
 
 /// Returns the error for a document that exceeds a size limit at `mark`.
 pub(in crate::manifest) fn limit_error(
-    refused: GuardError,
+    guard_error: GuardError,
     mark: YamlMark,
     file: &Arc<PathBuf>,
 ) -> YamlError {
     YamlError {
         place: mark.place(file),
-        message: format!("this {refused}, aliases followed: is it meant to be a manifest?"),
+        message: format!("this {guard_error}, aliases followed: is it meant to be a manifest?"),
     }
 }

@@ -1,4 +1,8 @@
-//! A common view of all objects that run pods, whatever their kind, and of their containers.
+//! A common view of all Kubernetes objects that run pods, whatever their kind, and of their
+//! containers.
+//!
+//! Fields are addressed by JSON pointers into the object, so that a caller can look up their lines
+//! in the manifest.
 
 use super::{json, pointer};
 use crate::manifest::{ImageRef, ManifestSet, Object};
@@ -77,9 +81,12 @@ impl<'s> Workload<'s> {
             return vec![labels];
         }
 
-        let first = self.object.at("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
+        let first_ordinal =
+            self.object.at("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
         let count = self.replicas().unwrap_or(1).clamp(1, MAX_PODS);
-        (first..first.saturating_add(count)).map(|ordinal| self.labels_of_pod(ordinal)).collect()
+        (first_ordinal..first_ordinal.saturating_add(count))
+            .map(|ordinal| self.labels_of_pod(ordinal))
+            .collect()
     }
 
     /// Returns the labels of one pod of a StatefulSet.
@@ -115,7 +122,8 @@ impl<'s> Workload<'s> {
         let source_pointer = self.template.strip_suffix("/spec/template").unwrap_or_default();
         let source = object.at(source_pointer).unwrap_or(&Value::Null);
 
-        let mut spec = if self.lasts() {
+        let is_long_running = self.lasts();
+        let mut spec = if is_long_running {
             json!({ "template": source["spec"]["template"] })
         } else {
             source["spec"].clone()

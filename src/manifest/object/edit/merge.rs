@@ -1,4 +1,5 @@
-//! Merges Helm values into the text of a YAML map: maps are merged, and anything else is replaced.
+//! Merges Helm values into the text of a YAML map, to apply a suggested fix to the user's file.
+//! Maps are merged, and anything else is replaced.
 //!
 //! The result is a list of splices, each a byte range with its new text, so that the rest of the
 //! file keeps its comments and layout.
@@ -14,7 +15,8 @@ use serde_json::Value;
 /// Returns the splices that merge `values` into the map that has `key` at `place`, or `None` if
 /// the text cannot be edited safely.
 ///
-/// A place without a column is inside a block of text that itself holds YAML.
+/// `place` is a location in the file. Its column is 0 if it lies inside a block scalar that itself
+/// holds YAML.
 pub(super) fn splices(
     text: &str,
     syntax: &SyntaxTree,
@@ -56,6 +58,7 @@ fn merge_into_embedded_yaml(
     Some(splices)
 }
 
+/// Returns the splices that merge `values` into `map`, or `None` if that is not safe.
 fn merge_into_map(
     text: &str,
     syntax: &SyntaxTree,

@@ -1,7 +1,11 @@
-//! Changes the text of a manifest in place, so that comments, order and line ends stay.
+//! Changes the text of a manifest in place, so that comments, order and line ends stay. This is how
+//! suggested fixes are applied to the user's files.
 //!
-//! An [`Edit`] describes a change. It is turned into splices, each of which replaces one byte range
-//! of the text. The rest of the file is not touched.
+//! An [`Edit`] describes a change at a [`Place`], that is a file, line and column. It is turned
+//! into splices, each of which replaces one byte range of the text. The rest of the file is not
+//! touched.
+//!
+//! "Flow" and "block" are YAML's two styles: `{a: 1}` on one line, and one indented entry per line.
 
 mod merge;
 mod objects;
@@ -16,8 +20,9 @@ use std::{ops::Range, path::Path};
 use style::{FileStyle, is_json};
 use syntax::{SyntaxNode, SyntaxTree, indentation, line_start};
 
-/// How many lines [`Edit::Replace`] searches whatever their indentation, since a value may follow
-/// its name on a later line. After these it goes on while lines are indented below the first.
+/// The number of lines that [`Edit::Replace`] searches whatever their indentation, since a value
+/// may follow its name on a later line. After these, the search goes on while the lines are
+/// indented more than the first one.
 const SEARCHED_LINES: usize = 4;
 
 /// A byte range of the old text, and the text that replaces it.
@@ -27,7 +32,8 @@ type Splice = (Range<usize>, String);
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
     /// Sets the key or list entry at `place` to `value`. If there are `keys`, they are added as
-    /// nested maps, and the innermost one gets the value.
+    /// nested maps, and the innermost one gets the value. `is_entry` says that `place` is expected
+    /// to be a list entry and not a key.
     Set { place: Place, is_entry: bool, keys: Vec<String>, value: Value },
     /// Appends to the list under the key at `place`, or to a command line written as one string.
     Push { place: Place, values: Vec<Value> },
@@ -49,34 +55,37 @@ pub(crate) enum Edit {
     FirstOf(Vec<Self>),
 }
 
-/// A splice together with the range that must not be part of an aliased value.
+/// A splice, with the range of the text that it affects. The edit is refused if that range lies in
+/// a value that a YAML alias repeats elsewhere.
 struct PlannedSplice {
     splice: Splice,
     affected: Range<usize>,
 }
 
 impl Edit {
-    /// Sets the field at the pointer `at`. Missing parent maps are created.
-    pub(crate) fn set(object: &Object, at: &str, value: impl Into<Value>) -> Self {
-        let mut existing = at;
+    /// Sets the field at a JSON pointer. Missing parent maps are created.
+    pub(crate) fn set(object: &Object, field_pointer: &str, value: impl Into<Value>) -> Self {
+        let mut nearest_existing = field_pointer;
         let mut keys = Vec::new();
-        while !object.places.contains_key(existing)
-            && let Some((parent, key)) = existing.rsplit_once('/')
+        while !object.places.contains_key(nearest_existing)
+            && let Some((parent, key)) = nearest_existing.rsplit_once('/')
         {
             keys.insert(0, pointer::unescape(key));
-            existing = parent;
+            nearest_existing = parent;
         }
 
-        let is_entry = pointer::parent(existing)
+        let is_entry = pointer::parent(nearest_existing)
             .is_none_or(|parent| object.at(parent).is_some_and(Value::is_array));
-        Self::Set { place: object.place_of(existing), is_entry, keys, value: value.into() }
+        Self::Set { place: object.place_of(nearest_existing), is_entry, keys, value: value.into() }
     }
 
-    /// Appends to the list at the pointer `at`. A missing list is created.
-    pub(crate) fn push(object: &Object, at: &str, value: Value) -> Self {
-        match object.at(at) {
-            Some(Value::Array(_)) => Self::Push { place: object.place_of(at), values: vec![value] },
-            _ => Self::set(object, at, vec![value]),
+    /// Appends to the list at a JSON pointer. A missing list is created.
+    pub(crate) fn push(object: &Object, list_pointer: &str, value: Value) -> Self {
+        match object.at(list_pointer) {
+            Some(Value::Array(_)) => {
+                Self::Push { place: object.place_of(list_pointer), values: vec![value] }
+            }
+            _ => Self::set(object, list_pointer, vec![value]),
         }
     }
 
@@ -144,10 +153,10 @@ impl Edit {
                 plan_set(text, node, keys, value, style)?
             }
             Self::Push { place, values } => {
-                plan_push(text, syntax.find(text, place, false)?, values, style)?
+                plan_push(text, value_of_key_at(text, syntax, place)?, values, style)?
             }
             Self::Prepend { place, values } => {
-                plan_prepend(text, syntax.find(text, place, false)?, values, style)?
+                plan_prepend(text, value_of_key_at(text, syntax, place)?, values, style)?
             }
             Self::Replace { place, after, from, to } => plan_replace(text, place, after, from, to)?,
             Self::Insert { place, lines } => plan_insert(text, place, lines)?,
@@ -170,6 +179,16 @@ impl Edit {
         }
         Some(vec![planned.splice])
     }
+}
+
+/// Returns the value of the key at `place`.
+fn value_of_key_at<'s>(
+    text: &str,
+    syntax: &'s SyntaxTree,
+    place: &Place,
+) -> Option<&'s SyntaxNode> {
+    let is_entry = false;
+    syntax.find(text, place, is_entry)
 }
 
 fn plan_set(
@@ -315,6 +334,7 @@ fn replace_value(text: &str, node: &SyntaxNode, value: &Value, style: FileStyle)
         return replace_keeping_comment(text, start..line_end, style.after_key(value, key.indent));
     }
 
+    // A script is a multi-line string, which is written as a block scalar.
     let has_script = style::has_script(value);
     let script_replaces_flow = node.is_flow && has_script;
     let prefers_block = is_block_collection || script_replaces_flow || node.range.is_empty();
@@ -385,7 +405,8 @@ fn is_filled_flow_map(node: &SyntaxNode) -> bool {
 
 /// Returns the value of the map after which a new key goes, or `None` if the map is empty.
 ///
-/// People write short fields beside the scalar values of a map, and lists of objects at its end.
+/// The position follows the usual style: short fields go beside the scalar values of a map, and
+/// lists of objects at its end.
 fn value_before_new_key<'n>(map: &'n SyntaxNode, new_value: &Value) -> Option<&'n SyntaxNode> {
     let is_nested_block_map = !map.is_flow && map.indent() > 0;
     let is_list_of_objects = new_value[0].is_object();
@@ -393,6 +414,7 @@ fn value_before_new_key<'n>(map: &'n SyntaxNode, new_value: &Value) -> Option<&'
         return map.children.last();
     }
 
+    // The children of a map are its keys and values in turn.
     let mut values = map.children.iter().skip(1).step_by(2);
     let last_scalar = values.rfind(|value| value.children.is_empty() && !value.is_flow);
     last_scalar.or(map.children.last())
