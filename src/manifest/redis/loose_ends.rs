@@ -1,7 +1,9 @@
-//! Finds the loose ends of a Redis: things that the manifests declare on one side only.
+//! Finds the loose ends of a Redis: references without a target, and objects that nothing refers
+//! to.
 //!
 //! Examples are a reference to a Secret that no file has, a config file that no pod mounts, and a
-//! server that no Service selects. Start scripts are not examined here.
+//! server that no Service selects. The rules that check manifests turn them into findings. Start
+//! scripts are not examined here.
 
 use super::{
     roles::{Monitor, Redis, Roles, Sentinel, Server},
@@ -28,7 +30,7 @@ use std::{
 const CLAIM: &str = "PersistentVolumeClaim";
 const REDIS_PORT: u16 = 6379;
 
-/// A part of a Redis that is declared on one side only.
+/// A part of a Redis that lacks its counterpart in the manifests.
 pub(crate) enum LooseEnd<'s> {
     /// Redis reads no config file, although the ConfigMap `holder` has one under `key`. No pod uses
     /// that ConfigMap.
@@ -64,6 +66,7 @@ pub(crate) struct LooseEndFinder<'s> {
     unused_configs: OnceLock<HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>>>,
     /// The namespaces and names of the objects that pods refer to.
     referenced_names: OnceLock<HashSet<(String, String)>>,
+    /// The custom resources from which a controller generates a Secret, by the key of that Secret.
     makers: OnceLock<BTreeMap<ObjectKey, SecretGenerator>>,
     /// By namespace, the name of a claim that is named for Redis and that no pod refers to.
     idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
@@ -77,9 +80,9 @@ pub(crate) struct LooseEndFinder<'s> {
 }
 
 impl<'s> LooseEndFinder<'s> {
-    pub(crate) fn new(set: &'s ObjectIndex<'s>, roles: &'s Roles) -> Self {
+    pub(crate) fn new(index: &'s ObjectIndex<'s>, roles: &'s Roles) -> Self {
         Self {
-            set,
+            set: index,
             roles,
             unused_configs: OnceLock::new(),
             referenced_names: OnceLock::new(),
@@ -100,18 +103,19 @@ impl<'s> LooseEndFinder<'s> {
         let object = self.set.get(key).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
 
-        let mut ends = self.missing_references(&workload);
-        ends.extend(self.missing_service(redis, &workload));
+        let mut loose_ends = self.missing_references(&workload);
+        loose_ends.extend(self.missing_service(redis, &workload));
 
         if reads_no_config_file(redis) {
             let unused_configs = self.unused_configs.get_or_init(|| self.find_unused_configs());
             if let Some(files) = unused_configs.get(key) {
                 for file in files {
-                    ends.push(LooseEnd::SpareConfig { holder: file.config_map, key: file.key });
+                    loose_ends
+                        .push(LooseEnd::SpareConfig { holder: file.config_map, key: file.key });
                 }
             }
         }
-        ends
+        loose_ends
     }
 
     /// Returns the workload's references to ConfigMaps, Secrets and claims.
@@ -126,27 +130,29 @@ impl<'s> LooseEndFinder<'s> {
     /// Returns one loose end for each object or key that the workload needs and no file has.
     fn missing_references(&self, workload: &Workload<'s>) -> Vec<LooseEnd<'s>> {
         let mut seen = HashSet::new();
-        let mut ends = Vec::new();
+        let mut loose_ends = Vec::new();
         for reference in self.references(workload) {
-            let makers = self.makers.get_or_init(|| SecretGenerator::find_all(self.set.manifests));
-            match reference.is_met(self.set, makers) {
+            let secret_generators =
+                self.makers.get_or_init(|| SecretGenerator::find_all(self.set.manifests));
+            match reference.is_met(self.set, secret_generators) {
                 // The files provide the object, but not the key.
                 Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
-                    ends.extend(self.missing_key(reference));
+                    loose_ends.extend(self.missing_key(reference));
                 }
                 // No file provides the object.
                 None if seen.insert((reference.to.clone(), None)) => {
-                    ends.extend(self.missing_object(workload.object, reference));
+                    loose_ends.extend(self.missing_object(workload.object, reference));
                 }
                 _ => {}
             }
         }
-        ends
+        loose_ends
     }
 
+    /// Returns the loose end for a key that an existing ConfigMap or Secret lacks.
     fn missing_key(&self, reference: WorkloadReference) -> Option<LooseEnd<'s>> {
         let object = self.set.get(&reference.to)?;
-        let wanted = reference.entry.as_deref()?;
+        let wanted_key = reference.entry.as_deref()?;
         let keys: Vec<_> = ["/data", "/stringData", "/binaryData"]
             .into_iter()
             .flat_map(|field| map(&object.json, field).keys())
@@ -159,10 +165,12 @@ impl<'s> LooseEndFinder<'s> {
             return None;
         }
 
-        let similar = keys.into_iter().map(String::as_str).find(|key| is_typo_of(key, wanted));
+        let similar = keys.into_iter().map(String::as_str).find(|key| is_typo_of(key, wanted_key));
         Some(LooseEnd::Missing { reference, similar })
     }
 
+    /// Returns the loose end for an object that no file has.
+    ///
     /// Many objects, above all Secrets, are created outside the files on purpose. So a missing
     /// object counts only if something shows that it belongs in these files.
     fn missing_object(
@@ -179,6 +187,8 @@ impl<'s> LooseEndFinder<'s> {
         if !belongs_here {
             return None;
         }
+        // An operator may create the object. It may also be missing only because the chart was
+        // rendered with a made-up value or file, a stand-in.
         if self.is_in_custom_resource(name) || self.set.manifests.lacks_by_stand_in(name) {
             return None;
         }
@@ -211,7 +221,7 @@ impl<'s> LooseEndFinder<'s> {
             return None;
         }
 
-        let selecting: Vec<&'s Object> = self
+        let selecting_services: Vec<&'s Object> = self
             .set
             .selectors("Service", workload)
             .filter(|service| service_selects(service, workload))
@@ -219,7 +229,7 @@ impl<'s> LooseEndFinder<'s> {
         let is_port_unknown =
             server.config.unknown("port").is_some() || redis.hidden_start.is_some();
         // The name of a headless Service leads to every port.
-        if selecting.iter().any(|service| is_port_unknown || is_headless(service)) {
+        if selecting_services.iter().any(|service| is_port_unknown || is_headless(service)) {
             return None;
         }
 
@@ -229,10 +239,14 @@ impl<'s> LooseEndFinder<'s> {
             return None;
         }
 
-        let is_alone = self.roles.others.is_empty()
+        let has_no_other_programs = self.roles.others.is_empty()
             && workload.containers().all(|other| other.init || other.pointer == server.id.pointer);
-        let is_needed = is_alone || *self.has_client.get_or_init(|| self.find_client());
-        Some(LooseEnd::NoService { meant: idle_service.or(selecting.first().copied()), is_needed })
+        let is_needed =
+            has_no_other_programs || *self.has_client.get_or_init(|| self.find_client());
+        Some(LooseEnd::NoService {
+            meant: idle_service.or(selecting_services.first().copied()),
+            is_needed,
+        })
     }
 
     /// Whether Redis has a Service, or clients may reach it without one.
@@ -414,11 +428,11 @@ impl<'s> Workload<'s> {
         }
 
         let mut volumes = Vec::new();
-        for (at, volume) in self.object.items_at(&format!("{}/volumes", self.pod_spec())) {
-            volumes.push((text(volume, "/name"), at, volume));
+        for (pointer, volume) in self.object.items_at(&format!("{}/volumes", self.pod_spec())) {
+            volumes.push((text(volume, "/name"), pointer, volume));
         }
-        for (at, template) in self.object.items_at("/spec/volumeClaimTemplates") {
-            volumes.push((text(template, "/metadata/name"), at, template));
+        for (pointer, template) in self.object.items_at("/spec/volumeClaimTemplates") {
+            volumes.push((text(template, "/metadata/name"), pointer, template));
         }
 
         volumes.retain(|(name, ..)| !mounted.contains(name));
@@ -427,11 +441,11 @@ impl<'s> Workload<'s> {
 }
 
 impl Sentinel {
-    /// Returns the first monitor if every monitor names a host that these files should provide but
-    /// do not.
-    pub(crate) fn stray_monitor(&self, set: &ObjectIndex<'_>) -> Option<&Monitor> {
+    /// Returns the first `sentinel monitor` entry if every entry names a host that these files
+    /// should provide but do not.
+    pub(crate) fn stray_monitor(&self, index: &ObjectIndex<'_>) -> Option<&Monitor> {
         let server = &self.server;
-        let workload = Workload::of(set.get(&server.id.workload)?)?;
+        let workload = Workload::of(index.get(&server.id.workload)?)?;
 
         // A script or another image may fill in any host.
         let is_config_known = server.id.image.is_official() && !server.config.has_unknown_lines();
@@ -440,13 +454,13 @@ impl Sentinel {
             return None;
         }
 
-        let is_stray = |monitor: &Monitor| is_stray_host(&monitor.host, workload.object, set);
+        let is_stray = |monitor: &Monitor| is_stray_host(&monitor.host, workload.object, index);
         if self.monitors.iter().all(is_stray) { self.monitors.first() } else { None }
     }
 }
 
 /// Whether the host name points into the client's own namespace, but matches no Service there.
-fn is_stray_host(host: &str, client: &Object, set: &ObjectIndex<'_>) -> bool {
+fn is_stray_host(host: &str, client: &Object, index: &ObjectIndex<'_>) -> bool {
     let is_dns_name = host.starts_with(char::is_alphabetic) && host.chars().all(is_host_character);
 
     let labels: Vec<&str> = host.split('.').collect();
@@ -457,7 +471,7 @@ fn is_stray_host(host: &str, client: &Object, set: &ObjectIndex<'_>) -> bool {
     // The Service is the first label, or the second in `POD.SERVICE`.
     is_dns_name
         && is_local
-        && !labels.iter().take(2).any(|name| may_have_service(set, client, name))
+        && !labels.iter().take(2).any(|name| may_have_service(index, client, name))
 }
 
 fn is_host_character(letter: char) -> bool {
@@ -466,8 +480,8 @@ fn is_host_character(letter: char) -> bool {
 
 /// Whether a Service of this name may be in the client's namespace. An object without a namespace
 /// may be applied to that of the others.
-fn may_have_service(set: &ObjectIndex<'_>, client: &Object, name: &str) -> bool {
-    let mut services = set.manifests.of_kind("Service").filter(|service| service.name() == name);
+fn may_have_service(index: &ObjectIndex<'_>, client: &Object, name: &str) -> bool {
+    let mut services = index.manifests.of_kind("Service").filter(|service| service.name() == name);
     services.any(|service| {
         service.namespace() == client.namespace()
             || states_no_namespace(service)

@@ -10,8 +10,9 @@ use crate::manifest::{
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The annotation that marks an object as created by an operator. It holds `KIND/NAME` of the
-/// custom resource. Such an object is awaited, not applied.
+/// The JSON pointer to the annotation that marks an object as created by an operator. The
+/// annotation holds `KIND/NAME` of the custom resource. A run waits for such an object instead of
+/// applying it.
 const MADE_FOR: &str = "/metadata/annotations/redis-conformance.io~1made-for";
 pub(crate) const CRD: &str = "CustomResourceDefinition";
 
@@ -67,7 +68,8 @@ pub(crate) fn installation(resource: &Object, objects: &[Object]) -> Vec<Object>
     parts.into_iter().filter(|object| seen.insert(object.key())).cloned().collect()
 }
 
-/// Returns the long-running workloads that have permissions for the resource's API group.
+/// Returns the long-running workloads (not Jobs or CronJobs) that have permissions for the
+/// resource's API group.
 fn operator_workloads<'o>(resource: &Object, objects: &'o [Object]) -> Vec<Workload<'o>> {
     let mut workloads: Vec<Workload<'o>> =
         objects.iter().filter_map(Workload::of).filter(Workload::lasts).collect();
@@ -93,8 +95,8 @@ fn has_rule_for_group(workload: &Workload<'_>, group: &str, objects: &[Object]) 
 
 /// Returns the RoleBindings and ClusterRoleBindings of the workload's ServiceAccount.
 fn role_bindings<'o>(workload: &Workload<'_>, objects: &'o [Object]) -> Vec<&'o Object> {
-    let account_at = format!("{}/serviceAccountName", workload.pod_spec());
-    let account = workload.object.str_at(&account_at).unwrap_or("default");
+    let account_pointer = format!("{}/serviceAccountName", workload.pod_spec());
+    let account = workload.object.str_at(&account_pointer).unwrap_or("default");
     objects
         .iter()
         .filter(|object| object.kind().ends_with("RoleBinding") && has_subject(object, account))
@@ -118,7 +120,8 @@ fn bound_roles<'o>(workload: &Workload<'_>, objects: &'o [Object]) -> Vec<&'o Ob
     roles
 }
 
-/// Turns the live objects that a resource owns into manifests. Their place is the resource's line.
+/// Turns the live objects that a resource owns into manifests. Each gets the file and line of the
+/// resource as its location.
 pub(crate) fn export(resource: &Object, live_objects: &[Value]) -> Vec<Object> {
     let objects = live_objects
         .iter()
@@ -150,8 +153,8 @@ fn to_manifest(live: &Value, resource: &Object) -> Object {
     let owner = format!("{}/{}", resource.kind(), resource.name());
     pointer::set(&mut manifest, MADE_FOR, owner.into());
 
-    for at in ["/status", "/spec/clusterIPs", "/spec/volumeName"] {
-        pointer::remove(&mut manifest, at);
+    for field_pointer in ["/status", "/spec/clusterIPs", "/spec/volumeName"] {
+        pointer::remove(&mut manifest, field_pointer);
     }
     let is_headless = live["spec"]["clusterIP"] == "None";
     if !is_headless {
@@ -189,14 +192,19 @@ fn mark_unknown_servers_as_redis(set: &mut ManifestSet) {
         if object.kind() != "StatefulSet" || known_servers.contains(&object.key()) {
             continue;
         }
-        let Some(at) = container_on_redis_port(object) else { continue };
+        let Some(container_pointer) = container_on_redis_port(object) else { continue };
 
-        pointer::set(&mut object.json, &format!("{at}/command"), json!(["redis-server"]));
-        pointer::remove(&mut object.json, &format!("{at}/args"));
+        pointer::set(
+            &mut object.json,
+            &format!("{container_pointer}/command"),
+            json!(["redis-server"]),
+        );
+        pointer::remove(&mut object.json, &format!("{container_pointer}/args"));
     }
 }
 
-/// Returns the pointer to the first container, other than an init container, with that port.
+/// Returns the JSON pointer to the first container, other than an init container, that declares the
+/// port of Redis.
 fn container_on_redis_port(object: &Object) -> Option<String> {
     let mut containers = Workload::of(object)?.containers();
     let server =

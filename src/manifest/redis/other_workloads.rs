@@ -53,6 +53,7 @@ impl ManifestSet {
 fn is_setup_job(workload: &Workload<'_>, index: &ObjectIndex<'_>, roles: &Roles) -> bool {
     let object = workload.object;
     let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
+    // Only the known images of Redis and its forks have a `family`.
     let has_redis_tools = workload
         .containers()
         .all(|container| container.init || container.image().family().is_some());

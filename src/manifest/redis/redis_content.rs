@@ -1,7 +1,8 @@
 //! Extracts the parts of any file that configure a Redis server, without rendering anything.
 //!
-//! Comparing these parts shows whether a change affects Redis, even in a file that cannot be
-//! tested. The file also has the quick checks by which other modules recognise files about Redis.
+//! By comparing these parts before and after a change, the `gate` command sees whether the change
+//! affects Redis, even in a file that cannot be tested. This module also has the quick checks by
+//! which other modules recognise files about Redis.
 
 use super::untested::is_operator_resource;
 use crate::{
@@ -66,8 +67,8 @@ pub(in crate::manifest) fn may_declare_release(text: &str) -> bool {
     RELEASE_API_GROUPS.iter().any(|group| text.contains(group))
 }
 
-/// Whether a variable or option is a credential. Any value will do for one, as long as all its
-/// readers get the same.
+/// Whether a variable or option is a credential. A test may use any value for a credential, as long
+/// as all its readers get the same value.
 pub(in crate::manifest) fn is_password(name: &str) -> bool {
     holds(name, CREDENTIALS)
 }
@@ -179,11 +180,11 @@ pub(crate) fn has_redis_below(path: &Path, root: &BaseFolder) -> bool {
     }
 
     let parent = files::normalize_path(path).with_file_name("");
-    let top = Path::new(".").join(&parent).under(root);
+    let parent_folder = Path::new(".").join(&parent).under(root);
     for file in &candidates {
         let normalized = files::normalize_path(file);
         let relative = normalized.strip_prefix(&parent).unwrap_or(file);
-        if !RedisContent::read(&top, relative).is_empty() {
+        if !RedisContent::read(&parent_folder, relative).is_empty() {
             return true;
         }
     }

@@ -1,5 +1,8 @@
-//! Groups Redis containers into sets that replicate or shard with each other, and finds the members
-//! of a set that are configured alike.
+//! Groups Redis containers into replication sets, whose members replicate or shard with each other,
+//! and finds the members of such a set that are configured alike.
+//!
+//! A [`ScriptCommand`] is one command that a container runs, as read from its `command`, `args` and
+//! mounted scripts.
 
 use super::roles::{Redis, Script, ScriptCommand, Server, Variable, Volume};
 use crate::{
@@ -98,6 +101,7 @@ impl Roles {
             } else {
                 self.top_master(position)
             };
+            // A Redis without pods, or without known peers, forms a set of its own.
             match first_member {
                 Some(first) if first != position && has_pods(redis) => sets[first].push(position),
                 _ => sets[position].insert(0, position),
@@ -179,9 +183,9 @@ impl Roles {
         let nodes: Vec<(usize, &Redis)> =
             self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
 
-        let commands_decide = create_commands.len() > 1
+        let commands_show_membership = create_commands.len() > 1
             || create_commands.iter().any(|command| first_named_node(command, &nodes).is_some());
-        if commands_decide {
+        if commands_show_membership {
             let command =
                 create_commands.iter().find(|command| names_node(command, &redis.server))?;
             return first_named_node(command, &nodes);
@@ -245,7 +249,7 @@ impl Redis {
             Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
 
         let scripts = Script::read_up_to(index, &container);
-        let parent = scripts.last().and_then(Script::parent_of_redis);
+        let parent_process = scripts.last().and_then(Script::parent_of_redis);
         let commands = commands_besides_server(&scripts);
 
         let variables = self.common_variables(index, &container);
@@ -273,7 +277,7 @@ impl Redis {
             restart
         ]);
         summary.sort_all_objects();
-        Some(format!("{summary} {parent:?}"))
+        Some(format!("{summary} {parent_process:?}"))
     }
 
     /// Returns the variables to compare, without those that give the server its role.

@@ -34,6 +34,8 @@ impl VersionRow {
     }
 }
 
+/// Builds a row of [`VERSIONS`] from the product, its first version, the RDB version and the new
+/// settings.
 const fn row(
     product: Product,
     since: MajorMinor,
@@ -89,7 +91,8 @@ const VERSIONS: &[VersionRow] = &[
     row(Product::Valkey, (10, 0), 82, ""),
 ];
 
-/// The settings that each version up to 7.0 introduced. Every stand-in server may have them.
+/// The settings that each version up to 7.0 introduced. The Redis of this machine, which may run in
+/// place of an image, may have them although the image does not.
 const EARLY_SETTINGS: &[(MajorMinor, &str)] = &[
     (
         (6, 0),
@@ -219,7 +222,7 @@ impl ImageRef {
         &self,
         version: MajorMinor,
     ) -> impl DoubleEndedIterator<Item = &'static VersionRow> {
-        let is_known = match self.family() {
+        let is_known_image = match self.family() {
             None => false,
             Some(ImageFamily::Stack) => self.major().is_some(),
             Some(_) => self.major().is_some() || self.digest.is_none(),
@@ -229,12 +232,13 @@ impl ImageRef {
 
         VERSIONS
             .iter()
-            .filter(move |row| is_known && row.product == product && row.since <= version)
+            .filter(move |row| is_known_image && row.product == product && row.since <= version)
     }
 
     /// Whether `version` is later than the last row of the image's product.
     fn is_after_last_row(&self, version: MajorMinor) -> bool {
-        self.rows_up_to((u32::MAX, 0)).next_back().is_some_and(|last| last.since < version)
+        let any_version = (u32::MAX, 0);
+        self.rows_up_to(any_version).next_back().is_some_and(|last| last.since < version)
     }
 
     /// Whether this image, with its default settings, reads the data files of `old`. `None` if the
@@ -290,6 +294,7 @@ impl ImageRef {
         let [oldest, newest] = self.versions();
         let (newest_major, _) = newest;
         let has_patch_number = self.version_in_tag().matches('.').count() >= 2;
+        // A tag without a patch number moves on to newer builds.
         let is_rebuilt = self.digest.is_none() && !has_patch_number;
         match family {
             ImageFamily::Redis if newest_major < 8 => Some(true),
@@ -299,9 +304,9 @@ impl ImageRef {
         }
     }
 
-    /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known` says that some
-    /// Redis has a command of this name.
-    pub(crate) fn may_add_command(&self, name: &str, is_known: bool) -> bool {
+    /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known_command` says
+    /// that some version of Redis has a command of this name.
+    pub(crate) fn may_add_command(&self, name: &str, is_known_command: bool) -> bool {
         if name.contains('.') {
             return self.has_modules()
                 && MODULE_COMMAND_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
@@ -317,7 +322,7 @@ impl ImageRef {
             if self.family() == Some(ImageFamily::Valkey) { (7, 2) } else { (8, 2) };
         let looks_like_command =
             name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-');
-        !is_known && newest > last_in_table && looks_like_command
+        !is_known_command && newest > last_in_table && looks_like_command
     }
 
     /// Whether the command came after every version that the tag may stand for.

@@ -40,7 +40,8 @@ impl Untested {
         }
     }
 
-    /// Returns its custom resource in the set. `None` unless it needs an operator.
+    /// Returns the custom resource that this entry stands for. `None` unless the entry needs an
+    /// operator.
     pub(crate) fn resource<'s>(&self, set: &'s ManifestSet) -> Option<&'s Object> {
         if !self.needs_operator {
             return None;
@@ -108,14 +109,16 @@ fn redis_in_custom_workload(object: &Object) -> Option<Untested> {
 }
 
 /// Whether the JSON pointer leads to the image of a container that runs a Redis server.
-fn is_image_of_server(object: &Object, field: &str) -> bool {
-    let is_redis_image = field.ends_with("/image")
-        && object.str_at(field).is_some_and(|image| ImageRef::parse(image).family().is_some());
+fn is_image_of_server(object: &Object, field_pointer: &str) -> bool {
+    let is_redis_image = field_pointer.ends_with("/image")
+        && object
+            .str_at(field_pointer)
+            .is_some_and(|image| ImageRef::parse(image).family().is_some());
     if !is_redis_image {
         return false;
     }
 
-    let command = object.at(&field.replace("/image", "/command"));
+    let command = object.at(&field_pointer.replace("/image", "/command"));
     command.is_none_or(|command| command.to_string().contains("-server"))
 }
 
@@ -172,6 +175,7 @@ pub(in crate::manifest) fn unknown_servers(
 
 fn looks_like_server(container: &Container<'_>) -> bool {
     let image = container.image();
+    // A relay, such as a proxy, may have the port of Redis without being a server.
     if container.init || image.is_relay() {
         return false;
     }
@@ -246,8 +250,8 @@ impl Object {
         !is_built_in(self.api_version()) && self.at("/spec/template/spec/containers").is_some()
     }
 
-    /// Returns the location and the reason if no run of this workload would show how it behaves
-    /// when it is deployed.
+    /// Returns the location and the reason if this workload cannot be tested, because no run would
+    /// show how it behaves when it is deployed.
     pub(crate) fn obstacle(&self) -> Option<(Place, String)> {
         self.compose_obstacle().or_else(|| placeholder_obstacle(self))
     }

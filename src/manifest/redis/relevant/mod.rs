@@ -154,19 +154,19 @@ impl<'s> RedisDependencies<'s> {
     }
 
     /// Finds the objects that Redis needs, or all objects if nothing runs Redis.
-    fn for_redis(set: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
-        let mut needed = Self::from_redis_workloads(set, roles);
+    fn for_redis(index: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
+        let mut needed = Self::from_redis_workloads(index, roles);
         if roles.servers().next().is_some() {
             needed.add_related_objects();
         } else {
-            needed.positions.extend(0..set.manifests.objects.len());
+            needed.positions.extend(0..index.manifests.objects.len());
         }
         needed
     }
 
     /// Finds the workloads that run, use or set up Redis, and the objects that they refer to.
-    fn from_redis_workloads(set: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
-        let mut needed = Self::new(set);
+    fn from_redis_workloads(index: &'s ObjectIndex<'s>, roles: &Roles) -> Self {
+        let mut needed = Self::new(index);
         let redis_namespaces: BTreeSet<&str> =
             roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
         if redis_namespaces.is_empty() {
@@ -176,7 +176,7 @@ impl<'s> RedisDependencies<'s> {
         for server in roles.servers() {
             needed.add_workload(&server.id.workload);
         }
-        for proxy in roles.proxies(set) {
+        for proxy in roles.proxies(index) {
             needed.add_workload(&proxy.id.workload);
         }
 
@@ -186,18 +186,18 @@ impl<'s> RedisDependencies<'s> {
         let clients = roles.clients.iter().map(|client| &client.id);
         for id in exporters.chain(clients) {
             let has_redis_tools = id.image.family().is_some();
-            if has_redis_tools || !set.get(&id.workload).is_some_and(Object::is_of_compose) {
+            if has_redis_tools || !index.get(&id.workload).is_some_and(Object::is_of_compose) {
                 needed.add_workload(&id.workload);
             }
         }
 
-        for job in set.manifests.workloads() {
+        for job in index.manifests.workloads() {
             if may_set_up_redis(&job) && redis_namespaces.contains(job.object.namespace()) {
                 needed.add_workload(&job.object.key());
             }
         }
-        for service in set.manifests.workloads() {
-            if creates_cluster_through_host(set, &service) {
+        for service in index.manifests.workloads() {
+            if creates_cluster_through_host(index, &service) {
                 needed.add_workload(&service.object.key());
             }
         }
@@ -236,9 +236,10 @@ impl<'s> RedisDependencies<'s> {
         if let Some(resource_key) = object.made_for()
             && let Some(resource) = self.add(&resource_key.kind, namespace, &resource_key.name)
         {
-            for named in super::operator::referenced_objects(resource, &self.set.manifests.objects)
+            for referenced in
+                super::operator::referenced_objects(resource, &self.set.manifests.objects)
             {
-                self.add(named.kind(), namespace, named.name());
+                self.add(referenced.kind(), namespace, referenced.name());
             }
         }
         self.add("Service", namespace, text(&object.json, "/spec/serviceName"));
@@ -325,7 +326,8 @@ impl<'s> RedisDependencies<'s> {
                 "ResourceQuota" | "LimitRange" => is_in_pod_namespace,
                 "StorageClass" => is_default_class(object),
                 "RoleBinding" | "ClusterRoleBinding" => pods.have_account_in(object),
-                // The object that a workload was meant to name must stay, so that it is reported.
+                // Keep an object that a workload was probably meant to name, so that the wrong name
+                // can be reported.
                 "Secret" | "ConfigMap" | "PersistentVolumeClaim" => {
                     let is_idle_claim = idle_claims.contains_key(&position);
                     (is_idle_claim && is_in_pod_namespace) || self.resembles_missing(object)
@@ -458,15 +460,16 @@ fn may_set_up_redis(job: &Workload<'_>) -> bool {
         && job.containers().any(|container| products::mentions_redis(container.image().base()))
 }
 
-/// Whether the workload is a Compose service that creates a Cluster through the ports of the host,
-/// and so names no other service.
-fn creates_cluster_through_host(set: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
-    let uses_host = service
-        .object
-        .compose_lifecycle()
-        .is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
+/// Whether the workload is a Compose service that creates a Redis Cluster through the address and
+/// ports of the host, and so names no other service.
+fn creates_cluster_through_host(index: &ObjectIndex<'_>, service: &Workload<'_>) -> bool {
+    let uses_host_address = service.object.compose_lifecycle().is_some_and(|compose_settings| {
+        compose_settings.wiring.assumed_host.is_some() && compose_settings.wiring.uses.is_some()
+    });
     let has_tools = service.containers().any(|container| container.image().family().is_some());
-    uses_host && has_tools && set.commands(service).iter().any(ScriptCommand::creates_cluster)
+    uses_host_address
+        && has_tools
+        && index.commands(service).iter().any(ScriptCommand::creates_cluster)
 }
 
 #[cfg(test)]

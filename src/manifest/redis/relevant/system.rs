@@ -1,6 +1,8 @@
-//! Finds the objects that the scenarios of a system do not need.
+//! Finds the objects that the scenarios of a system do not need. A system is a named deployment
+//! with its own Gherkin scenarios.
 //!
-//! These scenarios also use applications and runbooks, so they keep more objects than Redis needs.
+//! These scenarios also run applications and the shell procedures of runbooks, so they keep more
+//! objects than Redis itself needs.
 
 use super::{RedisDependencies, service_selects};
 use crate::{

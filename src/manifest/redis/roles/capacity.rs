@@ -13,7 +13,7 @@ impl Redis {
         }
 
         let bytes = config.bytes("maxmemory").filter(|bytes| *bytes > 0);
-        // A part of the start that the manifests do not show may set it.
+        // A start script inside the image, which the manifests do not show, may set `maxmemory`.
         if bytes.is_none() && self.hidden_start.is_some() {
             return None;
         }
@@ -21,23 +21,23 @@ impl Redis {
     }
 
     /// Returns the container's memory limit in bytes.
-    pub(crate) fn memory_limit(&self, set: &ObjectIndex<'_>) -> Option<u64> {
-        let workload = set.get(&self.server.id.workload)?;
+    pub(crate) fn memory_limit(&self, index: &ObjectIndex<'_>) -> Option<u64> {
+        let workload = index.get(&self.server.id.workload)?;
         let limit = workload.at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
         Quantity::parse_limit(limit).map(Quantity::units)
     }
 
     /// Returns the size in bytes of the claim that holds the data directory, and where it is
     /// written. `None` if no file states a size.
-    pub(crate) fn claim_size(&self, set: &ObjectIndex<'_>) -> Option<(u64, Place)> {
-        let workload = set.get(&self.server.id.workload)?;
+    pub(crate) fn claim_size(&self, index: &ObjectIndex<'_>) -> Option<(u64, Place)> {
+        let workload = index.get(&self.server.id.workload)?;
         if workload.is_of_compose() {
             return None;
         }
 
         match &self.data.volume {
             Volume::Claim { object: Some(key), .. } => {
-                let claim = set.get(key)?;
+                let claim = index.get(key)?;
                 let is_in_a_file = !claim.places.is_empty();
                 if is_in_a_file { requested_storage(claim, "") } else { None }
             }

@@ -1,6 +1,9 @@
-//! Lists the commands that run in a server's container and in the init containers before it.
+//! Lists the commands that run in a Redis or Sentinel container and in the init containers before
+//! it.
 //!
-//! Rules search these commands. Comments and log messages are left out.
+//! The rules that check manifests search these commands. Nothing is executed: a [`ScriptReader`]
+//! reads the shell scripts, and follows calls into other mounted scripts. Comments and log messages
+//! are left out. A [`Guard`] limits how much work the reading may take.
 
 use super::{
     disk::WrittenFiles,
@@ -38,28 +41,34 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// Reads the init containers of a pod, and then the container `last`.
-    pub(crate) fn read_up_to(set: &ObjectIndex<'_>, last: &Container<'_>) -> Vec<Self> {
-        let links = ServiceLinks::new(set);
-        let mut written = WrittenFiles::new();
-        containers_up_to(last)
+    /// Reads the init containers of a pod, and then `main_container`.
+    pub(crate) fn read_up_to(index: &ObjectIndex<'_>, main_container: &Container<'_>) -> Vec<Self> {
+        let links = ServiceLinks::new(index);
+        let mut written_files = WrittenFiles::new();
+        containers_up_to(main_container)
             .iter()
-            .map(|container| Self::read(set, &links, container, &mut written))
+            .map(|container| Self::read(index, &links, container, &mut written_files))
             .collect()
     }
 
     /// Returns the commands of one container: those of its start, its hooks and its probes.
     pub(crate) fn all_commands(
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         container: &Container<'_>,
     ) -> Vec<ScriptCommand> {
         let guard = Guard::default();
-        let links = ServiceLinks::new(set);
-        let environment = environment::variables_within(&guard, set, container);
-        let files = mounted::files(set, container);
-        let mut written = WrittenFiles::new();
-        let (mut reader, start_command) =
-            program::prepare_reader(&links, container, &environment, &files, &mut written, &guard);
+        let links = ServiceLinks::new(index);
+        let environment = environment::variables_within(&guard, index, container);
+        let files = mounted::files(index, container);
+        let mut written_files = WrittenFiles::new();
+        let (mut reader, start_command) = program::prepare_reader(
+            &links,
+            container,
+            &environment,
+            &files,
+            &mut written_files,
+            &guard,
+        );
 
         let mut commands = reader.list_commands(start_command.words);
         for field in HANDLER_FIELDS {
@@ -68,16 +77,16 @@ impl Script {
         commands
     }
 
-    /// Returns [`Self::all_commands`] of the init containers and of the container `last`, and the
+    /// Returns [`Self::all_commands`] of the init containers and of `main_container`, and the
     /// commands of each file that they mount, read as a shell script.
     pub(crate) fn possible_commands(
-        set: &ObjectIndex<'_>,
-        last: &Container<'_>,
+        index: &ObjectIndex<'_>,
+        main_container: &Container<'_>,
     ) -> Vec<ScriptCommand> {
         let mut commands = Vec::new();
-        for container in containers_up_to(last) {
-            commands.extend(Self::all_commands(set, &container));
-            for file in mounted::files(set, &container) {
+        for container in containers_up_to(main_container) {
+            commands.extend(Self::all_commands(index, &container));
+            for file in mounted::files(index, &container) {
                 commands.extend(super::commands_of(&["sh", "-c", &file.content].map(Into::into)));
             }
         }
@@ -87,23 +96,23 @@ impl Script {
     /// Returns the path and content of each file that a container mounts from the manifests. A file
     /// may be a program in any language.
     pub(crate) fn mounted_texts(
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         container: &Container<'_>,
     ) -> Vec<(String, String)> {
-        mounted::files(set, container).into_iter().map(|file| (file.path, file.content)).collect()
+        mounted::files(index, container).into_iter().map(|file| (file.path, file.content)).collect()
     }
 
     fn read(
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         links: &ServiceLinks<'_>,
         container: &Container<'_>,
-        written: &mut WrittenFiles,
+        written_files: &mut WrittenFiles,
     ) -> Self {
         let guard = Guard::default();
-        let environment = environment::variables_within(&guard, set, container);
-        let files = mounted::files(set, container);
+        let environment = environment::variables_within(&guard, index, container);
+        let files = mounted::files(index, container);
         let (mut reader, start_command) =
-            program::prepare_reader(links, container, &environment, &files, written, &guard);
+            program::prepare_reader(links, container, &environment, &files, written_files, &guard);
 
         let start = reader.list_commands(start_command.words);
         let launches = std::mem::take(&mut reader.servers);
@@ -183,10 +192,10 @@ impl Script {
 }
 
 /// Returns the init containers of a container's pod, followed by that container.
-fn containers_up_to<'s>(last: &Container<'s>) -> Vec<Container<'s>> {
+fn containers_up_to<'s>(main_container: &Container<'s>) -> Vec<Container<'s>> {
     let mut containers: Vec<Container<'s>> =
-        last.workload.containers().filter(|container| container.init).collect();
-    containers.push(last.clone());
+        main_container.workload.containers().filter(|container| container.init).collect();
+    containers.push(main_container.clone());
     containers
 }
 
@@ -213,7 +222,8 @@ fn is_script(file: &MountedFile) -> bool {
         || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
 }
 
-/// Whether a command that the script reader did not follow has the file's name, in any folder.
+/// Whether a command has the file's name, in any folder, as one of its words. Calls that the script
+/// reader has followed do not count.
 fn is_named_by(file: &MountedFile, commands: &[ScriptCommand]) -> bool {
     let file_name = file.path.rsplit('/').next();
     commands

@@ -2,7 +2,9 @@
 //! arguments. A later line overrides an earlier one.
 //!
 //! The manifests do not always show the whole configuration. [`Config::unknown`] says which
-//! settings only the running container knows.
+//! settings only the running container knows. Within a text, such an unresolved part (for example
+//! `$HOSTNAME`) is enclosed in the marks [`OPEN`] and [`CLOSE`]. A [`Guard`] stops include cycles
+//! and limits how much is read.
 
 use super::{
     disk::TextParts,
@@ -52,7 +54,8 @@ pub struct Config {
     /// The files that Redis is asked to read and that the manifests do not contain, each with the
     /// location that names it.
     pub missing: Vec<(String, Place)>,
-    /// Why a run cannot have one of the files: it is on a volume from outside the manifests.
+    /// Set if one of the files is on a volume from outside the manifests, so that a run cannot have
+    /// it.
     pub(crate) outside: Option<Unknown>,
     unknown_lines: Vec<UnknownLine>,
     line_count: usize,
@@ -180,7 +183,8 @@ impl Config {
     /// Parses one config or ACL file, without the files that it includes.
     pub(crate) fn from_text(text: &str) -> Self {
         let mut config = Self::default();
-        config.read(text, &Place::of_file(""), false, &Guard::default(), &|_| None);
+        let is_argument = false;
+        config.read(text, &Place::of_file(""), is_argument, &Guard::default(), &|_| None);
         config
     }
 
@@ -198,9 +202,9 @@ impl Config {
 
     fn add(&mut self, name: &str, values: &[String], place: Place) {
         self.line_count += 1;
-        let open = values.iter().any(|value| has_unresolved_part(value));
+        let is_unresolved = values.iter().any(|value| has_unresolved_part(value));
         let values = values.iter().map(|value| without_marks(value)).collect();
-        let setting = Setting { values, place, open, order: self.line_count };
+        let setting = Setting { values, place, open: is_unresolved, order: self.line_count };
 
         let name = match name.to_lowercase().as_str() {
             "slaveof" => "replicaof".to_owned(),
@@ -263,14 +267,15 @@ impl Config {
         if guard.check().is_err() {
             return;
         }
-        let Err(refused) = self.read_file(path, named_at, guard, open_file) else { return };
+        let Err(guard_error) = self.read_file(path, named_at, guard, open_file) else { return };
 
-        if refused == GuardError::Cycle {
+        if guard_error == GuardError::Cycle {
             self.include_cycle = Some((without_marks(path), named_at.clone()));
         }
 
-        // One refusal makes every setting unknown, including those of later lines.
-        let why = format!("its config file {} {refused}", without_marks(path));
+        // A file that the guard refuses makes every setting unknown, including those of later
+        // lines.
+        let why = format!("its config file {} {guard_error}", without_marks(path));
         let reason = Unknown { why, place: named_at.clone() };
         self.unknown_lines.push(UnknownLine { order: usize::MAX, reason });
     }
@@ -306,7 +311,8 @@ impl Config {
                 let start = Place { line: origin.line.max(1), ..origin.clone() };
                 self.longest_file = Some(LongestFile { length: text.len(), start });
             }
-            self.read(&text, &origin, false, &guard, open_file);
+            let is_argument = false;
+            self.read(&text, &origin, is_argument, &guard, open_file);
         }
         Ok(())
     }

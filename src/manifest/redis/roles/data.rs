@@ -1,4 +1,5 @@
-//! Finds the volume behind a directory of a container, such as the data directory of Redis.
+//! Finds the volume behind a directory of a container, such as the data directory of Redis. This
+//! decides whether the files in that directory outlive the pod.
 
 use crate::manifest::{Container, Object, ObjectIndex, ObjectKey, Place, Workload, json};
 use serde_json::Value;
@@ -93,7 +94,11 @@ pub struct Data {
 }
 
 /// Finds the volume that holds a directory of a container, and the mounts below that directory.
-pub(super) fn find_storage(set: &ObjectIndex<'_>, container: &Container<'_>, dir: String) -> Data {
+pub(super) fn find_storage(
+    index: &ObjectIndex<'_>,
+    container: &Container<'_>,
+    dir: String,
+) -> Data {
     let owner = container.workload.object;
     let mut data = Data {
         dir,
@@ -110,20 +115,20 @@ pub(super) fn find_storage(set: &ObjectIndex<'_>, container: &Container<'_>, dir
         if is_within(&data.dir, &mount_path) {
             // The deepest mount above the directory holds it.
             if data.mount_path.len() < mount_path.len() {
-                data.volume = volume_named(set, container, field("name"));
+                data.volume = volume_named(index, container, field("name"));
                 data.mount_path = mount_path;
                 data.place = owner.place_of(&pointer);
                 data.mount = pointer;
             }
         } else if is_within(&mount_path, &data.dir) {
-            data.below.push((mount_path, volume_named(set, container, field("name"))));
+            data.below.push((mount_path, volume_named(index, container, field("name"))));
         }
     }
     data
 }
 
 /// Classifies the volume or claim template of this name in the container's pod.
-fn volume_named(set: &ObjectIndex<'_>, container: &Container<'_>, name: &str) -> Volume {
+fn volume_named(index: &ObjectIndex<'_>, container: &Container<'_>, name: &str) -> Volume {
     if container.workload.claim_template(name).is_some() {
         return Volume::Template { name: name.to_owned() };
     }
@@ -138,7 +143,7 @@ fn volume_named(set: &ObjectIndex<'_>, container: &Container<'_>, name: &str) ->
             namespace: container.workload.object.namespace().to_owned(),
             name: claim_name.to_owned(),
         };
-        let object = if set.get(&key).is_some() { Some(key) } else { None };
+        let object = if index.get(&key).is_some() { Some(key) } else { None };
         return Volume::Claim { name: claim_name.to_owned(), object };
     }
     if let Some(path) = text_at("/hostPath/path") {
@@ -161,18 +166,18 @@ fn volume_named(set: &ObjectIndex<'_>, container: &Container<'_>, name: &str) ->
 impl Container<'_> {
     /// Describes the volume behind a path if it may already have files before the manifests are
     /// applied. Returns `None` for any other volume.
-    pub(super) fn outside_volume(&self, set: &ObjectIndex<'_>, path: &str) -> Option<String> {
-        let data = find_storage(set, self, normalize_path(path));
+    pub(super) fn outside_volume(&self, index: &ObjectIndex<'_>, path: &str) -> Option<String> {
+        let data = find_storage(index, self, normalize_path(path));
         let source = match &data.volume {
             Volume::HostPath { path } => format!("hostPath {path}"),
             Volume::Other { kind } if data.volume.outlives_the_pod() => kind.clone(),
             Volume::Claim { name, object: None } => format!("claim {name}, which is in no file"),
             Volume::Claim { name, object: Some(key) } => {
-                describe_existing_volume(set, &set.get(key)?.json, name)?
+                describe_existing_volume(index, &index.get(key)?.json, name)?
             }
             Volume::Template { name } => {
                 let (_, template) = self.workload.claim_template(name)?;
-                describe_existing_volume(set, template, &first_claim_name(&self.workload, name))?
+                describe_existing_volume(index, template, &first_claim_name(&self.workload, name))?
             }
             _ => return None,
         };
@@ -197,17 +202,17 @@ impl Data {
     /// without node affinity.
     pub(crate) fn may_be_on_host_path(
         &self,
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         workload: &Workload<'_>,
     ) -> bool {
         match &self.volume {
             Volume::HostPath { .. } => true,
             Volume::Claim { name, object: Some(key) } => {
-                set.get(key).is_some_and(|claim| may_bind_host_path(set, &claim.json, name))
+                index.get(key).is_some_and(|claim| may_bind_host_path(index, &claim.json, name))
             }
             Volume::Template { name } => {
                 let Some((_, template)) = workload.claim_template(name) else { return false };
-                may_bind_host_path(set, template, &first_claim_name(workload, name))
+                may_bind_host_path(index, template, &first_claim_name(workload, name))
             }
             _ => false,
         }
@@ -219,8 +224,9 @@ fn first_claim_name(workload: &Workload<'_>, template_name: &str) -> String {
     format!("{template_name}-{}-0", workload.object.name())
 }
 
-fn may_bind_host_path(set: &ObjectIndex<'_>, claim: &Value, claim_name: &str) -> bool {
-    set.manifests
+fn may_bind_host_path(index: &ObjectIndex<'_>, claim: &Value, claim_name: &str) -> bool {
+    index
+        .manifests
         .of_kind("PersistentVolume")
         .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, claim_name, volume))
 }
@@ -244,7 +250,7 @@ fn may_bind(claim: &Value, claim_name: &str, volume: &Object) -> bool {
 
 /// Describes the existing volume that a claim binds. `None` if a provisioner creates an empty one.
 fn describe_existing_volume(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     claim: &Value,
     claim_name: &str,
 ) -> Option<String> {
@@ -254,7 +260,7 @@ fn describe_existing_volume(
     }
 
     let class = claim["spec"]["storageClassName"].as_str();
-    for volume in set.manifests.of_kind("PersistentVolume") {
+    for volume in index.manifests.of_kind("PersistentVolume") {
         let is_match = match volume.str_at("/spec/claimRef/name") {
             Some(reserved_for) => reserved_for == claim_name,
             None => json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! Models the files that a container finds at its start: mounted ones, and those that the scripts
-//! of its pod have written.
+//! of its pod have written. Nothing is executed; the model lets us read a Redis config file that a
+//! start script builds.
 
 use super::mounted::{self, MountedFile};
 use crate::{
@@ -58,7 +59,8 @@ impl ContainerDisk<'_> {
         self.written.insert(self.key(path), content);
     }
 
-    /// Models `cp SOURCE TARGET`. Either may be a folder.
+    /// Models `cp SOURCE TARGET`. Either may be a folder. The `guard` stops cycles and limits how
+    /// much text is copied.
     pub(super) fn copy(&mut self, source: &str, target: &str, guard: &Guard) {
         let Ok(guard) = guard.follow((source, target)) else { return };
         let target_folder = target.trim_end_matches('/');
@@ -83,7 +85,8 @@ impl ContainerDisk<'_> {
 
         let Some(parts) = self.open(source) else { return };
         if guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok() {
-            self.write(&target_path, parts, false);
+            let appends = false;
+            self.write(&target_path, parts, appends);
         }
     }
 

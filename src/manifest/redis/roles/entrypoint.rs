@@ -57,7 +57,7 @@ impl<'v> ImageVariables<'v> {
             .collect()
     }
 
-    /// Returns `MASTER_NAME`, or else `PRIMARY_NAME`.
+    /// Returns the variable `MASTER_<name>`, or else `PRIMARY_<name>`.
     fn get_for_master(&self, name: &str) -> Option<ScriptWord> {
         self.get(&format!("MASTER_{name}")).or_else(|| self.get(&format!("PRIMARY_{name}")))
     }
@@ -105,7 +105,8 @@ struct ImageEntryPoint<'e> {
     place: Place,
     /// Whether the container replaces the entry point with its own `command`.
     is_overridden: bool,
-    /// Whether the container gives only options or a config file, or nothing at all.
+    /// Whether the entry point must add the server program, because the container gives only
+    /// options or a config file, or nothing at all.
     supplies_program: bool,
 }
 
@@ -114,7 +115,12 @@ impl ImageEntryPoint<'_> {
         (text.to_owned(), self.place.clone())
     }
 
-    fn stack_command(&self, given: Vec<ScriptWord>, files: &[MountedFile]) -> StartCommand {
+    /// Models the entry point script of Redis Stack.
+    fn stack_command(
+        &self,
+        container_words: Vec<ScriptWord>,
+        files: &[MountedFile],
+    ) -> StartCommand {
         let mut words = vec![self.word(self.server)];
         if files.iter().any(|file| file.path == STACK_CONFIG) {
             words.push(self.word(STACK_CONFIG));
@@ -126,31 +132,31 @@ impl ImageEntryPoint<'_> {
         words.extend(self.variables.flags("ARGS"));
 
         // If the container names a program, that is the entry point script itself.
-        let script_words = if self.supplies_program { 0 } else { 1 };
-        words.extend(given.into_iter().skip(script_words));
+        let words_to_skip = if self.supplies_program { 0 } else { 1 };
+        words.extend(container_words.into_iter().skip(words_to_skip));
         StartCommand { words, is_configured_by_image: false }
     }
 
     /// Replaces Bitnami's `entrypoint.sh` and `run.sh` with the server that they start.
-    fn bitnami_command(&self, given: Vec<ScriptWord>) -> StartCommand {
+    fn bitnami_command(&self, container_words: Vec<ScriptWord>) -> StartCommand {
         let calls_entry_point =
-            given.first().is_some_and(|(word, _)| word.ends_with("/entrypoint.sh"));
+            container_words.first().is_some_and(|(word, _)| word.ends_with("/entrypoint.sh"));
         let program_position = usize::from(calls_entry_point);
         let program_is_run_script =
-            given.get(program_position).is_some_and(|(word, _)| word.ends_with("run.sh"));
+            container_words.get(program_position).is_some_and(|(word, _)| word.ends_with("run.sh"));
         let entry_point_runs = !self.is_overridden || calls_entry_point;
 
-        let script_words = if entry_point_runs && program_is_run_script {
+        let words_to_skip = if entry_point_runs && program_is_run_script {
             program_position + 1
         } else if self.supplies_program {
             0
         } else {
-            return StartCommand { words: given, is_configured_by_image: false };
+            return StartCommand { words: container_words, is_configured_by_image: false };
         };
 
         let mut words = vec![self.word(self.server)];
         words.extend(self.variables.flags("EXTRA_FLAGS"));
-        words.extend(given.into_iter().skip(script_words));
+        words.extend(container_words.into_iter().skip(words_to_skip));
         StartCommand { words, is_configured_by_image: true }
     }
 
@@ -208,7 +214,7 @@ pub(super) fn configure(
     include_if_present(&mounted_path("overrides"), disk, &place, config);
 }
 
-/// Reads a config file if the container has it. Returns whether it has.
+/// Reads a config file if the container has it. Returns whether the file exists.
 fn include_if_present(
     path: &str,
     disk: &ContainerDisk<'_>,

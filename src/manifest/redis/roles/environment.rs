@@ -43,27 +43,28 @@ impl std::fmt::Debug for Variable {
 
 /// Returns all variables that the pod template gives a container, in the order in which they are
 /// defined. A later definition replaces an earlier one.
-pub(super) fn variables(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Variable> {
-    variables_within(&Guard::default(), set, container)
+pub(super) fn variables(index: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Variable> {
+    variables_within(&Guard::default(), index, container)
 }
 
-/// Like [`variables`], but charges the expansion of references to the guard's size budget. If that
-/// budget is exceeded, all values with references are unknown.
+/// Like [`variables`], but charges the expansion of `$(NAME)` references to the size budget of the
+/// `guard`, which protects against values that grow without bound. If that budget is exceeded, all
+/// values with references are unknown.
 pub(super) fn variables_within(
     guard: &Guard,
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
 ) -> Vec<Variable> {
     let owner = container.workload.object;
     let mut environment = Vec::new();
 
     for (_, entry) in container.items("envFrom") {
-        for variable in read_env_from_entry(set, owner, entry) {
+        for variable in read_env_from_entry(index, owner, entry) {
             define(&mut environment, variable);
         }
     }
     for (entry_pointer, entry) in container.items("env") {
-        if let Some(variable) = read_env_entry(set, owner, &entry_pointer, entry) {
+        if let Some(variable) = read_env_entry(index, owner, &entry_pointer, entry) {
             define(&mut environment, variable);
         }
     }
@@ -79,11 +80,11 @@ fn define(environment: &mut Vec<Variable>, variable: Variable) {
 }
 
 /// Returns a variable for each key of the ConfigMap or Secret that an entry of `envFrom` names.
-fn read_env_from_entry(set: &ObjectIndex<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
+fn read_env_from_entry(index: &ObjectIndex<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
     let prefix = entry.get("prefix").and_then(Value::as_str).unwrap_or_default();
 
     let mut imported = Vec::new();
-    for source in set.referred_to(owner, entry, &ENV_FROM_SOURCES) {
+    for source in index.referred_to(owner, entry, &ENV_FROM_SOURCES) {
         for key in keys(source) {
             let Some((value, value_pointer)) = decoded_entry(source, &key) else { continue };
             imported.push(Variable {
@@ -99,7 +100,7 @@ fn read_env_from_entry(set: &ObjectIndex<'_>, owner: &Object, entry: &Value) -> 
 
 /// Reads an entry of `env`, without expanding references. `None` if it has no name.
 fn read_env_entry(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     owner: &Object,
     entry_pointer: &str,
     entry: &Value,
@@ -124,7 +125,7 @@ fn read_env_entry(
             namespace: owner.namespace().to_owned(),
             name: source_name.to_owned(),
         };
-        if let Some(source) = set.get(&source_key)
+        if let Some(source) = index.get(&source_key)
             && let Some((value, value_pointer)) = decoded_entry(source, key)
         {
             variable.value = Some(value);

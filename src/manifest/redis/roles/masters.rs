@@ -43,8 +43,9 @@ impl Server {
         self.services.iter().any(|service| service.key.name == name)
     }
 
-    /// Whether the part of a host after its first label is meant for the DNS of the cluster or of
-    /// Docker. `example.com` is not. `is_pod` says whether the first label names a pod.
+    /// Whether `domain`, the part of a host after its first label, is meant for the DNS of
+    /// Kubernetes or of Docker. `example.com` is not. `is_pod` says whether the first label names a
+    /// pod.
     fn may_be_in_domain(&self, domain: &str, is_pod: bool) -> bool {
         // One argument may hold the host and the port.
         let domain = domain.split(' ').next().unwrap_or_default().trim_end_matches('.');
@@ -52,18 +53,21 @@ impl Server {
             return true;
         }
 
-        // A wrong namespace or Service in a cluster name is a mistake in the manifests, and other
-        // rules report it.
+        // A Kubernetes DNS name counts even with a wrong namespace or Service. That is an error in
+        // the manifests, which other rules report.
         let labels: Vec<&str> = domain.split('.').collect();
         let is_cluster_name = labels.contains(&"svc") || domain.ends_with("cluster.local");
         if is_cluster_name || self.is_on_network(domain) {
             return true;
         }
 
-        let is_own = |label: &str| label == self.id.workload.namespace || self.has_service(label);
+        let is_own_namespace_or_service =
+            |label: &str| label == self.id.workload.namespace || self.has_service(label);
         match labels[..] {
-            [label] => is_pod || is_own(label),
-            [service, namespace] => self.has_service(service) || (is_pod && is_own(namespace)),
+            [label] => is_pod || is_own_namespace_or_service(label),
+            [service, namespace] => {
+                self.has_service(service) || (is_pod && is_own_namespace_or_service(namespace))
+            }
             _ => false,
         }
     }

@@ -227,11 +227,11 @@ impl Roles {
         Self::from_index(&ObjectIndex::new(set))
     }
 
-    pub(crate) fn from_index(set: &ObjectIndex<'_>) -> Self {
-        let links = ServiceLinks::new(set);
-        let workloads: Vec<Workload<'_>> = set.manifests.workloads().collect();
+    pub(crate) fn from_index(index: &ObjectIndex<'_>) -> Self {
+        let links = ServiceLinks::new(index);
+        let workloads: Vec<Workload<'_>> = index.manifests.workloads().collect();
         let per_workload =
-            parallel_map(&workloads, |workload| Self::classify_workload(set, &links, workload));
+            parallel_map(&workloads, |workload| Self::classify_workload(index, &links, workload));
 
         let mut roles = Self::default();
         let mut unclassified: Vec<InspectedContainer<'_>> = Vec::new();
@@ -243,14 +243,14 @@ impl Roles {
         }
 
         // Clients can be recognized only after the Services of all servers are known.
-        let services = roles.services_of_servers(set);
+        let services = roles.services_of_servers(index);
         for InspectedContainer { container, environment, files, .. } in unclassified {
             let addresses = clients::addresses(&container, &environment, &files, &services);
-            let ends = container.init || !container.workload.lasts();
+            let runs_to_completion = container.init || !container.workload.lasts();
             let id = ContainerId::from_container(&container);
             if !addresses.is_empty() {
-                roles.clients.push(Client { id, ends, addresses });
-            } else if !ends {
+                roles.clients.push(Client { id, ends: runs_to_completion, addresses });
+            } else if !runs_to_completion {
                 roles.others.push(id);
             }
         }
@@ -259,17 +259,17 @@ impl Roles {
 
     /// Returns the servers and exporters of one workload, and its remaining containers.
     fn classify_workload<'s>(
-        set: &ObjectIndex<'_>,
+        index: &ObjectIndex<'_>,
         links: &ServiceLinks<'_>,
         workload: &Workload<'s>,
     ) -> (Self, Vec<InspectedContainer<'s>>) {
         let mut roles = Self::default();
         let mut unclassified = Vec::new();
-        let mut written = WrittenFiles::new();
+        let mut written_files = WrittenFiles::new();
 
         for container in workload.containers() {
             // An init container is read too, because it may write the files of a later container.
-            let inspected = inspect(set, links, container, &mut written);
+            let inspected = inspect(index, links, container, &mut written_files);
             let is_long_running = workload.lasts() && !inspected.container.init;
             if !is_long_running {
                 unclassified.push(inspected);
@@ -279,16 +279,16 @@ impl Roles {
             let disk = ContainerDisk {
                 container: Some(&inspected.container),
                 mounted: &inspected.files,
-                written: &mut written,
+                written: &mut written_files,
             };
             match inspected.start.runs {
                 StartedProgram::Redis => {
-                    roles.redis.push(redis::describe_redis(set, &inspected, &disk));
+                    roles.redis.push(redis::describe_redis(index, &inspected, &disk));
                 }
                 StartedProgram::Sentinel => {
-                    roles.sentinels.push(redis::describe_sentinel(set, &inspected, &disk));
+                    roles.sentinels.push(redis::describe_sentinel(index, &inspected, &disk));
                 }
-                StartedProgram::Other => match as_exporter(set, &inspected.container) {
+                StartedProgram::Other => match as_exporter(index, &inspected.container) {
                     Some(exporter) => roles.exporters.push(exporter),
                     None => unclassified.push(inspected),
                 },
@@ -298,15 +298,18 @@ impl Roles {
     }
 
     /// Returns the Services that lead to a server, followed by those that lead to a single pod.
-    fn services_of_servers(&self, set: &ObjectIndex<'_>) -> clients::RedisServices {
+    fn services_of_servers(&self, index: &ObjectIndex<'_>) -> clients::RedisServices {
         let shared_services = self.servers().flat_map(|server| &server.services).cloned();
-        let pod_services =
-            self.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
+        let pod_services = self
+            .servers()
+            .flat_map(|server| server.pod_services(index))
+            .map(|(_, service)| service);
         clients::RedisServices::new(shared_services.chain(pod_services))
     }
 
     /// Whether the other containers of its pod wait for this container, because it is an init
-    /// container or a native sidecar. Exporters do not count: targets remove one that cannot run.
+    /// container or a native sidecar. Exporters do not count, because a run removes an exporter
+    /// that cannot run.
     pub(crate) fn is_awaited(&self, container: &Container<'_>) -> bool {
         if !container.pointer.contains("/initContainers/") {
             return false;
@@ -341,23 +344,23 @@ impl ContainerId {
     }
 }
 
-/// Reads a container's variables, files and start. The files that its scripts write are added to
-/// `written`.
+/// Reads a container's variables, files and start command. The files that its scripts write are
+/// added to `written_files`.
 fn inspect<'s>(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     links: &ServiceLinks<'_>,
     container: Container<'s>,
-    written: &mut WrittenFiles,
+    written_files: &mut WrittenFiles,
 ) -> InspectedContainer<'s> {
     let guard = Guard::default();
-    let environment = environment::variables_within(&guard, set, &container);
-    let files = mounted::files(set, &container);
-    let start = program::read_start(links, &container, &environment, &files, written, &guard);
+    let environment = environment::variables_within(&guard, index, &container);
+    let files = mounted::files(index, &container);
+    let start = program::read_start(links, &container, &environment, &files, written_files, &guard);
     InspectedContainer { container, environment, files, start }
 }
 
 /// Describes the container as an exporter of Redis metrics. `None` if it is not one.
-fn as_exporter(set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Exporter> {
+fn as_exporter(index: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Exporter> {
     let image_name = container.image().base().replace('_', "-");
     let has_exporter_image =
         image_name.contains("exporter") && products::mentions_redis(&image_name);
@@ -371,7 +374,8 @@ fn as_exporter(set: &ObjectIndex<'_>, container: &Container<'_>) -> Option<Expor
         return None;
     };
 
-    let services = selectors::services(set, &container.workload, port, false);
+    let uses_tls = false;
+    let services = selectors::services(index, &container.workload, port, uses_tls);
     Some(Exporter { id: ContainerId::from_container(container), port, services })
 }
 

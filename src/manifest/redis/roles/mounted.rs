@@ -43,7 +43,7 @@ pub(super) const SOURCE_NAMES: [(&str, &str); 3] = [
 ];
 
 /// Returns all files of ConfigMaps and Secrets in a container, in the order of its mounts.
-pub(super) fn files(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<MountedFile> {
+pub(super) fn files(index: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<MountedFile> {
     let owner = container.workload.object;
 
     let mut mounted = Vec::new();
@@ -53,7 +53,7 @@ pub(super) fn files(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Mou
         let Some((_, volume)) = container.workload.volume(volume_name) else { continue };
         let sub_path = text_field(mount, "subPath").unwrap_or_default();
 
-        mounted.extend(files_in_volume(set, owner, volume, |path_in_volume| {
+        mounted.extend(files_in_volume(index, owner, volume, |path_in_volume| {
             path_in_container(mount_path, sub_path, path_in_volume)
         }));
     }
@@ -67,23 +67,24 @@ fn text_field<'v>(value: &'v Value, key: &str) -> Option<&'v str> {
 /// Returns the files of a volume of the workload `owner`. `map_path` turns a path within the volume
 /// into the path of the returned file, or into `None` to leave the file out.
 pub(super) fn files_in_volume(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     owner: &Object,
     volume: &Value,
     map_path: impl Fn(&str) -> Option<String>,
 ) -> Vec<MountedFile> {
     let mut volume_files = Vec::new();
     for source in volume_sources(volume) {
-        for object in set.referred_to(owner, source, &SOURCE_NAMES) {
+        for object in index.referred_to(owner, source, &SOURCE_NAMES) {
             let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
             let reference = source.get(field).unwrap_or(&Value::Null);
 
             for (path_in_volume, key) in paths_and_keys(object, reference) {
                 let Some(path) = map_path(&path_in_volume) else { continue };
-                let Some((content, at)) = environment::decoded_entry(object, &key) else {
+                let Some((content, value_pointer)) = environment::decoded_entry(object, &key)
+                else {
                     continue;
                 };
-                let place = Place { column: 0, ..object.place_of(&at) };
+                let place = Place { column: 0, ..object.place_of(&value_pointer) };
                 volume_files.push(MountedFile { path, content, place, from: Some(object.key()) });
             }
         }
