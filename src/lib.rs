@@ -55,8 +55,9 @@
 //! All other items are internal. These pages do not show them, but their paths keep resolving;
 //! `docs/contributing/modules.md` has a map.
 
-// Cucumber's macros name `::cucumber::codegen`. These lines lead them to our `codegen`, and to
-// Cucumber for everything else.
+// The code that Cucumber's macros generate refers to `::cucumber::codegen`. This crate takes the
+// name `cucumber`, so that the macros find our own `codegen` module. The other items that they
+// need are imported from the real Cucumber below.
 extern crate cucumber as cucumber_rs;
 extern crate self as cucumber;
 pub use cli::{

@@ -1,8 +1,10 @@
-//! Records how a run differs from production, and decides whether a verdict still counts.
+//! Records how a test run differs from production, and decides whether a verdict still counts.
 //!
-//! Each difference has a topic and an effect. [`check_against_assumptions`] checks a verdict
-//! against the differences on its topics: they may have to be named in the report, or turn the
-//! verdict into "not tested".
+//! For example, a run may use another version of Redis, or generate a Secret that the files lack.
+//! Each such difference is recorded as an [`Assumption`]. Its topic says which verdicts it
+//! concerns, and its effect says what it does to them. [`check_against_assumptions`] applies that
+//! to a pass or a failure: the report may have to name the difference, or the verdict becomes "not
+//! tested".
 
 use serde::{Deserialize, Serialize};
 
@@ -22,32 +24,40 @@ pub struct Assumption {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum AssumptionKind {
-    /// Programs of this machine ran in place of an image.
+    /// Programs of this machine ran in place of an image. They are called the image's stand-in.
     StandIn,
     /// The stand-in has a Redis whose version may not be that of the image.
     OtherVersion,
-    /// A program of `images:` ran in place of an image.
+    /// A program that the user named under `images:` in the config file ran in place of an image.
     OwnProgram,
-    /// An object that no file holds was made, or one was changed to fit the cluster.
+    /// The run generated an object that no file defines, or changed one to fit the cluster.
     Invented,
-    /// A check has shown less than its words say. The subject is the text for the guarantee's
-    /// line.
+    /// A check has shown less than its wording claims. The record's `subject` is the note that the
+    /// report prints beside the guarantee.
     Caveat,
     /// A field or a limit is not enforced.
     Ignored,
     /// A check can be read in two ways, and one was chosen.
     Interpreted,
+    /// The run added an object or a setting, or changed a field.
     Added,
+    /// The run left out an object or a field.
     Removed,
-    /// A derived variant has not yet shown that it works.
+    /// A variant that the run derived from the manifests has not yet shown that it works.
     UnconfirmedVariant,
+    /// The run went on without one of the containers.
     WithoutContainer,
+    /// The run tested a repaired copy of the manifests.
     RepairedCopy,
+    /// The run shortened a time that is longer in production.
     Shortened,
+    /// The run used additional nodes.
     MoreNodes,
+    /// A step left out one of the servers that it queries.
     NotAsked,
     /// A restart lost files that Docker keeps.
     LostFiles,
+    /// The scenario ran a second time.
     Repeated,
 }
 
@@ -55,12 +65,13 @@ pub(crate) enum AssumptionKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum VerdictEffect {
+    /// No verdict depends on the difference.
     None,
     /// A pass may depend on the difference, and the report says so.
     Helps,
     /// A pass covers only a part of the guarantee.
     Narrows,
-    /// It can explain a failure.
+    /// The difference can explain a failure, so a failure does not count.
     Hinders,
     /// Neither a pass nor a failure counts.
     Decides,
@@ -82,6 +93,7 @@ pub(crate) enum VerdictTopic {
     Capacity,
     /// The parameters of the kernel, and the limits of a process.
     Kernel,
+    /// The applications that use Redis.
     Applications,
     /// The present step checks an answer that depends on the version of Redis.
     Version,
@@ -117,8 +129,9 @@ impl Assumption {
         Self::new(kind, VerdictEffect::Hinders, subject, text)
     }
 
-    /// The same difference in an application. It takes no verdict about Redis away, and a pass that
-    /// uses applications names it.
+    /// Converts the record for a difference in an application, as opposed to one in Redis. The
+    /// result voids no verdict about Redis, but a pass that involves applications may have to name
+    /// it.
     pub(crate) fn in_application(self) -> Self {
         match (self.effect, self.topic) {
             (VerdictEffect::None | VerdictEffect::Hinders, _) | (_, VerdictTopic::Capacity) => {
@@ -144,7 +157,8 @@ impl Assumption {
         Self { topic, ..self }
     }
 
-    /// A member that a step left out. `why` completes a sentence that begins with it.
+    /// Records that a step did not query `member`, one of the servers. `why` completes a sentence
+    /// that begins with the member's name.
     pub(crate) fn not_asked(member: String, why: &str) -> Self {
         let text = format!("{member} {why}");
         Self::new(AssumptionKind::NotAsked, VerdictEffect::Narrows, member, text)
@@ -158,34 +172,35 @@ pub(crate) enum ProposedVerdict {
     Failure,
 }
 
-/// Checks a verdict against the records on its topics, and returns those that it must name.
+/// Checks a verdict against the records on its `topics`. Returns the records that the report must
+/// name beside the verdict.
 ///
 /// The error is the first record that turns the verdict into "not tested".
 pub(crate) fn check_against_assumptions<'r>(
-    claim: ProposedVerdict,
+    verdict: ProposedVerdict,
     topics: &[VerdictTopic],
     records: &'r [Assumption],
 ) -> Result<Vec<&'r Assumption>, &'r Assumption> {
-    let mut named = Vec::new();
+    let mut to_report = Vec::new();
     for record in records {
         let is_relevant = record.topic == VerdictTopic::Any || topics.contains(&record.topic);
         if !is_relevant {
             continue;
         }
 
-        match (claim, record.effect) {
+        match (verdict, record.effect) {
             (_, VerdictEffect::Decides) | (ProposedVerdict::Failure, VerdictEffect::Hinders) => {
                 return Err(record);
             }
             (ProposedVerdict::Pass, VerdictEffect::Helps | VerdictEffect::Narrows) => {
-                named.push(record);
+                to_report.push(record);
             }
             (_, VerdictEffect::None)
             | (ProposedVerdict::Pass, VerdictEffect::Hinders)
             | (ProposedVerdict::Failure, VerdictEffect::Helps | VerdictEffect::Narrows) => {}
         }
     }
-    Ok(named)
+    Ok(to_report)
 }
 
 #[cfg(test)]

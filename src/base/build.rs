@@ -1,5 +1,5 @@
-//! Which build of the program this is. Users build from a commit, so the package's version alone
-//! does not say it.
+//! Identifies this build of the program. Users build from any commit, so the package's version
+//! alone is not enough.
 
 /// The package's version and the digest of its sources, such as `0.1.0-3f2a9c01b7de`. It is also
 /// valid as the tag of an image.
@@ -9,24 +9,27 @@ pub(crate) const VERSION: &str =
 /// The digest alone, which `build.rs` computes.
 pub(crate) const DIGEST: &str = env!("REDIS_CONFORMANCE_BUILD");
 
-/// The commit of the checkout that it was built in. Uncommitted changes show only in the digest.
+/// The commit of the checkout in which the program was built. Uncommitted changes show only in the
+/// digest.
 pub(crate) const COMMIT: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_COMMIT");
 
 /// The web address that this checkout was cloned from.
 pub(crate) const ORIGIN: Option<&str> = option_env!("REDIS_CONFORMANCE_BUILD_ORIGIN");
 
-/// The platform that it is built for, such as `x86_64-unknown-linux-gnu`.
+/// The platform that the program is built for, such as `x86_64-unknown-linux-gnu`.
 pub(crate) const TRIPLE: &str = env!("REDIS_CONFORMANCE_TRIPLE");
 
 /// The hidden argument with which the program prints its [`identity`].
 pub(crate) const IDENTIFY: &str = "__build";
 
-/// Equal for two builds that have the same sources and targets.
+/// Returns a text that is equal for two builds with the same sources and the same
+/// [`target_features`].
 pub(crate) fn identity() -> String {
     format!("{VERSION} [{}]", target_features().join(","))
 }
 
-/// The enabled Cargo features that add targets.
+/// Returns the enabled Cargo features that add targets. A target is an environment that runs the
+/// manifests, such as Docker or kind.
 pub(crate) fn target_features() -> Vec<&'static str> {
     let all = [
         ("docker", cfg!(feature = "docker")),

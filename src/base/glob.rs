@@ -3,21 +3,22 @@
 
 use globset::{GlobBuilder, GlobSet};
 
-/// The longest path on Linux. It also bounds how deep braces nest.
+/// The maximum length of a pattern, which is that of a path on Linux. It also bounds how deep
+/// braces nest.
 pub(crate) const LONGEST_PATTERN: usize = 4096;
 
-/// An invalid pattern matches nothing.
+/// A compiled pattern. It holds `None` if the pattern is invalid, and then matches nothing.
 pub(crate) struct Glob(Option<GlobSet>);
 
 impl Glob {
-    /// `*` matches any text, and nothing else is special.
+    /// Compiles a pattern in which `*` matches any text, and nothing else is special.
     pub(crate) fn stars(pattern: &str) -> Self {
         let parts: Vec<String> = single_stars(pattern).split('*').map(globset::escape).collect();
         Self::build(GlobBuilder::new(&parts.join("*")).backslash_escape(false), pattern)
     }
 
-    /// A word of `sh` without its quotes, or an `include` of Redis. `*`, `?` and `[a-z]` match
-    /// within one name of the path.
+    /// Compiles an unquoted word of `sh`, or an `include` of Redis. `*`, `?` and `[a-z]` match
+    /// within one component of the path.
     pub(crate) fn shell(pattern: &str) -> Self {
         let glob = literal_braces(&single_stars(pattern));
         Self::build(
@@ -29,7 +30,7 @@ impl Glob {
         )
     }
 
-    /// `include` or `exclude` of Argo CD. Wildcards also match `/`, and commas separate
+    /// Compiles an `include` or `exclude` of Argo CD. Wildcards also match `/`, and commas separate
     /// alternatives: `*.{yaml,yml}`.
     pub(crate) fn argo(pattern: &str) -> Self {
         let glob = format!("{{{}}}", single_stars(pattern));
@@ -49,14 +50,14 @@ impl Glob {
     }
 }
 
-/// For dialects in which `**` is the same as `*`.
+/// Collapses each run of stars into one, for dialects in which `**` is the same as `*`.
 fn single_stars(pattern: &str) -> String {
     let mut letters: Vec<char> = pattern.chars().collect();
     letters.dedup_by(|letter, previous| (*letter, *previous) == ('*', '*'));
     letters.into_iter().collect()
 }
 
-/// For dialects without alternatives.
+/// Escapes braces, for dialects that have no `{a,b}` alternatives.
 pub(crate) fn literal_braces(pattern: &str) -> String {
     pattern.replace('{', "[{]").replace('}', "[}]")
 }

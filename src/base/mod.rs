@@ -4,9 +4,10 @@
 //! Every other layer may use it, and it imports none. Its files are mostly independent, so start
 //! with the one for your topic.
 //!
-//! Several hold the only copy of a decision. Only `wait/` sleeps, and a timeout says what it saw
-//! last. Only `redact/names.rs` says which names hold a secret; a `Redactor` takes secrets out of
-//! text. Only `products.rs` lists what counts as Redis, and only `host/` what a machine must have.
+//! Several files are the only place for a decision. Only `wait/` sleeps, and its timeouts report
+//! the last state that was seen. Only `redact/names.rs` says which names hold a secret; a
+//! `Redactor` takes secrets out of text. Only `products.rs` lists what counts as Redis, and only
+//! `host/` lists what a machine must have.
 //!
 //! `Trust` limits what an untrusted change may use outside its repository. `BaseFolder` is where
 //! relative paths begin, because no command changes the current folder. An `Assumption` records how

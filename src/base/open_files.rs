@@ -1,18 +1,18 @@
-//! The limit of open files: raises it, and says how many scenarios fit and whether it may have
-//! caused a failure.
+//! Manages this process's limit of open files. It raises the limit, computes how many scenarios can
+//! run at once within it, and tells whether it may have caused a failure.
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
 
-/// Enough for the most `--jobs`. Some programs in pods close every descriptor up to the limit, so
-/// more would slow them down.
+/// The limit to ask for, which is enough for the highest `--jobs`. Some programs in pods close
+/// every descriptor up to the limit, so a higher one would slow them down.
 const WANTED: u64 = 65_536;
-/// Enough for the 10,000 clients that Redis takes by default.
+/// A limit that is enough for the 10,000 clients that Redis accepts by default.
 pub(crate) const ENOUGH: u64 = 10_240;
 /// The files that a run keeps open apart from its jobs.
 const FILES_PER_RUN: u64 = 32;
 const FILES_PER_JOB: u64 = 48;
-/// Redis keeps so many for itself, and lowers `maxclients` to the rest.
+/// Redis reserves this many descriptors for itself, and lowers `maxclients` to the rest.
 const RESERVED_BY_REDIS: u64 = 32;
 
 pub(crate) const REMEDY: &str = "raise it: `nofile` in /etc/security/limits.conf, `LimitNOFILE` \
@@ -30,12 +30,16 @@ pub(crate) fn raise() {
     }
 }
 
+/// Returns the current soft limit, capped at the limit that this program asks for.
 pub(crate) fn limit() -> u64 {
     getrlimit(Resource::RLIMIT_NOFILE).map_or(WANTED, |(soft, _)| soft.min(WANTED))
 }
 
-/// How many jobs fit, at least one. They stay below the last doubling of the table of descriptors,
-/// which [`as_cause`] takes for a warning.
+/// Returns how many scenarios can run at once, at least one.
+///
+/// The kernel doubles its table of descriptors as files are opened. The jobs are meant to stay
+/// below the last doubling, because a table as large as the limit is taken as a sign that the files
+/// ran out.
 pub(crate) fn jobs() -> usize {
     let usable = limit().next_power_of_two() / 2;
     usize::try_from(usable.saturating_sub(FILES_PER_RUN) / FILES_PER_JOB)
@@ -46,8 +50,8 @@ pub(crate) fn jobs() -> usize {
 /// Returns a hint for the user if the limit may have caused the failure with this message.
 pub(crate) fn as_cause(message: &str) -> Option<String> {
     let limit = limit();
-    // A failed `open` can surface as anything. But the table never shrinks, so none has failed
-    // while the table is below the limit.
+    // A failed `open` can surface as any error. But the table of descriptors never shrinks, so no
+    // `open` has hit the limit while the table is smaller than that.
     let may_have_run_out = table_size().is_some_and(|size| size >= limit);
     if !may_have_run_out && !has_limited_a_pod(message, limit) {
         return None;
@@ -61,11 +65,14 @@ fn table_size() -> Option<u64> {
     status.lines().find_map(|line| line.strip_prefix("FDSize:"))?.trim().parse().ok()
 }
 
-/// Pods inherit the limit, where a cluster gives them a million.
+/// Whether the message shows that a program in a pod hit the limit. Pods inherit the limit of this
+/// process, whereas a real cluster gives them a million.
 fn has_limited_a_pod(message: &str, limit: u64) -> bool {
-    let lowered = limit.saturating_sub(RESERVED_BY_REDIS).to_string();
-    let has_lowered = message.contains("maxclients")
-        && message.split(|letter: char| !letter.is_ascii_digit()).any(|word| word == lowered);
+    let lowered_maxclients = limit.saturating_sub(RESERVED_BY_REDIS).to_string();
+    let has_lowered_maxclients = message.contains("maxclients")
+        && message
+            .split(|letter: char| !letter.is_ascii_digit())
+            .any(|word| word == lowered_maxclients);
     let has_run_out = limit < ENOUGH && message.contains("Too many open files");
-    has_lowered || has_run_out
+    has_lowered_maxclients || has_run_out
 }

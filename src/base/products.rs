@@ -15,6 +15,7 @@ pub(crate) fn is_redis(word: &str) -> bool {
     FORKS.contains(&word)
 }
 
+/// Whether a lower-case word is the name of a compatible server that is not a fork of Redis.
 pub(crate) fn is_other_server(word: &str) -> bool {
     OTHER_SERVERS.contains(&word)
 }
@@ -46,12 +47,12 @@ fn contains_name(text: &str, name: &str) -> bool {
     text.contains(name) && text.match_indices(name).any(|(at, _)| !is_in_lookalike(text, name, at))
 }
 
-/// Whether the name at offset `at` of the text is a part of one of [`LOOKALIKES`].
-fn is_in_lookalike(text: &str, name: &str, at: usize) -> bool {
+/// Whether the name at `offset` of the text is a part of one of [`LOOKALIKES`].
+fn is_in_lookalike(text: &str, name: &str, offset: usize) -> bool {
     for lookalike in LOOKALIKES {
         let Some(start) = lookalike.find(name) else { continue };
         let (before, rest) = lookalike.split_at(start);
-        if text[..at].ends_with(before) && text[at..].starts_with(rest) {
+        if text[..offset].ends_with(before) && text[offset..].starts_with(rest) {
             return true;
         }
     }
@@ -64,7 +65,7 @@ pub(crate) fn is_redis_with(name: &str, suffix: &str) -> bool {
     name.strip_suffix(suffix).is_some_and(is_redis)
 }
 
-/// Whether a text contains such a name.
+/// Whether a text contains the name of Redis or of a fork, followed by this suffix.
 pub(crate) fn mentions_redis_with(text: &str, suffix: &str) -> bool {
     text.match_indices(suffix).any(|(at, _)| FORKS.iter().any(|name| text[..at].ends_with(name)))
 }

@@ -4,12 +4,13 @@ pub(crate) const KUBECTL: &str =
     "`ci/bootstrap` in a checkout of redis-conformance, or `brew install kubectl`";
 pub(crate) const HELM: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go \
                                install helm.sh/helm/v4/cmd/helm@latest`";
+/// Replaces a Helm that is too old.
 pub(crate) const NEW_HELM: &str = "`go install helm.sh/helm/v4/cmd/helm@latest`";
 pub(crate) const KIND: &str = "`ci/bootstrap --all` in a checkout of redis-conformance, or `go \
                                install sigs.k8s.io/kind@latest`";
 pub(crate) const K3D: &str = "`go install github.com/k3d-io/k3d/v5@latest`";
 
-/// The operating system, where it changes a command.
+/// The operating systems that need different commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Os {
@@ -37,7 +38,8 @@ impl Os {
         }
     }
 
-    /// The command for a program that Homebrew has under this formula.
+    /// Returns the command that installs a program: Homebrew's `formula` on macOS, or else
+    /// `on_linux`.
     pub(crate) fn install(self, formula: &str, on_linux: &str) -> String {
         match self {
             Self::Linux => on_linux.into(),

@@ -1,5 +1,9 @@
-//! The folder in which relative paths begin. A path stays as the user wrote it, so it names the
-//! same file in two versions of a repository.
+//! Resolves relative paths against a base folder, without changing the current folder of the
+//! process.
+//!
+//! The commands `gate` and `fix` read other versions of the repository from temporary copies. A
+//! path stays as the user wrote it, so it names the same file in each version, and only the base
+//! folder differs.
 
 use std::{
     env, fs, io,
@@ -7,7 +11,8 @@ use std::{
     sync::Arc,
 };
 
-/// The current folder, or its copy in a version that `gate` or `fix` reads.
+/// The folder in which relative paths begin: the current folder (`None`), or its counterpart in a
+/// copy of the repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BaseFolder(Option<Arc<Path>>);
 
@@ -15,7 +20,7 @@ impl BaseFolder {
     /// The current folder of the process. It also serves for paths that are absolute.
     pub(crate) const CURRENT: &'static Self = &Self(None);
 
-    /// The folder must be absolute.
+    /// Creates a base folder from an absolute path.
     pub(crate) fn at(folder: &Path) -> Self {
         // As in the current folder of a process, links are followed.
         Self(Some(Self::CURRENT.real(folder).into()))
@@ -39,8 +44,10 @@ impl BaseFolder {
     }
 }
 
+/// Resolves a relative path against a [`BaseFolder`].
 pub(crate) trait Under {
-    /// The path to give to the operating system. It is not for reports, or for comparing versions.
+    /// Returns the path to give to the operating system. It is not for reports, or for comparing
+    /// versions.
     fn under(&self, root: &BaseFolder) -> PathBuf;
 }
 

@@ -21,14 +21,15 @@ pub fn written(time: SystemTime, format: &str) -> String {
     strtime::format(format, timestamp(time)).unwrap_or_default()
 }
 
-/// `Timestamp::now` needs a feature of jiff that only the Kubernetes client turns on.
+/// Returns the current time. It replaces `Timestamp::now`, which needs a feature of jiff that only
+/// the Kubernetes client turns on.
 pub(crate) fn now() -> Timestamp {
     timestamp(SystemTime::now())
 }
 
 fn timestamp(time: SystemTime) -> Timestamp {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::new(since.as_secs().cast_signed(), since.subsec_nanos().cast_signed())
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::new(since_epoch.as_secs().cast_signed(), since_epoch.subsec_nanos().cast_signed())
         .unwrap_or(Timestamp::MAX)
 }
 

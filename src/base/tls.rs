@@ -1,5 +1,5 @@
-//! The cryptography that rustls uses. A Cargo feature chooses it, so that a team's crate can keep
-//! its own.
+//! Selects the crypto provider of rustls. A Cargo feature chooses it, so that a crate that uses
+//! this library can keep its own provider.
 
 use std::sync::Arc;
 use tokio_rustls::rustls::crypto::{self, CryptoProvider};
@@ -8,7 +8,9 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(chosen())
 }
 
-/// Call it before a library uses the default provider. If a build has both providers, rustls does
+/// Installs the chosen provider as the default of the process, unless there is one already.
+///
+/// Call this before a library uses the default provider. If a build has both providers, rustls does
 /// not choose one, and panics.
 pub(crate) fn ensure_default_provider() {
     if chosen().install_default().is_err() {

@@ -1,7 +1,9 @@
-//! Limits what an untrusted change may use outside its repository.
+//! Limits what an untrusted change, such as a pull request, may use outside its repository.
 //!
 //! `gate` compares a change with its base version. While the base is read, the paths, URLs, scripts
-//! and environment variables that it uses are recorded. The change may then use only those.
+//! and environment variables that it uses are recorded in a [`Confinement`]. The change may then
+//! use only those. All code that reads manifests or runs scripts asks a [`Trust`], which holds the
+//! confinement if there is one.
 
 use crate::base::root::BaseFolder;
 use serde::{Deserialize, Serialize};
@@ -31,7 +33,7 @@ const TOOL_VARIABLES: [&str; 7] = [
 ];
 const TOOL_VARIABLE_PREFIXES: [&str; 7] =
     ["REDIS_CONFORMANCE_", "XDG_", "DOCKER_", "SSL_CERT_", "HELM_", "KIND_", "TESTCONTAINERS_"];
-/// Ends each refusal.
+/// The advice with which each refusal ends.
 pub(crate) const REMEDY: &str = "if you trust the change, run gate with --trust-change";
 
 /// The variables of a child process.
@@ -40,9 +42,9 @@ pub(crate) type ChildEnvironment = Vec<(OsString, OsString)>;
 /// The paths, scripts and variables that one version of the repository may use.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Confinement {
-    /// The folder with this version of the repository.
+    /// The root folder of this version of the repository.
     pub(crate) top: PathBuf,
-    /// The folders into which this process has copied a part of it.
+    /// The folders into which this process has copied a part of the repository.
     #[serde(skip)]
     pub(crate) copies: Vec<PathBuf>,
     /// Whether this is the base version, for which everything is admitted and recorded.
@@ -55,8 +57,8 @@ pub(crate) struct Confinement {
     pub(crate) compose_variables: BTreeSet<String>,
     /// Variables of shell steps and logins.
     pub(crate) variables: BTreeSet<String>,
-    /// The paths in the base's commands on this machine. A command may change its folder, so each
-    /// is only the end of a path.
+    /// The paths that are named in those commands of the base that run on this machine. A command
+    /// may change its folder, so each entry is matched against the end of a path.
     #[serde(skip)]
     pub(crate) named: BTreeSet<PathBuf>,
     /// A changed file that a shell step might run.
@@ -82,13 +84,17 @@ impl Trust {
         Self::from_variable(env::var_os(VARIABLE))
     }
 
-    /// A value that cannot be read admits nothing.
+    /// Parses the confinement that a parent process passed. A value that cannot be parsed admits
+    /// nothing.
     fn from_variable(value: Option<OsString>) -> Self {
         let Some(json) = value else {
             return Self { confinement: None, root: BaseFolder::default() };
         };
-        let nothing = |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
-        Self::confined(serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(nothing))
+        let admit_nothing =
+            |_| Confinement { top: "/nonexistent".into(), ..Confinement::default() };
+        Self::confined(
+            serde_json::from_slice(json.as_encoded_bytes()).unwrap_or_else(admit_nothing),
+        )
     }
 
     pub(crate) fn confined(confinement: Confinement) -> Self {
@@ -104,24 +110,25 @@ impl Trust {
         &self.root
     }
 
-    /// Calls `read` with the locked confinement. Returns `None` if there are no limits.
-    fn with<T>(&self, read: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
+    /// Calls `action` with the locked confinement. Returns `None` if there are no limits.
+    fn with<T>(&self, action: impl FnOnce(&mut Confinement) -> T) -> Option<T> {
         let mut confinement =
             self.confinement.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(read(&mut confinement))
+        Some(action(&mut confinement))
     }
 
     pub(crate) fn is_confined(&self) -> bool {
         self.confinement.is_some()
     }
 
-    /// Admits what the base has used so far.
+    /// Replaces the records with those of `base`, so that this version may use whatever the base
+    /// has used so far.
     pub(crate) fn admit_as(&self, base: &Self) {
         let Some(recorded) = base.with(|confinement| confinement.clone()) else { return };
         self.with(|own| *own = Confinement { top: own.top.clone(), is_base: false, ..recorded });
     }
 
-    /// A copy that admits what is recorded so far, and no more.
+    /// Returns an independent copy that admits what is recorded so far, and records nothing more.
     pub(crate) fn frozen(&self) -> Self {
         let confinement =
             self.with(|own| Arc::new(Mutex::new(Confinement { is_base: false, ..own.clone() })));
@@ -133,14 +140,16 @@ impl Trust {
         self.with(|confinement| confinement.copies.push(resolved(folder, &self.root)));
     }
 
+    /// Whether the path is in the repository or in a copy of a part of it. Always true if there are
+    /// no limits.
     pub(crate) fn is_inside(&self, path: &Path) -> bool {
-        let Some((top, copies)) =
+        let Some((repository_root, copies)) =
             self.with(|confinement| (confinement.top.clone(), confinement.copies.clone()))
         else {
             return true;
         };
         let path = resolved(path, &self.root);
-        path.starts_with(top) || copies.iter().any(|copy| path.starts_with(copy))
+        path.starts_with(repository_root) || copies.iter().any(|copy| path.starts_with(copy))
     }
 
     /// Whether the path is in the repository, or the base uses it too.
@@ -149,7 +158,8 @@ impl Trust {
             || self.admits_reference(&resolved(path, &self.root).display().to_string())
     }
 
-    /// Whether the base has the same reference.
+    /// Whether the base uses this outside path or URL too. While the base is read, this also
+    /// records the reference.
     pub(crate) fn admits_reference(&self, reference: &str) -> bool {
         self.with(|confinement| {
             if confinement.is_base {
@@ -160,14 +170,14 @@ impl Trust {
         .unwrap_or(true)
     }
 
-    /// Records a refusal, and gives it with its remedy.
-    pub(crate) fn refuse(&self, what: &str) -> String {
-        let refusal = format!("{what}; {REMEDY}");
+    /// Records a refusal, and returns its message with the remedy appended.
+    pub(crate) fn refuse(&self, reason: &str) -> String {
+        let refusal = format!("{reason}; {REMEDY}");
         self.with(|confinement| confinement.refusals.insert(refusal.clone()));
         refusal
     }
 
-    /// Records that a path was not read, and says why.
+    /// Records that a path was not read, and returns the message that says why.
     pub(crate) fn refuse_path(&self, path: &Path) -> String {
         self.refuse(&format!("{} may be outside the repository and was not read", path.display()))
     }
@@ -176,7 +186,7 @@ impl Trust {
         self.with(|confinement| confinement.refusals.clone()).unwrap_or_default()
     }
 
-    /// Admits a shell script and the variables that it names, if it is of the base.
+    /// Admits a shell script and the variables that it names. Does nothing unless this is the base.
     pub(crate) fn record_script(&self, script: &str) {
         self.with(|confinement| {
             if confinement.is_base {
@@ -186,7 +196,8 @@ impl Trust {
         });
     }
 
-    /// Records the paths that a command on this machine names, if it is of the base.
+    /// Records the paths that a command on this machine names. Does nothing unless this is the
+    /// base.
     pub(crate) fn record_named(&self, paths: BTreeSet<PathBuf>) {
         self.with(|confinement| {
             if confinement.is_base {
@@ -198,13 +209,16 @@ impl Trust {
     /// Whether a command of the base names this file of the repository, or a link to it.
     pub(crate) fn is_named(&self, file: &Path) -> bool {
         self.with(|confinement| {
-            let whole = |path: &Path| resolved(&confinement.top.join(path), &self.root);
-            confinement.named.iter().any(|name| file.ends_with(name) || whole(name) == whole(file))
+            let absolute = |path: &Path| resolved(&confinement.top.join(path), &self.root);
+            confinement
+                .named
+                .iter()
+                .any(|name| file.ends_with(name) || absolute(name) == absolute(file))
         })
         .unwrap_or(false)
     }
 
-    /// Whether it is confined, and some shell scripts may run.
+    /// Whether there are limits, and they admit at least one shell script.
     pub(crate) fn has_scripts(&self) -> bool {
         self.with(|confinement| !confinement.scripts.is_empty()).unwrap_or(false)
     }
@@ -217,11 +231,11 @@ impl Trust {
     /// Checks a script that is to run outside any pod.
     ///
     /// # Errors
-    /// Why it may not run.
+    /// The message that says why the script may not run.
     pub(crate) fn admit_script(&self, script: &str) -> Result<(), String> {
         let objection = self.with(|confinement| confinement.objection_to_script(script)).flatten();
         match objection {
-            Some(what) => Err(self.refuse(&format!("the change {what} outside any pod"))),
+            Some(offence) => Err(self.refuse(&format!("the change {offence} outside any pod"))),
             None => Ok(()),
         }
     }
@@ -235,7 +249,8 @@ impl Trust {
         });
     }
 
-    /// The variables of a child process, which is then confined too; `None` if it may have all.
+    /// Returns the environment for a child process, which passes the limits on to it. Returns
+    /// `None` if there are no limits, so that the child may inherit all variables.
     pub(crate) fn environment(&self) -> Option<ChildEnvironment> {
         self.with(|confinement| confinement.environment())
     }
@@ -248,17 +263,17 @@ impl Trust {
 
 /// The absolute path, with links followed as far as it exists.
 fn resolved(path: &Path, root: &BaseFolder) -> PathBuf {
-    let mut whole = root.folder().unwrap_or_default();
+    let mut absolute = root.folder().unwrap_or_default();
     for part in path.components() {
         match part {
             Component::ParentDir => {
-                whole.pop();
+                absolute.pop();
             }
-            part => whole.push(part),
+            part => absolute.push(part),
         }
-        whole = whole.canonicalize().unwrap_or(whole);
+        absolute = absolute.canonicalize().unwrap_or(absolute);
     }
-    whole
+    absolute
 }
 
 fn hash(script: &str) -> String {

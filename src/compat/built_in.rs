@@ -1,5 +1,9 @@
-//! Released functions that use the built-in systems implicitly. The engine takes them as an
-//! argument.
+//! Keeps released functions of the library working that use the built-in systems implicitly. The
+//! current functions take them as an argument, so each function here only passes `BUILT_INS` on.
+//!
+//! A system is a set of manifests with the guarantees that they should keep, and the built-in ones
+//! ship with this tool. A mutant is a deliberate mistake in the manifests, which a guarantee should
+//! notice.
 
 use crate::{
     base::root::BaseFolder,
@@ -23,7 +27,7 @@ use std::{
     sync::Arc,
 };
 
-/// The mutants of all systems, then those of the generic features.
+/// Returns the mutants of all built-in systems, then those of the generic features.
 pub fn mutants() -> impl Iterator<Item = &'static Mutant> {
     BUILT_INS.mutants()
 }
@@ -35,9 +39,11 @@ pub fn phrases() -> Vec<DocumentedStep> {
 }
 
 impl System {
-    /// A system that comes with the product, or any path with the generic features.
+    /// Finds the built-in system `name`. Any other name is a path of manifests, which gets the
+    /// generic features.
     ///
-    /// `home` holds `features/` and `k8s/`; `manifests` replaces the system's own tree.
+    /// The folder `home` holds `features/` and `k8s/`. `manifests` replaces the system's own
+    /// manifests.
     ///
     /// # Errors
     /// [`SystemError`] when there is no such system or path, or its features cannot be read.
@@ -55,10 +61,10 @@ impl Subject {
 
     /// Like [`Self::new`], with further manifests for objects that the system's own lack.
     #[must_use]
-    pub fn supplied(system: System, with: Vec<PathBuf>) -> Arc<Self> {
+    pub fn supplied(system: System, extra_manifests: Vec<PathBuf>) -> Arc<Self> {
         Self::configured(
             system,
-            with,
+            extra_manifests,
             None,
             Config { built_ins: BUILT_INS, ..Config::default() },
             None,
@@ -69,8 +75,8 @@ impl Subject {
 }
 
 impl Trial {
-    /// The trials of every mutant that `selected` takes and whose guarantee one of the subjects
-    /// has.
+    /// Returns a trial for every mutant that `selected` accepts and whose guarantee one of the
+    /// subjects has.
     #[must_use]
     pub fn of(subjects: &[Arc<Subject>], selected: impl Fn(&Mutant) -> bool) -> Vec<Self> {
         Self::among(BUILT_INS, subjects, selected)
@@ -93,19 +99,19 @@ impl Programs {
 }
 
 impl AlertSimulation {
-    /// A measure that has this value from the beginning.
+    /// Simulates a measure that has this value from the beginning.
     #[must_use]
     pub fn at(pods: &[Labels], measure: Measure, value: f64) -> Self {
         Self::constant(BUILT_INS, pods, measure, value)
     }
 
-    /// A course that starts healthy, after which a measure has this value.
+    /// Simulates pods that start healthy, after which a measure has this value.
     #[must_use]
     pub fn to(pods: &[Labels], measure: Measure, value: f64) -> Self {
         Self::changing(BUILT_INS, pods, measure, value)
     }
 
-    /// A course that starts healthy, after which this trouble begins.
+    /// Simulates pods that start healthy, after which this failure begins.
     #[must_use]
     pub fn into_trouble(pods: &[Labels], trouble: SimulatedFailure) -> Self {
         Self::failing(BUILT_INS, pods, trouble)

@@ -1,5 +1,8 @@
-//! The steps as a collection of Cucumber, whose functions return nothing and fail by a panic. The
-//! runner uses none of this.
+//! Offers the steps as a cucumber-rs `Collection`, as released versions of the library did. The
+//! scenario runner of this crate uses none of this.
+//!
+//! The functions of a collection return nothing and fail by a panic. So the typed [`Failure`] is
+//! also stored in a task-local variable, from which the caller can take it.
 
 use crate::scenario::steps::{BoundStep, Failure, StepFunction, World};
 use cucumber::{
@@ -13,8 +16,8 @@ tokio::task_local! {
     static LAST_FAILURE: RefCell<Option<Failure>>;
 }
 
-/// Lets [`Failure::take`] find the failures of the functions of [`World::collection`] that this
-/// future calls.
+/// Runs the future `scenario`. Inside it, [`Failure::take`] returns the failure of a function of
+/// [`World::collection`].
 pub async fn within_scenario<F: Future>(scenario: F) -> F::Output {
     LAST_FAILURE.scope(RefCell::new(None), scenario).await
 }
@@ -34,8 +37,8 @@ impl Failure {
 }
 
 impl World {
-    /// The function of each built-in step, also of those that are written in Gherkin, and of this
-    /// program's steps in Rust.
+    /// Returns a function for each built-in step, including those that are written in Gherkin, and
+    /// for each of this program's own steps in Rust.
     #[must_use]
     pub fn collection() -> Collection<Self> {
         let mut steps = Collection::new();
@@ -58,6 +61,7 @@ impl cucumber::World for World {
     }
 }
 
+/// Runs a step. If it fails, stores the failure and panics with its text.
 fn call_or_panic(world: &mut World, Context { step, .. }: Context) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
         let bound = BoundStep::for_step(&step)

@@ -1,4 +1,7 @@
-//! The released shape of the config file. Keys that came later are read and left out.
+//! The `Config` type as released versions of the library have it, whose fields must not change.
+//!
+//! It is converted from the current type in `config_file`, here called the engine's. Keys that were
+//! added later are accepted in the file, and dropped by the conversion.
 
 use crate::base::root::BaseFolder;
 pub use crate::config_file::*;
@@ -65,11 +68,12 @@ impl From<EngineConfig> for Config {
 }
 
 impl Config {
-    /// The file that was named, or else the one in the current folder, or else an empty
-    /// configuration.
+    /// Reads the file `named`, or else the one in the current folder. Returns an empty
+    /// configuration if there is neither.
     ///
     /// # Errors
-    /// [`ConfigError`] when it cannot be read, has an unknown key, or names what is not there.
+    /// [`ConfigError`] when the file cannot be read, has an unknown key, or names something that
+    /// does not exist.
     pub fn find(named: Option<&Path>) -> Result<Self, ConfigError> {
         EngineConfig::find(named, BaseFolder::CURRENT).map(Self::from)
     }

@@ -1,4 +1,8 @@
-//! Released methods of the engine's types that take or return a released shape.
+//! Keeps released methods of the library working that take or return a released result type.
+//!
+//! The types in `compat::verdict` keep the shape that they were released with, while the current
+//! types of the same names, "the engine's", may grow. Each method here converts between the two and
+//! calls the current method.
 
 use super::verdict::{
     MutantResult, ScenarioResult,
@@ -20,6 +24,7 @@ impl Runner {
     /// Runs all cases, and gives their results in the order of the cases. It must be polled on one
     /// thread.
     pub async fn run(&self, cases: &[Case]) -> Vec<ScenarioResult> {
+        // The closures set no limits on outages or losses, and ignore each finished case.
         self.run_reporting(cases, &|_, _| SurvivalLimits::default(), &mut |_, _| {})
             .await
             .into_iter()
@@ -29,7 +34,8 @@ impl Runner {
 }
 
 impl Trial {
-    /// Judges the mutant by the results of the scenarios without and with it.
+    /// Judges whether the scenarios noticed the mutant, a deliberate mistake in the manifests.
+    /// `baseline` has their results without the mistake, and `mutated` with it.
     #[must_use]
     pub fn result(&self, baseline: &[ScenarioResult], mutated: &[ScenarioResult]) -> MutantResult {
         let [baseline, mutated] = [baseline, mutated]
@@ -47,7 +53,8 @@ impl Case {
 }
 
 impl World {
-    /// The scenario's row in the table of events; `None` if it is about something else.
+    /// Returns how Redis survived the scenario's event, such as a deleted pod. Returns `None` if
+    /// the scenario tests no such event.
     #[must_use]
     pub fn survival(&mut self, result: &ScenarioResult) -> Option<Survival> {
         self.event_row(&result.engine())

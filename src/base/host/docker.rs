@@ -1,4 +1,5 @@
-//! Checks of Docker, and of what kind and k3d need of the kernel on which Docker runs.
+//! Checks that Docker works, and that the kernel on which it runs has what kind and k3d need. A
+//! "target" is the environment that runs the manifests, which the user chooses with `--target`.
 
 use super::{
     Host, HostCheck, HostCheckStatus,
@@ -7,10 +8,10 @@ use super::{
 };
 use crate::base::remedy;
 
-/// Names the image of kind's nodes.
+/// The environment variable that names the image of kind's nodes.
 pub(crate) const NODE_IMAGE: &str = "REDIS_CONFORMANCE_NODE_IMAGE";
 
-/// The nodes of `ci/k3d.yaml`. `ci/kind.yaml` has one less.
+/// The number of nodes in `ci/k3d.yaml`. `ci/kind.yaml` has one less.
 pub(crate) const NODES: u64 = 7;
 
 /// A kernel setting that limits inotify. All nodes share root's limits.
@@ -85,23 +86,25 @@ fn daemon(host: &dyn Host) -> HostCheckStatus {
     }
 }
 
-/// This machine's settings say nothing about a remote Docker, or one in a virtual machine.
+/// Replaces the `status` of a kernel check with `Unknown` if Docker runs on another kernel. This
+/// machine's settings say nothing about a remote Docker, or one in a virtual machine.
 fn unknown_if_other_kernel(host: &dyn Host, status: HostCheckStatus) -> HostCheckStatus {
-    let Some(ours) = host.read("/proc/sys/kernel/osrelease") else {
+    let Some(host_kernel) = host.read("/proc/sys/kernel/osrelease") else {
         return HostCheckStatus::Unknown("Docker runs on another kernel".into());
     };
     if matches!(status, HostCheckStatus::Works(_)) {
         return status;
     }
     match docker_info(host, "KernelVersion") {
-        Some(theirs) if theirs != ours.trim() => {
-            HostCheckStatus::Unknown(format!("Docker runs on another kernel, {theirs}"))
+        Some(docker_kernel) if docker_kernel != host_kernel.trim() => {
+            HostCheckStatus::Unknown(format!("Docker runs on another kernel, {docker_kernel}"))
         }
         _ => status,
     }
 }
 
-/// A field of `docker info`. Old clients print an empty one if the daemon does not answer.
+/// Returns a field of `docker info`, or `None` if it is empty. Old clients print an empty field if
+/// the daemon does not answer.
 fn docker_info(host: &dyn Host, field: &str) -> Option<String> {
     let output =
         host.run("docker", &["info", "--format", &format!("{field}={{{{.{field}}}}}")]).ok()?;
@@ -120,27 +123,31 @@ fn user_namespaces(host: &dyn Host) -> HostCheckStatus {
 }
 
 fn inotify_limits(host: &dyn Host) -> HostCheckStatus {
-    let mut current = Vec::new();
-    let mut low = Vec::new();
-    let mut settings = Vec::new();
+    let mut current_values = Vec::new();
+    let mut too_low = Vec::new();
+    let mut recommended_settings = Vec::new();
     for InotifyLimit { name, per_node, recommended } in INOTIFY {
         let Some(limit) = host.sysctl(name) else {
             return HostCheckStatus::Unknown(format!("{name} cannot be read"));
         };
-        current.push(format!("{name} is {limit}"));
+        current_values.push(format!("{name} is {limit}"));
         if limit < per_node * NODES {
-            low.push(format!("{name} is {limit}, and {NODES} nodes need {}", per_node * NODES));
-            settings.push(format!("{name}={recommended}"));
+            too_low.push(format!("{name} is {limit}, and {NODES} nodes need {}", per_node * NODES));
+            recommended_settings.push(format!("{name}={recommended}"));
         }
     }
 
-    if low.is_empty() {
-        return HostCheckStatus::Works(current.join(", "));
+    if too_low.is_empty() {
+        return HostCheckStatus::Works(current_values.join(", "));
     }
-    HostCheckStatus::fails(low.join("; "), format!("run `sudo sysctl -w {}`", settings.join(" ")))
+    HostCheckStatus::fails(
+        too_low.join("; "),
+        format!("run `sudo sysctl -w {}`", recommended_settings.join(" ")),
+    )
 }
 
-/// Docker does not load the module since 27.3, and k3d's nodes cannot.
+/// Checks that the kernel module is loaded. Docker no longer loads it since 27.3, and k3d's nodes
+/// cannot.
 fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
     match host.sysctl("net.bridge.bridge-nf-call-iptables") {
         Some(_) => HostCheckStatus::Works("loaded".into()),
@@ -151,8 +158,8 @@ fn br_netfilter(host: &dyn Host) -> HostCheckStatus {
     }
 }
 
-/// From 1.35 on the kubelet refuses cgroup v1. kind has such an image by default since 0.31.
-/// Returns `None` if the version is unknown.
+/// Whether kind's nodes run Kubernetes 1.35 or later, whose kubelet refuses cgroup v1. That is
+/// kind's default since 0.31. Returns `None` if the version is unknown.
 fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
     if let Some(image) = host.variable(NODE_IMAGE) {
         let (_, tag) = image.rsplit_once(":v")?;
@@ -166,11 +173,11 @@ fn nodes_need_cgroup_v2(host: &dyn Host) -> Option<bool> {
 }
 
 fn cgroup_v2(host: &dyn Host) -> HostCheckStatus {
-    let Some(cgroups) = docker_info(host, "CgroupVersion") else {
+    let Some(cgroup_version) = docker_info(host, "CgroupVersion") else {
         return HostCheckStatus::Unknown("Docker names no cgroup version".into());
     };
-    if cgroups != "1" {
-        return HostCheckStatus::Works(format!("Docker uses cgroup v{cgroups}"));
+    if cgroup_version != "1" {
+        return HostCheckStatus::Works(format!("Docker uses cgroup v{cgroup_version}"));
     }
 
     match nodes_need_cgroup_v2(host) {

@@ -1,19 +1,20 @@
-//! The ranges of user and group ids that an ordinary user may give to pods.
+//! Finds the subordinate user and group ids that an ordinary user may give to pods, in
+//! `/etc/subuid` and `/etc/subgid`.
 
 use super::{Host, HostCheckFailure};
 
 /// The programs that map the range of user ids, and that of group ids.
 pub(crate) const TOOLS: [&str; 2] = ["newuidmap", "newgidmap"];
 
-/// The start and length of this user's two ranges.
+/// Returns this user's range of user ids, then that of group ids, each as its start and length.
 pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure> {
     let (uid, user) = host.user();
     // A missing file gives no range.
-    let [uids, gids] =
+    let [subuid_file, subgid_file] =
         ["/etc/subuid", "/etc/subgid"].map(|file| host.read(file).unwrap_or_default());
     let has_tools = TOOLS.iter().all(|tool| host.find(tool).is_some());
 
-    match range(&uids, &user, uid).zip(range(&gids, &user, uid)) {
+    match range(&subuid_file, &user, uid).zip(range(&subgid_file, &user, uid)) {
         Some(ranges) if has_tools => Ok(ranges.into()),
         Some(_) => Err(HostCheckFailure {
             reason: "newuidmap is not installed".into(),
@@ -21,8 +22,8 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure>
         }),
         None => {
             let install = if has_tools { "" } else { "sudo apt-get install uidmap && " };
-            let uids = unused(&uids);
-            let gids = unused(&gids);
+            let uids = unused(&subuid_file);
+            let gids = unused(&subgid_file);
             let remedy = format!(
                 "run `{install}sudo usermod --add-subuids {uids} --add-subgids {gids} {user}`"
             );
@@ -31,7 +32,7 @@ pub(crate) fn find(host: &dyn Host) -> Result<[(u32, u32); 2], HostCheckFailure>
     }
 }
 
-/// The owner, start and length of each range.
+/// Parses a file such as `/etc/subuid` into the owner, start and length of each range.
 fn entries(text: &str) -> impl Iterator<Item = (&str, u32, u32)> {
     text.lines().filter_map(|line| {
         let mut fields = line.split(':').map(str::trim);
@@ -50,7 +51,7 @@ fn range(text: &str, user: &str, uid: u32) -> Option<(u32, u32)> {
     None
 }
 
-/// A range that overlaps no other user's.
+/// Suggests a range that overlaps no other user's, as `FIRST-LAST` for `usermod`.
 fn unused(text: &str) -> String {
     let start = entries(text)
         .map(|(_, start, count)| u64::from(start) + u64::from(count))

@@ -1,5 +1,7 @@
 //! Checks whether this machine can run a target, and names the command that fixes each failure. It
 //! changes nothing.
+//!
+//! A target is an environment that runs the manifests, such as local processes, Docker or kind.
 
 pub(crate) mod docker;
 pub(crate) mod id_ranges;
@@ -47,7 +49,7 @@ pub(crate) trait Host: Send + Sync {
 /// A check of one requirement on the machine.
 pub(crate) struct HostCheck {
     pub(crate) name: &'static str,
-    /// The feature that has this requirement.
+    /// Tells the user what the requirement is needed for.
     pub(crate) purpose: &'static str,
     pub(crate) run: fn(&dyn Host) -> HostCheckStatus,
 }
@@ -58,7 +60,7 @@ pub(crate) enum HostCheckStatus {
     /// The check passed. The text has details, such as a version and a path.
     Works(String),
     Fails(HostCheckFailure),
-    /// Why it could not be checked. This stops no run.
+    /// The check could not be made, for this reason. This stops no run.
     Unknown(String),
 }
 

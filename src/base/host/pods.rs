@@ -1,4 +1,5 @@
-//! Checks of what pods need on this machine: nftables, namespaces, a uid range and cgroups.
+//! Checks what this machine needs to run pods as local processes: nftables, namespaces, a uid range
+//! and cgroups. For each failure it finds the remedy that fits the machine.
 
 use super::{Host, HostCheck, HostCheckStatus, id_ranges};
 use std::path::Path;
@@ -15,7 +16,8 @@ pub(crate) const POLLED_LIMITS: &str = "Memory limits were only polled, which mi
                                         this run has no cgroup. `redis-conformance doctor` shows \
                                         the fix.";
 
-/// A cgroup passes its controllers on only if it has no processes of its own.
+/// The remedy for a container whose top cgroup has processes. A cgroup passes its controllers on
+/// only if it has no processes of its own.
 const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top cgroup:\n  (cd \
                                 /sys/fs/cgroup; mkdir -p job; xargs -rn1 <cgroup.procs \
                                 >job/cgroup.procs; echo +memory >cgroup.subtree_control)";
@@ -24,7 +26,8 @@ const EMPTY_TOP_CGROUP: &str = "move this container's processes out of its top c
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case", rename_all_fields = "kebab-case")]
 pub(crate) enum NamespaceTrial {
-    /// Each field is the reason why that does not work, if it does not.
+    /// The namespaces were entered. If other user ids or memory limits do not work in them, the
+    /// respective field holds the reason.
     Entered { no_other_users: Option<String>, no_memory_limits: Option<String> },
     /// The kernel refused.
     Refused { reason: String },
@@ -83,9 +86,10 @@ pub(crate) const MEMORY_LIMITS: HostCheck = HostCheck {
 };
 
 fn uid_range(host: &dyn Host) -> HostCheckStatus {
-    let range = match host.user() {
-        (0, _) => Ok("root".into()),
-        _ => id_ranges::find(host).map(|[(start, count), _]| format!("{count} ids from {start}")),
+    let range = if is_root(host) {
+        Ok("root".into())
+    } else {
+        id_ranges::find(host).map(|[(start, count), _gids]| format!("{count} ids from {start}"))
     };
     match (range, host.trial()) {
         (Err(failure), _) => HostCheckStatus::Fails(failure),
@@ -99,7 +103,9 @@ fn uid_range(host: &dyn Host) -> HostCheckStatus {
 
 fn is_container(host: &dyn Host) -> bool {
     is_pod(host)
-        || ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| host.read(mark).is_some())
+        || ["/.dockerenv", "/run/.containerenv"]
+            .iter()
+            .any(|marker_file| host.read(marker_file).is_some())
 }
 
 fn is_pod(host: &dyn Host) -> bool {
@@ -107,9 +113,11 @@ fn is_pod(host: &dyn Host) -> bool {
 }
 
 fn is_root(host: &dyn Host) -> bool {
-    host.user().0 == 0
+    let (uid, _name) = host.user();
+    uid == 0
 }
 
+/// Says how to make the container in which this program runs a privileged one.
 fn privileged_remedy(host: &dyn Host) -> &'static str {
     if is_pod(host) {
         "give this container `securityContext: {privileged: true}`"
@@ -136,9 +144,9 @@ fn cgroup_remedy(host: &dyn Host) -> String {
         .read("/proc/self/mounts")
         .is_some_and(|mounts| mounts.contains(" /sys/fs/cgroup cgroup2 rw"));
     // The machine's own top cgroup has no such file.
-    let is_namespace = host.read("/sys/fs/cgroup/cgroup.type").is_some();
+    let is_in_cgroup_namespace = host.read("/sys/fs/cgroup/cgroup.type").is_some();
     match (is_root(host), is_container(host)) {
-        (true, _) if is_writable && is_namespace => EMPTY_TOP_CGROUP.into(),
+        (true, _) if is_writable && is_in_cgroup_namespace => EMPTY_TOP_CGROUP.into(),
         (true, true) => privileged_remedy(host).into(),
         (true, false) => "mount /sys/fs/cgroup writable, with the memory controller; a container \
                           must be privileged"
@@ -159,7 +167,7 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
     } else if is_pod(host) {
         privileged_remedy(host).into()
     } else if is_container(host) {
-        // Without it, an ordinary user would get namespaces but no uid range.
+        // Without SYS_ADMIN, an ordinary user would get namespaces but no uid range.
         let capability = if is_restricted || is_switched_off || !is_root(host) {
             " --cap-add SYS_ADMIN"
         } else {
@@ -183,8 +191,8 @@ pub(crate) fn namespaces_remedy(host: &dyn Host) -> String {
     }
 }
 
-/// The command that installs an AppArmor profile which allows this program user namespaces, and
-/// restricts nothing.
+/// Returns the command that installs an AppArmor profile. The profile allows this program to create
+/// user namespaces, and restricts nothing.
 fn apparmor_command(program: &Path) -> String {
     let path = program.to_string_lossy();
     // Cargo ends the name of a test program with a hash, which changes with the dependencies.
@@ -194,7 +202,7 @@ fn apparmor_command(program: &Path) -> String {
         _ => path.into_owned(),
     };
 
-    // Other characters mean something to AppArmor or to the shell.
+    // Other characters mean something to AppArmor or to the shell, so they become wildcards.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._- ".contains(letter);
     let parts: Vec<&str> = path.split(|letter| !is_plain(letter)).collect();
     let mut pattern = parts.join("*");

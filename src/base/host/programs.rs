@@ -1,11 +1,12 @@
-//! Checks of the programs that read manifests: kustomize, Helm and git.
+//! Checks that the programs that read manifests are installed and new enough: kustomize, Helm and
+//! git.
 
 use super::{Host, HostCheck, HostCheckFailure, HostCheckStatus};
 use crate::base::remedy;
 
-/// The first kustomize that names the file of each object.
+/// The first version of kustomize that names the file of each object.
 const OLDEST_KUSTOMIZE: ProgramVersion = ProgramVersion(4, 5);
-/// The first Helm with all the flags that charts are rendered with.
+/// The first version of Helm that has all the flags that charts are rendered with.
 const OLDEST_HELM: ProgramVersion = ProgramVersion(3, 13);
 const HELM_VERSION: [&str; 2] = ["version", "--short"];
 
@@ -49,19 +50,19 @@ impl std::fmt::Display for ProgramVersion {
     }
 }
 
-/// Whether a program is installed and prints its version. `install` is the command that installs
-/// it.
+/// Checks that a program is installed and prints its version when it gets `version_arguments`.
+/// `install_command` is suggested if it does not.
 pub(crate) fn installed(
     host: &dyn Host,
     program: &str,
-    arguments: &[&str],
-    install: &str,
+    version_arguments: &[&str],
+    install_command: &str,
 ) -> HostCheckStatus {
-    let remedy = format!("install it with {install}");
+    let remedy = format!("install it with {install_command}");
     let Some(path) = host.find(program) else {
         return HostCheckStatus::fails(format!("{program} is not installed"), remedy);
     };
-    match host.run(program, arguments) {
+    match host.run(program, version_arguments) {
         Ok(output) => HostCheckStatus::Works(format!(
             "{} at {}",
             ProgramVersion::find(&output).map_or("unknown version", |(_, text)| text),
@@ -90,6 +91,13 @@ pub(crate) fn old_helm(host: &dyn Host) -> Option<HostCheckFailure> {
     })
 }
 
+/// Returns the first version that follows `heading` in a program's output, and its full text.
+fn version_after<'o>(heading: &str, output: &'o str) -> Option<(ProgramVersion, &'o str)> {
+    let (_, after_heading) = output.split_once(heading)?;
+    ProgramVersion::find(after_heading)
+}
+
+/// Checks that either kubectl or a standalone kustomize has a recent enough version of kustomize.
 fn kustomize(host: &dyn Host) -> HostCheckStatus {
     let mut reasons = Vec::new();
     for (program, arguments, heading) in [
@@ -99,7 +107,7 @@ fn kustomize(host: &dyn Host) -> HostCheckStatus {
         let path = host.find(program).unwrap_or_else(|| program.into());
         let path = path.display();
         let output = host.run(program, arguments);
-        match output.as_deref().map(|output| ProgramVersion::find(output.split_once(heading)?.1)) {
+        match output.as_deref().map(|output| version_after(heading, output)) {
             Ok(Some((version, text))) if version >= OLDEST_KUSTOMIZE => {
                 return HostCheckStatus::Works(format!("kustomize {text} in {path}"));
             }

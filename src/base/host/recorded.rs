@@ -1,4 +1,5 @@
-//! Machines as the files of `fixtures/hosts/` describe them.
+//! A fake [`Host`] for tests. It answers from a JSON file in `fixtures/hosts/` that describes a
+//! machine.
 
 use super::{Host, pods::NamespaceTrial};
 use crate::base::remedy::Os;
@@ -42,7 +43,7 @@ impl RecordedHost {
         Self { uid: 0, user: "root".into(), ..self }
     }
 
-    /// Also installs the command's program.
+    /// Records the output of a command line, and marks its program as installed.
     pub(crate) fn with_command(mut self, command: &str, output: &str) -> Self {
         if let Some(program) = command.split(' ').next() {
             self.installed.push(Path::new("/usr/bin").join(program));

@@ -1,4 +1,5 @@
-//! The machine on which this program runs.
+//! The real [`Host`]: the machine on which this program runs, as the checks of its requirements see
+//! it.
 
 use super::{Host, pods::NamespaceTrial};
 use crate::base::{remedy::Os, wait::at_most};
@@ -11,20 +12,22 @@ use std::{
 };
 use tokio::{process::Command, runtime::Builder};
 
-/// A Docker daemon may accept a connection and never answer. A busy one needs many seconds.
+/// How long a program may run. A Docker daemon may accept a connection and never answer, but a busy
+/// one needs many seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The real machine. Its `run` blocks, so async code calls it through `spawn_blocking`.
 #[derive(Default)]
 pub(crate) struct ThisHost {
+    /// The result of an attempt to enter new namespaces, if one was made.
     pub(crate) trial: Option<NamespaceTrial>,
 }
 
 /// Looks in PATH, then in the system's folders, which an ordinary user's PATH often lacks.
 pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
-    let system =
+    let system_paths =
         ["/usr/sbin", "/sbin", "/usr/local/sbin"].map(|folder| Path::new(folder).join(name));
-    which::which(name).ok().or_else(|| system.into_iter().find(|path| path.is_file()))
+    which::which(name).ok().or_else(|| system_paths.into_iter().find(|path| path.is_file()))
 }
 
 impl Host for ThisHost {

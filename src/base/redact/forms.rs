@@ -1,4 +1,5 @@
-//! Finds the forms of known secrets in a text.
+//! Searches a text for known secrets, so that the redactor can replace them. A "form" is one way in
+//! which a secret can appear: plain, or encoded such as in base64.
 
 use super::{LONG, compiled, literal};
 use regex::bytes::Regex;
@@ -6,7 +7,8 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::OnceLock};
 
 /// The characters that a layer of quoting adds to a value, or at which it cuts the value.
 const QUOTING: &[u8] = b"\"'\\$, \t";
-/// Longer texts are logs, which the pattern searches faster.
+/// Longer texts are logs. Compiling the pattern and searching with it is faster for those than
+/// looking for the start of a secret first.
 const LONGEST_MESSAGE: usize = 4096;
 
 /// The plain and encoded forms of all known secrets.
@@ -15,11 +17,13 @@ const LONGEST_MESSAGE: usize = 4096;
 /// only when a text contains the start of a secret.
 #[derive(Debug)]
 pub(super) struct SecretForms {
+    /// The forms that are found anywhere, even inside a word.
     anywhere: BTreeSet<Vec<u8>>,
-    /// Found only as whole words.
+    /// The forms that are found only as whole words.
     words: BTreeSet<Vec<u8>>,
-    /// The first `width` bytes of each form, sorted.
+    /// The first bytes of each form, each packed into a number, sorted.
     starts: Vec<u64>,
+    /// The number of bytes in each of those starts.
     width: usize,
     pattern: OnceLock<Regex>,
 }
@@ -83,13 +87,13 @@ fn packed(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Runs of [`QUOTING`] and of other bytes, in turn.
+/// Splits a secret into alternating runs of [`QUOTING`] characters and of other bytes.
 fn runs(secret: &[u8]) -> impl Iterator<Item = &[u8]> {
     secret.chunk_by(|left, right| QUOTING.contains(left) == QUOTING.contains(right))
 }
 
-/// A pattern for a secret in which any run of [`QUOTING`] stands for any other: `it''s`, `ca$$h`,
-/// `"two" "words"`.
+/// Returns a pattern that matches a secret however it is quoted: `it''s`, `ca$$h`, `"two" "words"`.
+/// Each run of [`QUOTING`] characters inside the secret matches any other such run.
 fn however_quoted(secret: &[u8]) -> String {
     if secret.len() > LONG {
         return literal(secret);

@@ -1,13 +1,14 @@
-//! Made-up passwords in the forms that people write them in, for property tests of the outputs.
+//! Generates passwords, and writes them into manifests in the ways that people do. Property tests
+//! use them to check that no output of the program leaks a password.
 
 use proptest::{prelude::*, sample::select};
 use serde_json::json;
 
-/// Every word of a password begins and ends with this.
+/// Every word of a generated password begins and ends with this, so that a leak is easy to find.
 const MARK: &str = "zq";
 
-/// Arguments of Redis. `§` is the password without quotes, `¶` in quotes, `±` partly in quotes, and
-/// `¤` percent-encoded.
+/// Templates for the arguments of Redis. In all templates, `§` stands for the password without
+/// quotes, `¶` in quotes, `±` partly in quotes, and `¤` percent-encoded.
 pub(crate) const ARGUMENTS: &[&str] = &[
     "--requirepass §",
     "--requirepass ¶",
@@ -18,7 +19,7 @@ pub(crate) const ARGUMENTS: &[&str] = &[
     "--user shop on '>'± ~* +@all",
 ];
 
-/// Variables of a client.
+/// Templates for the environment variables of a client.
 pub(crate) const VARIABLES: &[&str] = &[
     "REDIS_PASSWORD=§",
     "REDIS_URL=redis://:§@jobs:6380/0",
@@ -32,7 +33,7 @@ pub(crate) const VARIABLES: &[&str] = &[
     "DATABASE=Server=db;Password=§;Database=shop",
 ];
 
-/// Lines of configuration files, scripts and templates.
+/// Templates for lines of configuration files, scripts and Helm templates.
 pub(crate) const LINES: &[&str] = &[
     "requirepass §",
     "# masterauth §",
@@ -63,8 +64,9 @@ pub(crate) fn password() -> impl Strategy<Value = Password> {
         &["", "", "/", "./", "/run/", "12/", "$", "!", "*", "%", "-", "ab$", "ab,", "ab ", "A"][..],
     );
     let word = || "[a-z]{2}[0-9][a-z]".prop_map(|inner| format!("{MARK}{inner}{MARK}"));
-    (start, word(), r##"[ ,$/]|, |[-!"#$%&'()*+,./:;<=>?@\[\\\]^_`{|~é]{1,2}"##, word())
-        .prop_map(|(start, first, odd, second)| Password(format!("{start}{first}{odd}"), second))
+    (start, word(), r##"[ ,$/]|, |[-!"#$%&'()*+,./:;<=>?@\[\\\]^_`{|~é]{1,2}"##, word()).prop_map(
+        |(start, first, separator, second)| Password(format!("{start}{first}{separator}"), second),
+    )
 }
 
 impl Password {

@@ -1,5 +1,9 @@
 //! Takes secrets out of everything that is written down: as they are, in base64, percent-encoded
 //! and escaped for JSON.
+//!
+//! A [`Redactor`] first learns the secrets from the manifests and from the output of programs, and
+//! then replaces them in any text. A secret that is also an "ordinary word", such as `redis`, is
+//! replaced only where the text before it marks it as a password.
 
 mod forms;
 #[cfg(test)]
@@ -32,9 +36,10 @@ pub(crate) use value::{is_switch, looks_random};
 
 /// The text that replaces a secret.
 pub const REDACTED: &str = "[redacted]";
-/// Shorter secrets are found only as whole words, or every text would be full of holes.
+/// Secrets shorter than this are found only as whole words. Otherwise every text would be full of
+/// redactions.
 const SHORT: usize = 6;
-/// Longer secrets are files or keys, which no command line quotes.
+/// Secrets longer than this are files or keys, which no command line quotes.
 const LONG: usize = 256;
 
 /// Collects the secrets of a run and removes them from output. Clones share the secrets.
@@ -49,7 +54,8 @@ struct KnownSecrets {
     /// Pieces of passwords, which are found only as whole words.
     pieces: BTreeSet<Vec<u8>>,
     ordinary: OrdinaryWords,
-    /// Hashes of the sets of objects that were searched: most scenarios bring the same ones.
+    /// The hashes of the sets of objects that were searched. Most scenarios bring the same objects,
+    /// which need no second search.
     searched: HashSet<u64>,
     /// Compiled on first use, and reset whenever a secret or a name is added.
     patterns: OnceLock<Patterns>,
@@ -100,8 +106,8 @@ impl Redactor {
         }
     }
 
-    /// Learns names of objects, files and folders. A hole in one would spoil a report and give the
-    /// password away, so they stay whole.
+    /// Learns the names of objects, files and folders, which are never redacted in part. Redacting
+    /// a part of a name would spoil a report and give the password away.
     pub(crate) fn learn_names<'n>(&self, names: impl IntoIterator<Item = &'n str>) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         for name in names {
@@ -132,7 +138,8 @@ impl Redactor {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let in_text = &mut *text_redactor.known.write().unwrap_or_else(PoisonError::into_inner);
 
-        // Most lines have no password of their own, and then need no pattern of their own.
+        // Drop the secrets that are known already. Most lines then have none left, so no second
+        // pattern must be compiled.
         in_text
             .secrets
             .retain(|secret| !known.secrets.contains(secret) || known.ordinary.has(secret));
@@ -167,17 +174,17 @@ impl Redactor {
         self.json_after("", value)
     }
 
-    /// Redacts a JSON value. `before` is its key or the preceding argument, which decides whether
-    /// an ordinary word is a password.
-    fn json_after(&self, before: &str, value: Value) -> Value {
+    /// Redacts a JSON value. `preceding` is its key or the preceding argument, which decides
+    /// whether an ordinary word is a password.
+    fn json_after(&self, preceding: &str, value: Value) -> Value {
         match value {
             Value::String(text) => {
                 let is_password = self.is_known_secret(&text)
-                    && self.text(&format!("{before}={text}")).ends_with(REDACTED);
+                    && self.text(&format!("{preceding}={text}")).ends_with(REDACTED);
                 Value::String(if is_password { REDACTED.to_owned() } else { self.text(&text) })
             }
-            Value::Array(items) => self.json_array(before, items),
-            Value::Object(fields) => self.json_object(before, fields),
+            Value::Array(items) => self.json_array(preceding, items),
+            Value::Object(fields) => self.json_object(preceding, fields),
             Value::Number(number) => {
                 let text = number.to_string();
                 let clean = self.text(&text);
@@ -188,25 +195,25 @@ impl Redactor {
     }
 
     /// Redacts a list, whose items may be the arguments of a command.
-    fn json_array(&self, before: &str, items: Vec<Value>) -> Value {
-        let mut before = before.to_owned();
+    fn json_array(&self, preceding: &str, items: Vec<Value>) -> Value {
+        let mut preceding = preceding.to_owned();
         let mut redacted = Vec::new();
         for item in items {
-            let before_next = match item.as_str() {
+            let preceding_next = match item.as_str() {
                 // The name of the master stands between `auth-pass` and the password.
-                Some(word) if before == "auth-pass" => format!("{before} {word}"),
+                Some(word) if preceding == "auth-pass" => format!("{preceding} {word}"),
                 Some(word) => word.to_owned(),
                 None => String::new(),
             };
-            redacted.push(self.json_after(&before, item));
-            before = before_next;
+            redacted.push(self.json_after(&preceding, item));
+            preceding = preceding_next;
         }
         Value::Array(redacted)
     }
 
-    fn json_object(&self, before: &str, fields: Map<String, Value>) -> Value {
+    fn json_object(&self, preceding: &str, fields: Map<String, Value>) -> Value {
         // An environment variable of a container has its name beside its value.
-        let variable = fields.get("name").and_then(Value::as_str).unwrap_or(before).to_owned();
+        let variable = fields.get("name").and_then(Value::as_str).unwrap_or(preceding).to_owned();
 
         let mut redacted = Map::new();
         for (key, value) in fields {
@@ -229,7 +236,7 @@ impl KnownSecrets {
             search.secret_values.iter().flat_map(|value| secrets_in(value)).collect();
         for password in search.passwords() {
             self.pieces.extend(value::pieces(&password.value).map(Vec::from));
-            // Kubernetes and Compose read `$$` as one sign.
+            // Kubernetes and Compose read `$$` as `$`.
             secrets.extend([
                 password.value.replace("$$", "$").into(),
                 percent_decoded(&password.value),
@@ -256,6 +263,7 @@ impl KnownSecrets {
             let mut from = 0;
             while let Some(secret) = pattern.find_at(bytes, from) {
                 spans.push(secret.range());
+                // Go on inside the match, because another secret may begin there.
                 from = secret.end().saturating_sub(LONG).max(secret.start() + 1);
             }
         }
@@ -284,17 +292,17 @@ fn replace_spans<'b>(
     }
 
     spans.sort_by_key(|span| span.start);
-    let mut clean = Vec::new();
-    let mut end = 0;
+    let mut redacted = Vec::new();
+    let mut copied_up_to = 0;
     for span in spans {
-        if span.start >= end {
-            clean.extend_from_slice(&bytes[end..span.start]);
-            clean.extend_from_slice(REDACTED.as_bytes());
+        if span.start >= copied_up_to {
+            redacted.extend_from_slice(&bytes[copied_up_to..span.start]);
+            redacted.extend_from_slice(REDACTED.as_bytes());
         }
-        end = end.max(span.end);
+        copied_up_to = copied_up_to.max(span.end);
     }
-    clean.extend_from_slice(&bytes[end..]);
-    Cow::Owned(clean)
+    redacted.extend_from_slice(&bytes[copied_up_to..]);
+    Cow::Owned(redacted)
 }
 
 /// Returns the secret parts of a Secret's value. A URL without a login has only its tokens.
@@ -304,15 +312,16 @@ fn secrets_in(value: &[u8]) -> Vec<Vec<u8>> {
     if let Some((_, rest)) = text.split_once("://")
         && !text.contains(char::is_whitespace)
     {
-        let Some((user, _)) = rest.rsplit_once('@') else {
+        let Some((login, _)) = rest.rsplit_once('@') else {
             return webhooks::tokens(rest).into_iter().map(Vec::from).collect();
         };
-        let password = user.split_once(':').map_or(user, |(_, password)| password);
+        let password = login.split_once(':').map_or(login, |(_, password)| password);
         return vec![text.as_bytes().to_vec(), password.as_bytes().to_vec()];
     }
     vec![text.as_bytes().to_vec()]
 }
 
+/// Decodes each `%XX` of a text. Any other `%` stays as it is.
 pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -330,12 +339,13 @@ pub(crate) fn percent_decoded(text: &str) -> Vec<u8> {
     bytes
 }
 
+/// Compiles a constant regular expression.
 fn expression(text: &str) -> regex::Regex {
     #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
     regex::Regex::new(text).expect("a regular expression")
 }
 
-/// Without Unicode an expression compiles in half the time.
+/// Compiles a constant regular expression for bytes. Without Unicode it compiles in half the time.
 fn byte_expression(text: &str, is_unicode: bool) -> Regex {
     #[expect(clippy::expect_used, reason = "it is a constant, and each is used by a test")]
     RegexBuilder::new(text).unicode(is_unicode).build().expect("a regular expression")
@@ -422,12 +432,13 @@ fn base64_encodings(secret: &[u8]) -> Vec<Vec<u8>> {
 
         // Inside a longer text the secret begins at one of three bytes of a base64 group. The
         // outer characters also depend on the neighbouring bytes, so they are left out.
-        for (shift, leading_characters) in [(0, 0), (1, 2), (2, 3)] {
+        for (shift, mixed_characters) in [(0, 0), (1, 2), (2, 3)] {
             let mut shifted: Vec<u8> = vec![0; shift];
             shifted.extend_from_slice(secret);
             let encoded = engine.encode(&shifted);
+            // A base64 character holds 6 bits.
             let whole_characters = shifted.len() * 8 / 6;
-            let inner = &encoded[leading_characters..whole_characters];
+            let inner = &encoded[mixed_characters..whole_characters];
             if inner.len() >= SHORT {
                 forms.push(inner.as_bytes().to_vec());
             }

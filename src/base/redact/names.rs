@@ -15,6 +15,7 @@ pub(crate) enum SecretKind {
     Key,
 }
 
+/// All kinds of secret.
 pub(crate) const ANY: &[SecretKind] = &[Password, Auth, Secret, Token, Key];
 /// The kinds that a client logs in with.
 pub(crate) const CREDENTIALS: &[SecretKind] = &[Password, Auth, Secret, Token];
@@ -22,7 +23,9 @@ pub(crate) const CREDENTIALS: &[SecretKind] = &[Password, Auth, Secret, Token];
 /// The words for one kind of secret. Each also counts at the end of a longer word: `PGPASSWORD`.
 struct Vocabulary {
     kind: SecretKind,
+    /// The common words, which also go into search patterns.
     usual: &'static [&'static str],
+    /// Further words, which only count when a name is classified.
     rare: &'static [&'static str],
 }
 
@@ -56,7 +59,7 @@ const WORDS: [Vocabulary; 5] = [
     Vocabulary { kind: Token, usual: &["token"], rare: &[] },
     Vocabulary { kind: Key, usual: &["key"], rare: &["salt", "cookie"] },
 ];
-/// Words that only end like one of them.
+/// Words that end like one of [`WORDS`], but name no secret.
 const LOOKALIKES: &str = "askpass bypass compass noauth nopass oauth oldpwd valkey";
 /// Parts that mention a secret anywhere in a word: `passwordfile`.
 const PARTS: [(SecretKind, &str); 4] =
@@ -73,7 +76,8 @@ pub(super) enum Confidence {
     Strong,
 }
 
-/// Each of [`WORDS`] has one of these. Most names have none.
+/// Each of [`WORDS`] contains one of these stems. Most names contain none, which makes a quick
+/// first test.
 pub(super) const STEMS: [&str; 10] =
     ["pass", "pw", "psw", "auth", "cred", "secret", "token", "key", "salt", "cookie"];
 /// Endings of names that describe a password and do not hold one: `PASSWORD_FILE`.
@@ -82,10 +86,11 @@ const DESCRIPTIONS: &str = "addr address algorithm audience command conf dir dom
                             id issuer length method mode name names namespace path policy port \
                             prefix provider ref required seconds server service sh timeout ttl \
                             type uri url user username var version";
-/// First words of such names: `existingSecret`, `ALLOW_EMPTY_PASSWORD`.
+/// First words of names that only configure a secret and do not hold one: `existingSecret`,
+/// `ALLOW_EMPTY_PASSWORD`.
 const SWITCHES: &str =
     "allow automount disable enable existing fastcgi has no skip topology use uwsgi";
-/// Words that make a `key` a credential.
+/// Words that make a following `key` a credential, as in `API_KEY`.
 const KEYS: &str = "access account api app auth encryption license private secret signing";
 
 /// Whether a word is in a list that is separated by spaces.
@@ -93,6 +98,7 @@ pub(super) fn is_listed(list: &str, word: &str) -> bool {
     list.contains(word) && list.split_ascii_whitespace().any(|listed| listed == word)
 }
 
+/// Returns the kind of secret that a lower-case word names, if any.
 fn kind(word: &str) -> Option<SecretKind> {
     let vocabulary = WORDS.iter().find(|vocabulary| vocabulary.matches(word))?;
     if is_listed(LOOKALIKES, word) { None } else { Some(vocabulary.kind) }
@@ -108,8 +114,8 @@ pub(crate) fn usual_words(kinds: &[SecretKind]) -> Vec<&'static str> {
         .collect()
 }
 
-/// Whether a name or a line is about a secret of these kinds. It need not hold one:
-/// `PASSWORD_FILE`.
+/// Whether a name or a line is about a secret of these kinds. It need not hold the secret itself:
+/// `PASSWORD_FILE` counts too.
 pub(crate) fn mentions(text: &str, kinds: &[SecretKind]) -> bool {
     words(text).iter().any(|word| word_mentions(word, kinds))
 }
@@ -132,9 +138,9 @@ pub(crate) fn holds(name: &str, kinds: &[SecretKind]) -> bool {
     }
 }
 
-/// Whether any text below a field of Helm values may be a secret. `is_within` is the answer for the
-/// field above.
-pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
+/// Whether any text below a field of Helm values may be a secret. `parent_may_hold` is the answer
+/// for the field above.
+pub(crate) fn may_hold(field: &str, parent_may_hold: bool) -> bool {
     let field_in_lower_case = field.to_ascii_lowercase();
     // `existingSecret` and `secretName` only name a Secret, and `auth` groups all settings of a
     // login.
@@ -143,7 +149,7 @@ pub(crate) fn may_hold(field: &str, is_within: bool) -> bool {
     if is_reference {
         return false;
     }
-    is_within || (field != "auth" && mentions(field, ANY))
+    parent_may_hold || (field != "auth" && mentions(field, ANY))
 }
 
 /// Whether a field only resembles the name of a secret, which is enough to hide its value:
@@ -155,7 +161,7 @@ pub(crate) fn resembles(field: &str) -> bool {
     !is_reference && !is_listed(LOOKALIKES, &lower) && STEMS.iter().any(|stem| lower.contains(stem))
 }
 
-/// Whether the last word of a name says that its value is something else than a secret:
+/// Whether the last word of a name shows that its value is not itself a secret, as in
 /// `clusterName`.
 pub(crate) fn describes(name: &str) -> bool {
     words(name).last().is_some_and(|last| is_listed(DESCRIPTIONS, last))
@@ -175,6 +181,7 @@ pub(super) fn confidence(name: &str) -> Confidence {
         && let Some(last) = words.last_mut()
         && is_listed("keys secrets", last)
     {
+        // Make the word singular.
         last.pop();
     }
     let (Some(first), Some(last)) = (words.first(), words.last()) else { return Confidence::None };

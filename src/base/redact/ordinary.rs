@@ -39,8 +39,8 @@ pub(super) struct OrdinaryWords {
     used: HashSet<String>,
     /// The names of objects, files and folders.
     names: HashSet<Vec<u8>>,
-    /// The images of the manifests. A hole in one of them would show the secret that is a part of
-    /// it.
+    /// The images of the manifests. Redacting a part of a well-known image name would reveal the
+    /// secret.
     images: BTreeSet<String>,
     /// The keys of Secrets, and other names that hold a password.
     keys: BTreeSet<String>,
@@ -68,8 +68,8 @@ impl OrdinaryWords {
         !self.names.contains(name.as_bytes()) && self.names.insert(name.into())
     }
 
-    /// Whether a span is a part of a longer name, as `shop` is of `shop-web` and `shop.yaml`. The
-    /// name of a pod goes on after that.
+    /// Whether a span is a part of a longer known name, as `shop` is of `shop-web` and `shop.yaml`.
+    /// The text may go on after the known name, as the name of a pod does.
     pub(super) fn is_within_name(&self, text: &[u8], span: &Range<usize>) -> bool {
         let start = span.start - name_length(text[..span.start].iter().rev());
         let last_end = span.end + name_length(text[span.end..].iter());
@@ -84,7 +84,7 @@ impl OrdinaryWords {
         }
     }
 
-    /// Learns which of these secrets are ordinary words for `other`.
+    /// Learns those of `secrets` as ordinary words that `other` takes for ordinary words.
     pub(super) fn learn_from<'s>(
         &mut self,
         other: &Self,
@@ -95,7 +95,8 @@ impl OrdinaryWords {
         }
     }
 
-    /// Whether a secret is an ordinary word, a usual path, a small number or too short to be one.
+    /// Whether a secret counts as ordinary: a common word, a word of the manifests, a usual path, a
+    /// small number, or a very short text.
     pub(super) fn has(&self, secret: &[u8]) -> bool {
         let Ok(word) = std::str::from_utf8(secret) else { return false };
         let is_too_short = word.len() < 3;
@@ -117,6 +118,7 @@ impl OrdinaryWords {
         let keys: String = self.keys.iter().map(|key| format!("{}|", regex::escape(key))).collect();
         let name =
             format!(r"\b{{start-half}}(?:{keys}[-\w.]*(?:{}))", usual_words(CREDENTIALS).join("|"));
+        // A key with its assignment, in YAML, JSON, XML, source code, `sed` or a Dockerfile.
         let key = format!(
             r#"{name}(?:[\\"'\[\]]*(?:,?\s+"?value"?)?[ \t]*(?::-|[:=>])[ \t]*[\\"'>]*|(?:{ASSIGNS}|\(|["'] value=)["'`]|{XML_VALUE})(?:<!\[CDATA\[)?|\bs/{name}/|\(["']{name}["'], *["']|ENV {name} +"#
         );
@@ -129,6 +131,7 @@ impl OrdinaryWords {
             .filter(|key| is_misspelt(key))
             .flat_map(|key| [regex::escape(key), "|".into()])
             .collect();
+        // A directive, option or command that takes a password.
         let option = format!(
             r#"(?:{misspelt}requirepass|masterauth|primaryauth|auth-pass{between}[-\w.]+|\bauth(?:{between}default)?|-pass|--[-\w.]*password|(?:^|[^-\w])-a|PRIVATE KEY){between}|(?:^|[\s"'])>|\s-p|\s-u \w+:|[{{|(=-] *default \\?"|:\d+:\d+:"#
         );

@@ -1,15 +1,17 @@
-//! Finds secrets in the text of other programs, which quote whole objects in YAML, in JSON or as Go
-//! prints a map.
+//! Redacts messages of other programs that quote whole Kubernetes objects: in YAML, in JSON, or as
+//! Go prints a map. The maps that hold secrets, such as the `data` of a Secret, are removed as a
+//! whole.
 
 use super::{REDACTED, Redactor, expression};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The fields below which secrets stand: of a Secret, and of a generator.
+/// Matches a field whose map holds secrets: `data` or `stringData` of a Secret, or `literals` of a
+/// kustomize generator.
 static FIELDS: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"\b(?:data|stringData|literals)\\*["']?[ \t]*:[ \t]*"#));
-/// A key within them, in any of the forms.
+/// Matches a key within such a map, in any of the three notations.
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"(?:^|[\s,{\[])\\*["']?[-\w.]+\\*["']?:"#));
 /// The end of a map that Go has printed, and the next field of the object.
@@ -17,24 +19,24 @@ static NEXT: LazyLock<Regex> =
     LazyLock::new(|| expression(r"\] (?:immutable|kind|metadata|stringData|type):"));
 
 impl Redactor {
-    /// Another program's text without the maps that hold secrets, and without their values where
-    /// these stand elsewhere in it.
+    /// Redacts another program's text. It removes the maps that hold secrets, and also their values
+    /// where these appear elsewhere in the text.
     #[must_use]
     pub fn quoted(&self, text: &str) -> String {
         self.text(&self.without_secret_maps(text))
     }
 
-    /// Learns the secrets of a text, and returns it without the maps that hold them. Only
-    /// [`Self::quoted`] compiles a pattern of all secrets.
+    /// Learns the secrets of a text, and returns it without the maps that hold them. Unlike
+    /// [`Self::quoted`], it does not compile the pattern of all secrets.
     pub(crate) fn without_secret_maps(&self, text: &str) -> String {
         self.learn_from_output(text.as_bytes());
         let mut clean = String::new();
         let mut rest = text;
         while let Some(field) = FIELDS.find(rest) {
-            let (before, below) = rest.split_at(field.end());
+            let (before, after_field) = rest.split_at(field.end());
             let line = before[..field.start()].rsplit('\n').next().unwrap_or_default();
             let column = line.chars().count();
-            let (map, after) = below.split_at(map_length(below, column));
+            let (map, after) = after_field.split_at(map_length(after_field, column));
 
             clean.push_str(before);
             if !map.is_empty() {
@@ -75,13 +77,13 @@ impl Redactor {
     }
 }
 
-/// Returns the length of the map at the start of a text, or 0 if there is none. In doubt the map is
-/// taken to be longer. `column` is the indentation of its key.
+/// Returns the length of the map at the start of a text, or 0 if there is none. In doubt, it
+/// returns the greater length. `column` is the indentation of the map's key.
 fn map_length(text: &str, column: usize) -> usize {
     let line_end = text.find('\n').unwrap_or(text.len());
     match text.chars().next() {
         Some('{' | '[') => bracketed_length(text),
-        // Go puts no quotes around values, so that brackets in them count for nothing.
+        // Go does not quote values, so the brackets of its maps cannot be matched reliably.
         Some('m') if text.starts_with("map[") => {
             NEXT.find(text).map_or(line_end, |next| next.start() + 1)
         }
@@ -110,13 +112,15 @@ fn is_in_block(line: &str, column: usize) -> bool {
 /// many backslashes as the one that began it.
 fn bracketed_length(text: &str) -> usize {
     let mut depth = 0_usize;
-    let mut slashes = 0_usize;
+    let mut backslashes = 0_usize;
     // Inside a string: the number of backslashes before its opening quote.
-    let mut quote = None;
+    let mut open_quote = None;
     for (at, letter) in text.char_indices() {
-        match (letter, quote) {
-            ('"', None) => quote = Some(slashes),
-            ('"', Some(first)) if first == slashes => quote = None,
+        match (letter, open_quote) {
+            ('"', None) => open_quote = Some(backslashes),
+            ('"', Some(opening_backslashes)) if opening_backslashes == backslashes => {
+                open_quote = None;
+            }
             ('{' | '[', None) => depth += 1,
             ('}' | ']', None) => depth -= 1,
             _ => {}
@@ -124,7 +128,7 @@ fn bracketed_length(text: &str) -> usize {
         if depth == 0 {
             return at + 1;
         }
-        slashes = if letter == '\\' { slashes + 1 } else { 0 };
+        backslashes = if letter == '\\' { backslashes + 1 } else { 0 };
     }
     text.len()
 }

@@ -1,4 +1,5 @@
-//! Finds passwords in the steps of a feature file.
+//! Finds passwords in the steps of a Gherkin feature file, so that the redactor can hide them in
+//! reports.
 
 use super::{Redactor, expression};
 use regex::Regex;
@@ -7,7 +8,7 @@ use std::sync::LazyLock;
 /// A parameter in quotes, with the word before it.
 static PARAMETER: LazyLock<Regex> =
     LazyLock::new(|| expression(r#"([A-Za-z]*)(?:^| +)("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')"#));
-/// The commands that may have a password among their arguments.
+/// Matches the commands that may have a password among their arguments, and URLs.
 static WITH_LOGIN: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"(?i-u)^(?:auth|hello|acl setuser|config set|sentinel set) |-cli |://")
 });
@@ -17,11 +18,13 @@ impl Redactor {
     pub(crate) fn learn_from_step(&self, step: &str) {
         self.learn_from_output(step.as_bytes());
         for groups in PARAMETER.captures_iter(step) {
-            let (_, [before, quoted]) = groups.extract();
+            let (_, [word_before, quoted]) = groups.extract();
             let value = &quoted[1..quoted.len() - 1];
-            if strsim::damerau_levenshtein(before, "password") <= 2 {
+            let typos_from_password = strsim::damerau_levenshtein(word_before, "password");
+            if typos_from_password <= 2 {
                 self.secret(value.as_bytes());
             } else if WITH_LOGIN.is_match(value) {
+                // Search the command for passwords, as if it were a field of an object.
                 self.object(&value.into());
             }
         }

@@ -1,8 +1,9 @@
-//! Finds where text can hold a password: Redis directives, ACL rules, options, assignments, URLs
-//! and private keys.
+//! Finds the places where text can hold a password: Redis directives, ACL rules, options,
+//! assignments, URLs and private keys. The redactor learns its secrets from these candidates.
 //!
 //! The language of the text is unknown: it may be a script that writes a configuration file. So a
-//! value can have several readings.
+//! value can have several "readings", which are the strings that different programs would take it
+//! for. A "cue" is a short substring that shows cheaply whether a pattern can match at all.
 
 use super::{
     byte_expression, expression,
@@ -12,9 +13,9 @@ use super::{
 use regex::{Regex, bytes};
 use std::sync::{LazyLock, OnceLock};
 
-/// Between two arguments: on a command line, or in a list of JSON or YAML.
+/// The separator between two arguments: on a command line, or in a list of JSON or YAML.
 const GAP: &str = r#"(?:["']?[ \t]*\r?\n\s*- +|[ \t]+(?:\\\r?\n\s*)?|\\?["']?,\s*)"#;
-/// Redis and Sentinel directives, up to their password.
+/// Redis and Sentinel directives, up to their password. `~` stands for a [`GAP`].
 const DIRECTIVE: &str = r"(?:requirepass|masterauth|primaryauth|tls-[-a-z]+-pass|(?:sentinel~)?(?:sentinel-pass|auth-pass~(?:\{\{.*?\}\}|[^\s,])+))~";
 const DIRECTIVE_CUES: [&str; 3] = ["requirepass", "auth", "-pass"];
 /// The directives that are recognised in spite of a typing error. Redis prints the line that it
@@ -46,14 +47,14 @@ enum ValueForm {
     Argument,
     /// The words up to the next option are the value.
     Directive,
-    /// The same, unless a sentence follows: `# requirepass is not set`.
+    /// Like `Directive`, unless a sentence follows: `# requirepass is not set`.
     Setting,
     /// The next word may be anything: `tee -a log`.
     Ambiguous,
 }
 
-/// Substrings that select a pattern: every match contains one of them, once it is [`folded`]. `\b`
-/// is the start of a word.
+/// The cues of a pattern. Every match contains one of them, after it is normalised by [`folded`]. A
+/// cue that begins with `\b` must be at the start of a word.
 type Cues = &'static [&'static str];
 
 /// A regular expression for the text that precedes a password.
@@ -69,8 +70,9 @@ struct PasswordPattern {
 }
 
 impl PasswordPattern {
-    /// Most patterns search the text in lower case: one that ignores case takes several times as
-    /// long to compile.
+    /// Whether the pattern has a case-sensitive part, and so must search the original text. The
+    /// other patterns search the text in lower case, because a pattern that ignores case takes
+    /// several times as long to compile.
     fn needs_case(&self) -> bool {
         self.source.contains("(?-i:")
     }
@@ -90,17 +92,17 @@ impl PasswordPattern {
             .replace(r"\b", r"(?-u:\b)")
             .replace(r"\B", r"(?-u:\B)");
         if is_unicode {
-            return byte_expression(&pattern, true);
+            return byte_expression(&pattern, is_unicode);
         }
 
         // The regex compiler expands small classes to find literals, which the cues have found
         // already. Bytes that never occur in ASCII text make the classes too large for that.
         let widened = pattern.replace(r"\s", r"[\s\x80-\xff]").replace(r"[ \t]", r"[ \t\x80-\xff]");
-        byte_expression(&widened, false)
+        byte_expression(&widened, is_unicode)
     }
 }
 
-/// A text in lower case, with 0 for every digit.
+/// Normalises a text for the search for cues: lower case, with 0 for every digit.
 fn folded(text: &str) -> String {
     text.to_ascii_lowercase().replace(|letter: char| letter.is_ascii_digit(), "0")
 }
@@ -122,9 +124,11 @@ fn has_word_starting_with(text: &str, prefix: &str) -> bool {
 /// If a pattern has a group `name`, that name decides whether the value is a password. If it has a
 /// group `value`, that group is the value.
 static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
-    // The string after any other name stays unread: it may be source code itself.
+    // Only names that suggest a secret match. The string after any other name must stay
+    // unconsumed, because it may itself be source code.
     let name = format!(r"(?P<name>[-\w.]*(?:{})[-\w.]*)", STEMS.join("|"));
     let patterns: [(ValueForm, Cues, &str); _] = [
+        // Directives of Redis and Sentinel.
         (ValueForm::Directive, &DIRECTIVE_CUES, &format!(r"(?:--|\bconfig~set~){DIRECTIVE}")),
         (ValueForm::Directive, &["auth-pass"], r"\bsentinel~set~\S+~auth-pass~"),
         (
@@ -133,6 +137,7 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             &format!(r#"(?:^|["'#/|=]|\\n|\becho )[ \t]*{DIRECTIVE}"#),
         ),
         (ValueForm::Ambiguous, &DIRECTIVE_CUES, DIRECTIVE),
+        // Options and commands of clients: `redis-cli -a`, `mysql -p`, `curl -u`, `AUTH`.
         (
             ValueForm::Argument,
             &["-a"],
@@ -157,6 +162,7 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             &["-a", "bearer ", "basic ", "password ", "identified by ", "auth "],
             r#"\s-a~|\b(?:bearer|basic|password|identified by) +|\bauth (?:\w+ )?"#,
         ),
+        // Any option or assignment: `--name value`, `NAME=value`, `ENV NAME value`.
         (ValueForm::Argument, &[r"\b-"], r#"(?:^|\B)--?(?P<name>[a-z][-\w.]*)~"#),
         (
             ValueForm::Argument,
@@ -164,6 +170,7 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             r#"(?P<name>[a-z_][-\w.]*)(?:(?:\]|%5d|\[[01]?\])?=|["']?\]?[ \t]+=>?[ \t]*|["']=>[ \t]*)"#,
         ),
         (ValueForm::Argument, &["env "], r"^[ \t]*(?-i:ENV) (?P<name>\w+) +"),
+        // Strings in source code.
         (ValueForm::Argument, &STEMS, &format!("{name}{ASSIGNS}(?P<value>{STRING})")),
         (
             ValueForm::Argument,
@@ -192,18 +199,22 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
         ),
         // Java properties.
         (ValueForm::Argument, &[".pass"], r"^[ \t]*(?P<name>[-\w.]+\.pass\w*)[ \t]*[:=][ \t]*"),
+        // Defaults in substitutions and templates.
         (ValueForm::Argument, &["${"], r"(?P<value>\$\{(?P<name>\w+)[-=:][^}\n]*\})"),
         (ValueForm::Argument, &["{{"], r"(?P<value>\{\{[^}\n]*?[.$](?P<name>\w*pass\w*)\b.*?\}\})"),
+        // An entry of a container's `env`.
         (
             ValueForm::Argument,
             &["value"],
             r#"\bname["']?: *["']?(?P<name>[-\w.]+)["']?,?\s+["']?value["']?: *"#,
         ),
+        // A replacement of `sed`.
         (
             ValueForm::Argument,
             &[r"\bs/", r"\bs|"],
             r"\bs[/|](?P<name>[^\s/|]+)[/|](?P<value>[^\n/|]+)[/|]",
         ),
+        // XML elements and attributes.
         (
             ValueForm::Argument,
             &["</"],
@@ -226,6 +237,7 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             &["value="],
             &format!(r#"\bvalue=(?P<value>{STRING})[^<>]*?\s(?:name|key)=["'](?P<name>[-\w.:]+)"#),
         ),
+        // Keys of YAML and JSON.
         (
             ValueForm::Setting,
             &[": ", ":\t", "\":", "':"],
@@ -238,6 +250,7 @@ static PATTERNS: LazyLock<Vec<PasswordPattern>> = LazyLock::new(|| {
             &["0:0", "}:0"],
             r#"(?:[g-z.}][-\w.]*|[g-z]\w*:[a-f]\w*):(?:[0-9]{3,5}|\$\{[^}\n]*\}):[0-9]{1,2}:"#,
         ),
+        // A URL with nothing but a password before the `@`.
         (ValueForm::Argument, &["@"], r#"\b(?:redis|valkey)s?://(?P<value>[^\s:?]+)@"#),
         (ValueForm::Ambiguous, &["@"], r#"://(?P<value>[^\s:/@"']+)@"#),
     ];
@@ -374,14 +387,15 @@ impl<'a> JoinedArguments<'a> {
         }
     }
 
-    /// Reads an argument with those that continue it, alone, and without its quotes.
+    /// Returns three readings of an argument: joined with the arguments that continue it, alone,
+    /// and without its quotes.
     fn readings_of_argument(&self, index: usize, reach: ValueReach) -> Vec<String> {
         let first = self.arguments[index];
         let rest = &self.arguments[index + 1..];
-        let surplus =
+        let continuation_count =
             rest.iter().take_while(|next| is_literal(first) && reach.includes(next)).count();
         vec![
-            self.arguments[index..=index + surplus].join(" "),
+            self.arguments[index..=index + continuation_count].join(" "),
             first.to_owned(),
             first.trim_matches(['"', '\'']).to_owned(),
         ]
@@ -392,7 +406,8 @@ impl<'a> JoinedArguments<'a> {
         let lowercase = self.text.to_ascii_lowercase();
         let mut candidates = Vec::new();
         for pattern in PATTERNS.iter().filter(|pattern| has_cue(folded, pattern.cues)) {
-            let regex = pattern.regex(!self.text.is_ascii());
+            let needs_unicode = !self.text.is_ascii();
+            let regex = pattern.regex(needs_unicode);
             let haystack = if pattern.needs_case() { &self.text } else { &lowercase };
             for groups in regex.captures_iter(haystack.as_bytes()) {
                 candidates.extend(self.match_candidates(pattern.form, &groups));
@@ -468,10 +483,12 @@ impl<'a> JoinedArguments<'a> {
     /// Returns the passwords and hashes in ACL rules: `>password`, `<password`, `#hash`, `!hash`.
     fn acl_passwords(&self) -> Vec<String> {
         let mut passwords = Vec::new();
-        for user in ACL.find_iter(&self.text).filter(|user| ACL_RULE.is_match(user.as_str())) {
-            for groups in ACL_PASSWORD.captures_iter(user.as_str()) {
+        for acl_line in
+            ACL.find_iter(&self.text).filter(|acl_line| ACL_RULE.is_match(acl_line.as_str()))
+        {
+            for groups in ACL_PASSWORD.captures_iter(acl_line.as_str()) {
                 let Some(rule) = groups.name("value") else { continue };
-                let start = user.start() + rule.start();
+                let start = acl_line.start() + rule.start();
                 if is_redirection(&self.text, start) {
                     continue;
                 }
@@ -562,7 +579,7 @@ pub(super) fn is_misspelt(text: &str) -> bool {
     }
 }
 
-/// Whether one or two edits turn the word into one of the names.
+/// Whether the word differs from one of the names by one or two edits.
 fn is_near(word: &str, names: &[&str]) -> bool {
     names.iter().any(|name| is_typo_of(word, name))
 }

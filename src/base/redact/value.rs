@@ -1,7 +1,9 @@
-//! Finds where a password ends, and which text in it is secret.
+//! Finds where a password in a text ends, and judges whether a value looks like a real password.
+//! The redactor uses this once it has found the start of a value.
 //!
-//! A value reaches as far as its author may have meant it, also where a shell, YAML or Redis would
-//! cut it. In doubt it is longer.
+//! A value reaches as far as its author may have meant it to, even where a shell, YAML or Redis
+//! would cut it. In doubt, the longer value is taken. The "readings" of a value are the strings
+//! that different programs would take it for.
 
 use super::{REDACTED, byte_expression, expression, names::is_listed};
 use regex::{Regex, bytes};
@@ -36,12 +38,15 @@ static ONLY_KEY: LazyLock<Regex> = LazyLock::new(|| {
 /// `host:port:database:password`.
 static FIELD_KEY: LazyLock<Regex> =
     LazyLock::new(|| expression(r"(?:[,;&?][%0-9A-Z\[\]_a-z]+=|:[0-9]+:)$"));
+/// The start of the next field in a connection string or a query.
 static NEXT_FIELD: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"[,;&][A-Za-z][A-Z\[\]_a-z]+=|,[-0-9A-Z_a-z]+:[-.0-9_a-z]+:[0-9]")
 });
+/// A comment, a shell operator or a known program, any of which ends a value.
 static NEXT_COMMAND: LazyLock<Regex> = LazyLock::new(|| {
     expression(r"^(?:# |&& |\|\| |\\$|(?:redis|valkey)[-_][a-z]|psql |pg_|mysql)")
 });
+/// The start of another option, assignment or piece of syntax, which does not continue a value.
 static NEXT_ARGUMENT: LazyLock<Regex> = LazyLock::new(|| {
     expression(
         r#"^(?:["'\\]*(?:--[a-z]|-[a-z](?:[ ",]|$)|[-.0-9A-Z_a-z]+["']?(?:=|: )|[<>~+&{]|[12]>|\$[({@A-Z])|[|;\]}])"#,
@@ -49,9 +54,10 @@ static NEXT_ARGUMENT: LazyLock<Regex> = LazyLock::new(|| {
 });
 /// Any substitution, also in backticks or as `$NAME`. A match begins and ends with ASCII.
 static ANY_SUBSTITUTION: LazyLock<bytes::Regex> = LazyLock::new(|| {
+    let is_unicode = false;
     byte_expression(
         &format!(r"\\?\$*(?:{SUBSTITUTION}|`[^`]*`|\$(?:[A-Z_][0-9A-Z_]*|[0-9])\b)"),
-        false,
+        is_unicode,
     )
 });
 /// Text in the position of a password that is not one: half a substitution, a map, a placeholder, a
@@ -98,17 +104,17 @@ pub(super) fn line_from(text: &str, start: usize) -> &str {
     rest[..rest.floor_char_boundary(LONGEST_LINE)].lines().next().unwrap_or_default()
 }
 
-/// Returns the readings of the value at `start`: first all of it as it is written, then as programs
-/// may read it. The text before the value can change `reach`.
+/// Returns the readings of the value at `start`: first the whole value as it is written, then the
+/// forms in which programs may read it. The text before the value can override `reach`.
 pub(super) fn readings(text: &str, start: usize, reach: ValueReach) -> Vec<String> {
-    let (open, key) = open_quotes(line_before(text, start));
+    let (enclosing_quotes, key) = open_quotes(line_before(text, start));
     let is_field = FIELD_KEY.is_match(key);
     let mut line = line_from(text, start);
     if is_field {
         line = up_to_next_field(line);
     }
 
-    let first = ValueWord::at(line, 0, &open);
+    let first = ValueWord::at(line, 0, &enclosing_quotes);
     let first_as_written = &line[..first.text_end];
     let reach = if stands_alone(first_as_written, key) {
         ValueReach::Word
@@ -120,7 +126,7 @@ pub(super) fn readings(text: &str, start: usize, reach: ValueReach) -> Vec<Strin
         reach
     };
 
-    let last = last_word(line, first, &open, key, reach);
+    let last = last_word(line, first, &enclosing_quotes, key, reach);
     let end = if reach == ValueReach::Line { last.end } else { last.text_end };
 
     let mut readings = vec![without_quotes(&line[..end]).to_owned()];
@@ -161,7 +167,7 @@ fn stands_alone(as_written: &str, key: &str) -> bool {
 fn last_word(
     line: &str,
     first: ValueWord,
-    open: &[&str],
+    enclosing_quotes: &[&str],
     key: &str,
     reach: ValueReach,
 ) -> ValueWord {
@@ -176,7 +182,7 @@ fn last_word(
         if !next_reach.includes(rest) {
             break;
         }
-        last = ValueWord::at(line, line.len() - rest.len(), open);
+        last = ValueWord::at(line, line.len() - rest.len(), enclosing_quotes);
     }
     last
 }
@@ -219,7 +225,7 @@ fn open_quotes(text: &str) -> (Vec<&'static str>, &str) {
         };
         match open.iter().position(|(other, _)| *other == quote) {
             Some(depth) => open.truncate(depth),
-            // An apostrophe.
+            // A quote right after a letter or digit is an apostrophe, and opens no string.
             None if text[..at].ends_with(char::is_alphanumeric) => {}
             None => open.push((quote, at + 1)),
         }
@@ -244,16 +250,18 @@ pub(super) fn without_quotes(word: &str) -> &str {
 /// A word of bare, quoted and substituted parts.
 #[derive(Clone, Copy)]
 struct ValueWord {
+    /// The offset in the line at which the word ends.
     end: usize,
-    /// The end without [`CLOSERS`].
+    /// The same offset, but before any trailing [`CLOSERS`].
     text_end: usize,
     /// Whether the string around the word ends with it.
     ends_string: bool,
 }
 
 impl ValueWord {
-    /// Reads the word at `start`. `open` lists the quotes of the strings that enclose it.
-    fn at(line: &str, start: usize, open: &[&str]) -> Self {
+    /// Reads the word at `start`. `enclosing_quotes` lists the quotes of the strings that enclose
+    /// it.
+    fn at(line: &str, start: usize, enclosing_quotes: &[&str]) -> Self {
         let mut word = Self { end: start, text_end: start, ends_string: false };
         while let Some(letter) = line[word.end..].chars().next() {
             if letter.is_whitespace() {
@@ -261,9 +269,9 @@ impl ValueWord {
             }
 
             let rest = &line[word.end..];
-            let after_quote = after_enclosing_quote(rest, open);
-            let is_line_break =
-                rest.starts_with(r"\r\n") || (!open.is_empty() && rest.starts_with(r"\n"));
+            let after_quote = after_enclosing_quote(rest, enclosing_quotes);
+            let is_line_break = rest.starts_with(r"\r\n")
+                || (!enclosing_quotes.is_empty() && rest.starts_with(r"\n"));
             if is_line_break || after_quote.is_some_and(|after| AFTER_STRING.is_match(after)) {
                 return Self { ends_string: true, ..word };
             }
@@ -352,8 +360,8 @@ fn template_defaults(template: &str) -> Vec<String> {
     defaults
 }
 
-/// The pieces that programs cut a password into and name in their messages: surplus arguments, and
-/// the variable in `pa$sword`.
+/// Returns the pieces of a password that programs may cut off and print in their messages, such as
+/// surplus arguments, or the supposed variable in `pa$sword`.
 pub(super) fn pieces(password: &str) -> impl Iterator<Item = &str> {
     let mut pieces = accidental_variables(password);
     pieces.extend(generated_words(password));
@@ -379,12 +387,14 @@ fn accidental_variables(password: &str) -> Vec<&str> {
     variables
 }
 
+/// Returns the words of a text that have digits and letters, and look like generated passwords.
 fn generated_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric())
         .filter(|word| is_mixed(word) && looks_generated(word))
 }
 
-/// Whether a value has text of its own, and is no placeholder or switch.
+/// Whether a value has text of its own, as opposed to being a substitution, a placeholder or a
+/// switch such as `yes`.
 pub(super) fn is_literal(value: &str) -> bool {
     let value = value.trim_start_matches(['"', '\'']);
     if ANY_SUBSTITUTION.find(value.as_bytes()).is_some_and(|substitution| substitution.start() == 0)
@@ -413,8 +423,8 @@ pub(crate) fn is_switch(value: &str) -> bool {
     is_listed(SWITCHES, &value.to_ascii_lowercase())
 }
 
-/// Whether a value is taken for a secret under any name. It is stricter than [`looks_generated`],
-/// which `cache01` and `1048576kb` pass.
+/// Whether a value looks so random that it counts as a secret under any name. This is stricter than
+/// [`looks_generated`], which accepts `cache01` and `1048576kb`.
 pub(crate) fn looks_random(value: &str) -> bool {
     !value.contains(char::is_whitespace) && generated_words(value).any(is_random_word)
 }

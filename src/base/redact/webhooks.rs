@@ -1,8 +1,9 @@
-//! Finds addresses that are credentials: anyone who has the address of a webhook can post to it.
+//! Finds the URLs of webhooks, so that the redactor hides them. Such a URL is a credential: anyone
+//! who has it can post to the webhook.
 
 use super::value::looks_random;
 
-/// Parts of such an address, or of the name before it.
+/// Words that identify a webhook, in its address or in the name before the address.
 const MARKS: [&str; 7] =
     ["hook", "slack", "discord", "api.telegram.", "chat.googleapis.", "hc-ping.", "logic.azure."];
 /// How far before an address its name may begin.
@@ -10,9 +11,10 @@ const LONGEST_NAME: usize = 64;
 /// Longer addresses are cut, so that the time to scan a text stays linear.
 const LONGEST_ADDRESS: usize = 2048;
 
-/// The addresses of webhooks in the text of a field, without their scheme, and the tokens in them.
-pub(super) fn secrets<'t>(name: &str, text: &'t str) -> Vec<&'t str> {
-    let mut found = Vec::new();
+/// Returns the addresses of webhooks in `text`, without their scheme, and the tokens in them.
+/// `field_name` is the name of the field that has the text.
+pub(super) fn secrets<'t>(field_name: &str, text: &'t str) -> Vec<&'t str> {
+    let mut secret_parts = Vec::new();
     for (start, separator) in text.match_indices("://") {
         let before = &text[text.ceil_char_boundary(start.saturating_sub(LONGEST_NAME))..start];
         let rest = &text[start + separator.len()..];
@@ -20,21 +22,21 @@ pub(super) fn secrets<'t>(name: &str, text: &'t str) -> Vec<&'t str> {
             .split(ends_address)
             .next()
             .unwrap_or_default();
-        let is_marked = [name, before, address].into_iter().any(has_mark);
-        if !is_marked || !before.trim_end_matches('s').ends_with("http") {
+        let is_webhook = [field_name, before, address].into_iter().any(has_mark);
+        if !is_webhook || !before.trim_end_matches('s').ends_with("http") {
             continue;
         }
 
         let tokens = tokens(address);
         // Such a host has nothing but webhooks, some with short tokens.
-        let is_of_service =
+        let is_webhook_host =
             address.starts_with("hooks.") && address.trim_end_matches('/').contains('/');
-        if is_of_service || !tokens.is_empty() {
-            found.push(address);
-            found.extend(tokens);
+        if is_webhook_host || !tokens.is_empty() {
+            secret_parts.push(address);
+            secret_parts.extend(tokens);
         }
     }
-    found
+    secret_parts
 }
 
 /// The generated parts of the path and query of an address without its scheme.
@@ -45,9 +47,9 @@ pub(super) fn tokens(address: &str) -> Vec<&str> {
 
 fn is_token(part: &str) -> bool {
     let is_variable = part.contains(['$', '{', '}']);
-    let is_plain =
+    let is_lower_case_text =
         !part.contains(|letter: char| letter.is_ascii_digit() || letter.is_ascii_uppercase());
-    let is_long = if is_plain {
+    let is_long = if is_lower_case_text {
         part.split(['-', '_']).any(|word| word.len() >= 20)
     } else {
         part.len() >= 16

@@ -1,6 +1,7 @@
 //! Polls conditions with a timeout, and keeps the last result for the error message.
 //!
-//! No other module sleeps.
+//! No other module sleeps. Each wait is announced to the listener of [`watched()`], so that a
+//! progress display can show what a step is waiting for.
 
 mod watched;
 
@@ -27,7 +28,7 @@ pub struct TimedOut {
     pub waited: Duration,
     /// The state that the last poll found.
     pub last: String,
-    /// No poll returned in time, so nothing is known of the condition.
+    /// Whether no poll returned in time, so that nothing is known about the condition.
     pub blind: bool,
 }
 
@@ -45,6 +46,7 @@ fn seconds(time: &Duration) -> String {
 pub struct Until {
     limit: Duration,
     every: Duration,
+    /// A channel whose every change triggers a poll.
     changes: Option<watch::Receiver<u64>>,
 }
 
@@ -71,39 +73,46 @@ impl Until {
         self
     }
 
-    /// Calls `observe` until it returns [`Look::Ready`]. `what` describes the condition.
+    /// Calls `observe` until it returns [`Look::Ready`]. `condition` describes what is awaited.
     ///
     /// # Errors
     /// [`TimedOut`] with the last result when the timeout has passed. An error from `observe` ends
     /// the wait at once.
     pub async fn met<T, E, F>(
         mut self,
-        what: impl Into<String>,
+        condition: impl Into<String>,
         mut observe: impl FnMut() -> F,
     ) -> Result<T, E>
     where
         F: Future<Output = Result<Look<T>, E>>,
         E: From<TimedOut>,
     {
-        let what = what.into();
+        let condition = condition.into();
         let start = Instant::now();
         let deadline = start + self.limit;
-        let _open = OpenWaitGuard::new(&what, deadline);
+        let _wait_guard = OpenWaitGuard::new(&condition, deadline);
 
-        let mut last = String::from("nothing, no look came back in time");
-        let mut blind = true;
+        let mut last_state = String::from("nothing, no look came back in time");
+        let mut no_poll_returned = true;
         loop {
             match tokio::time::timeout_at(deadline, observe()).await {
                 Ok(Ok(Look::Ready(value))) => return Ok(value),
                 Ok(Ok(Look::NotYet(state))) => {
-                    last = state;
-                    blind = false;
+                    last_state = state;
+                    no_poll_returned = false;
                 }
                 Ok(Err(error)) => return Err(error),
+                // The deadline passed during the poll.
                 Err(_) => {}
             }
             if Instant::now() >= deadline {
-                return Err(TimedOut { what, waited: start.elapsed(), last, blind }.into());
+                return Err(TimedOut {
+                    what: condition,
+                    waited: start.elapsed(),
+                    last: last_state,
+                    blind: no_poll_returned,
+                }
+                .into());
             }
             self.next_poll(deadline).await;
         }
@@ -124,20 +133,20 @@ impl Until {
 }
 
 /// Awaits `work` with a timeout. Returns `None` if it is not done within `limit`.
-pub async fn at_most<F: Future>(limit: Duration, what: &str, work: F) -> Option<F::Output> {
+pub async fn at_most<F: Future>(limit: Duration, description: &str, work: F) -> Option<F::Output> {
     let deadline = Instant::now() + limit;
-    let _open = OpenWaitGuard::new(what, deadline);
+    let _wait_guard = OpenWaitGuard::new(description, deadline);
     tokio::time::timeout_at(deadline, work).await.ok()
 }
 
 /// Sleeps for `time`. Use it only where the duration itself matters, as in the period of a probe or
 /// a guarantee that nothing happens for some time.
 pub async fn pause(time: Duration) {
-    let _open = OpenWaitGuard::new("the time to pass", Instant::now() + time);
+    let _wait_guard = OpenWaitGuard::new("the time to pass", Instant::now() + time);
     nap(time).await;
 }
 
-/// Blocks the thread for the time that a server asks for.
+/// Blocks the thread, such as for the delay that a server asks for.
 #[expect(clippy::disallowed_methods, reason = "the one place that blocks")]
 pub(crate) fn block(time: Duration) {
     std::thread::sleep(time);
@@ -155,11 +164,11 @@ pub(crate) enum Poll<T> {
     Pending(String, Duration),
 }
 
-/// Polls until `ask` is ready; `ask` decides when to give up. The longer one thing is awaited, the
-/// rarer the polls.
+/// Calls `check` until it is ready. There is no timeout here: `check` gives up by returning an
+/// error. The longer one condition is awaited, the rarer the polls become.
 pub(crate) async fn poll<T, E>(
-    shortest: Duration,
-    mut ask: impl AsyncFnMut() -> Result<Poll<T>, E>,
+    shortest_interval: Duration,
+    mut check: impl AsyncFnMut() -> Result<Poll<T>, E>,
 ) -> Result<T, E> {
     const LONGEST: Duration = Duration::from_millis(500);
     let mut awaited: Option<String> = None;
@@ -167,24 +176,24 @@ pub(crate) async fn poll<T, E>(
     let mut deadline = Instant::now();
     let mut open_wait = None;
     loop {
-        let (what, time_left) = match ask().await? {
+        let (condition, time_left) = match check().await? {
             Poll::Ready(value) => return Ok(value),
-            Poll::Pending(what, time_left) => (what, time_left),
+            Poll::Pending(condition, time_left) => (condition, time_left),
         };
 
         // Report the wait again if its condition has changed or its deadline has moved.
         let now = Instant::now();
-        let is_new = awaited.as_ref() != Some(&what);
+        let is_new = awaited.as_ref() != Some(&condition);
         if is_new || now + time_left > deadline + LONGEST {
             deadline = now + time_left;
-            drop(open_wait.replace(OpenWaitGuard::new(&what, deadline)));
+            drop(open_wait.replace(OpenWaitGuard::new(&condition, deadline)));
         }
         if is_new {
-            awaited = Some(what);
+            awaited = Some(condition);
             awaited_since = now;
         }
 
-        let interval = (awaited_since.elapsed() / 5).max(shortest).min(LONGEST);
+        let interval = (awaited_since.elapsed() / 5).max(shortest_interval).min(LONGEST);
         nap(interval).await;
     }
 }

@@ -54,28 +54,30 @@ pub async fn watched<F: Future>(
         .await
 }
 
-/// A guard that reports a wait as in progress until it is dropped.
+/// A guard that reports a wait as in progress until it is dropped. It holds the watcher and the
+/// number of the wait, or `None` if the task has no watcher.
 #[derive(Debug)]
 pub(super) struct OpenWaitGuard(Option<(Arc<WaitWatcher>, u64)>);
 
 impl OpenWaitGuard {
     /// Begins a wait. Does nothing outside [`watched`].
-    pub(super) fn new(what: &str, until: Instant) -> Self {
-        let Ok(watch) = WATCH.try_with(Arc::clone) else { return Self(None) };
-        let number = watch.begin(Waiting { what: what.to_owned(), until: until.into_std() });
-        Self(Some((watch, number)))
+    pub(super) fn new(condition: &str, until: Instant) -> Self {
+        let Ok(watcher) = WATCH.try_with(Arc::clone) else { return Self(None) };
+        let number = watcher.begin(Waiting { what: condition.to_owned(), until: until.into_std() });
+        Self(Some((watcher, number)))
     }
 }
 
 impl Drop for OpenWaitGuard {
     fn drop(&mut self) {
-        if let Some((watch, number)) = self.0.take() {
-            watch.end(number);
+        if let Some((watcher, number)) = self.0.take() {
+            watcher.end(number);
         }
     }
 }
 
 impl WaitWatcher {
+    /// Registers a wait, and returns its number. The listener is notified if no older wait is open.
     fn begin(&self, waiting: Waiting) -> u64 {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let number = open.next_number;
@@ -88,6 +90,7 @@ impl WaitWatcher {
         number
     }
 
+    /// Removes a wait. If it was the oldest, the listener is notified of the next one, if any.
     fn end(&self, number: u64) {
         let mut waits = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let open = &mut waits.by_number;

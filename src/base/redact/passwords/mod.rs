@@ -1,5 +1,8 @@
 //! Finds the passwords in objects and in text, and follows variables and files to the place that
 //! has the value.
+//!
+//! The search first collects candidates, each with a confidence that its name or position gives it.
+//! Then it keeps those that are passwords, for the redactor to hide.
 
 use super::{
     expression,
@@ -23,7 +26,8 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
         r"(?:\$\(|`)(?:cat |< ?)\S*/([-.0-9A-Z_a-z]+)|(?:^\\?\$+|\$[({])([A-Z_a-z][0-9A-Z_a-z]*)|\$([A-Z_][0-9A-Z_]{2,})",
     )
 });
-/// Logs are long and read often: only lines with one of these are searched.
+/// Matches the lines of a log that are worth searching. Logs are long and read often, so the other
+/// lines are skipped.
 static HINT: LazyLock<Regex> = LazyLock::new(|| {
     expression(&format!(
         r"(?i-u){}|(?:api|access)[-_]?key|user |@| -a |[0-9]{{3}}:[0-9]+:",
@@ -43,7 +47,8 @@ enum DataField {
 #[derive(Default)]
 pub(super) struct PasswordSearch {
     candidates: Vec<PossiblePassword>,
-    /// Most fields of a set repeat: each name with each text is searched once.
+    /// The texts that were searched, by the name of their field. Most fields repeat among the
+    /// objects, and are searched only once.
     searched: HashMap<String, HashSet<String>>,
     /// Values of Secrets and addresses of webhooks, which are secret whatever they look like.
     pub(super) secret_values: Vec<Vec<u8>>,
@@ -73,6 +78,7 @@ impl PasswordSearch {
         // A variable or an HTTP header has its name beside its value.
         let variable = field_or_null(fields, "name").as_str().unwrap_or(name);
         if let Some(key) = field_or_null(fields, "valueFrom")["configMapKeyRef"]["key"].as_str() {
+            // Write the reference as a shell would, so that `follow_references` finds the key.
             self.add(variable, &format!("$(cat /{key})"));
         }
 
@@ -102,7 +108,7 @@ impl PasswordSearch {
             let bytes = if data_field == DataField::SecretText {
                 text.into_bytes()
             } else {
-                // A password that was not encoded by mistake is still one.
+                // If the author forgot to encode the value, it is still a password.
                 STANDARD
                     .decode(text.replace(['\r', '\n'], ""))
                     .unwrap_or_else(|_| text.into_bytes())
@@ -153,6 +159,7 @@ impl PasswordSearch {
         }
     }
 
+    /// Adds a candidate, with the confidence that its name suggests.
     fn add(&mut self, name: &str, value: &str) {
         self.candidates.push(PossiblePassword {
             name: name.to_owned(),
@@ -188,8 +195,9 @@ impl PasswordSearch {
     }
 }
 
-/// Extends `passwords` by the defaults of their substitutions, and by those of `others` that they
-/// refer to as a variable or a file. The added ones are followed too.
+/// Extends `passwords` by the defaults of their substitutions, such as `${NAME:-default}`. It also
+/// moves each candidate that a password refers to, as a variable or a file, from `others` to
+/// `passwords`. The added passwords are followed too.
 fn follow_references(passwords: &mut Vec<PossiblePassword>, others: &mut Vec<PossiblePassword>) {
     let mut followed = BTreeSet::new();
     let mut next = 0;
@@ -198,7 +206,8 @@ fn follow_references(passwords: &mut Vec<PossiblePassword>, others: &mut Vec<Pos
             passwords.push(PossiblePassword { value, ..password.clone() });
         }
 
-        // Of a command, only a file that it prints is the password; its arguments are not.
+        // A value with a space is a command. Only a file that it prints is the password, and its
+        // other arguments are not.
         let max_references = if password.value.contains(' ') { 1 } else { usize::MAX };
         for groups in REFERENCE.captures_iter(&password.value).take(max_references) {
             let (_, [name]) = groups.extract();
@@ -213,7 +222,7 @@ fn follow_references(passwords: &mut Vec<PossiblePassword>, others: &mut Vec<Pos
 /// The passwords in a log or a message. Such text is full of sentences about passwords, so plain
 /// words do not count.
 pub(super) fn in_output(text: &str) -> impl Iterator<Item = String> {
-    // A server in a loop repeats its lines with other time stamps.
+    // A crash-looping server repeats its lines with other time stamps.
     let mut seen = HashSet::new();
     text.lines()
         .filter(move |&line| HINT.is_match(line) && seen.insert(without_time_stamp(line)))
