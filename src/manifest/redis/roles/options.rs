@@ -1,5 +1,5 @@
-//! Adds options to the command that starts Redis or Sentinel. It edits a manifest set in memory,
-//! not its files.
+//! Adds options to the command that starts Redis or Sentinel. It edits a manifest set, the parsed
+//! objects of a deployment, in memory and not in its files.
 
 use super::{
     ContainerId,
@@ -19,20 +19,21 @@ impl ManifestSet {
     }
 
     /// Appends options to the command that starts the server: in an inline script, in a script of a
-    /// ConfigMap, or else in the arguments. `None` if the set does not have the container.
+    /// ConfigMap, or else in the arguments. `program` says whether the server is Redis or Sentinel.
+    /// Returns `None` if the set does not have the container.
     pub(crate) fn add_options(
         &mut self,
         id: &ContainerId,
-        runs: StartedProgram,
+        program: StartedProgram,
         options: &[&str],
     ) -> Option<()> {
         let container = self.field_mut(id, &id.pointer)?;
-        let mut has_edited_script = edit_inline_scripts(container, runs, options);
+        let mut has_edited_script = edit_inline_scripts(container, program, options);
 
         let file_names = possible_file_names(container);
         for object in &mut self.objects {
             if object.kind() == "ConfigMap" && object.namespace() == id.workload.namespace {
-                has_edited_script |= edit_script_files(object, &file_names, runs, options);
+                has_edited_script |= edit_script_files(object, &file_names, program, options);
             }
         }
 
@@ -45,7 +46,7 @@ impl ManifestSet {
 
 /// Adds the options to each word of the command line that follows a flag such as `-c` or `-ec`.
 /// Returns whether any of these scripts starts the server.
-fn edit_inline_scripts(container: &mut Value, runs: StartedProgram, options: &[&str]) -> bool {
+fn edit_inline_scripts(container: &mut Value, program: StartedProgram, options: &[&str]) -> bool {
     let mut has_edited = false;
     let mut follows_script_flag = false;
 
@@ -53,7 +54,7 @@ fn edit_inline_scripts(container: &mut Value, runs: StartedProgram, options: &[&
         let Some(words) = container.get_mut(field).and_then(Value::as_array_mut) else { continue };
         for word in words {
             if follows_script_flag {
-                has_edited |= edit_script(word, runs, options);
+                has_edited |= edit_script(word, program, options);
             }
             follows_script_flag = word.as_str().is_some_and(is_script_flag);
         }
@@ -61,6 +62,7 @@ fn edit_inline_scripts(container: &mut Value, runs: StartedProgram, options: &[&
     has_edited
 }
 
+/// Whether a word is a shell's `-c`, alone or among other letters as in `-ec`.
 fn is_script_flag(word: &str) -> bool {
     word.starts_with('-') && !word.starts_with("--") && word.contains('c')
 }
@@ -86,7 +88,7 @@ fn possible_file_names(container: &Value) -> Vec<String> {
 fn edit_script_files(
     config_map: &mut Object,
     file_names: &[String],
-    runs: StartedProgram,
+    program: StartedProgram,
     options: &[&str],
 ) -> bool {
     let Some(files) = config_map.json.get_mut("data").and_then(Value::as_object_mut) else {
@@ -96,15 +98,15 @@ fn edit_script_files(
     let mut has_edited = false;
     for (name, script) in files {
         if file_names.contains(name) {
-            has_edited |= edit_script(script, runs, options);
+            has_edited |= edit_script(script, program, options);
         }
     }
     has_edited
 }
 
 /// Adds the options to a script if it starts the server. Returns whether it does.
-fn edit_script(script: &mut Value, runs: StartedProgram, options: &[&str]) -> bool {
-    let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options)) else {
+fn edit_script(script: &mut Value, program: StartedProgram, options: &[&str]) -> bool {
+    let Some(edited) = script.as_str().and_then(|text| with_options(text, program, options)) else {
         return false;
     };
     *script = edited.into();
@@ -124,9 +126,9 @@ fn append_arguments(container: &mut Value, options: &[&str]) {
 
 /// Returns the script with the options at the end of each command that starts this server. `None`
 /// if no command does.
-fn with_options(script: &str, runs: StartedProgram, options: &[&str]) -> Option<String> {
+fn with_options(script: &str, program: StartedProgram, options: &[&str]) -> Option<String> {
     let quoted: Vec<String> = options.iter().copied().map(quote_for_shell).collect();
-    with_arguments(script, runs, &quoted.join(" "))
+    with_arguments(script, program, &quoted.join(" "))
 }
 
 fn quote_for_shell(word: &str) -> String {

@@ -1,7 +1,8 @@
 //! Finds the files that a server may read from an outside volume: one whose content does not come
 //! from the manifests, such as a hostPath or an existing `PersistentVolume`.
 //!
-//! In a run such a volume is empty, so the server may be configured differently from production.
+//! In a test run such a volume is empty, so the server may be configured differently from
+//! production. The report lists each such difference as an assumption.
 
 use super::{
     Config, Redis, Roles, Script, ScriptCommand, Server, Unknown, Volume,
@@ -67,6 +68,8 @@ impl Roles {
                      from a ConfigMap",
                     server.id.workload
                 );
+                // `Invented` means that the run supplies something that no file holds, here the
+                // empty volume. `Helps` means that a pass may depend on that.
                 assumptions.push(Assumption::new(
                     AssumptionKind::Invented,
                     VerdictEffect::Helps,
@@ -91,11 +94,12 @@ impl Roles {
 fn shows_data_directory(workload: &Workload<'_>, mount: &Value, redis: &Redis) -> bool {
     let container = workload.containers().find(|other| other.name() == redis.server.id.name);
     let Some(container) = container else { return false };
-    let Some((volume, _, path_in_volume)) = mounted::volume_of(&container, &redis.data.dir) else {
+    let Some((volume_name, _, path_in_volume)) = mounted::volume_of(&container, &redis.data.dir)
+    else {
         return false;
     };
 
-    volume == json::text(mount, "/name")
+    volume_name == json::text(mount, "/name")
         && Path::new(&path_in_volume).starts_with(json::text(mount, "/subPath"))
 }
 
@@ -141,8 +145,8 @@ impl Container<'_> {
     }
 }
 
-/// Records in `config` the first config file that is on an outside volume and that no container may
-/// write. `directory` is the working directory of the server.
+/// Records in `config` the first config file that is on an outside volume and that no container
+/// could create. `directory` is the working directory of the server.
 pub(super) fn record_unavailable_file(
     set: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -158,8 +162,9 @@ pub(super) fn record_unavailable_file(
         }
     }
 
-    // A file that was read may be incomplete too. A pattern may match more files on the volume. A
-    // file that is mounted alone is a directory in a run, so a script cannot write to it.
+    // A file that was read may be incomplete too, in two cases. Its path is a pattern, which may
+    // match more files on the volume. Or it has a mount of its own, which in a test run is an empty
+    // directory, so that a script cannot write the file.
     let doubtful_paths: Vec<String> = config
         .files
         .iter()
@@ -189,6 +194,7 @@ fn absolute_path(directory: &str, file: &str) -> Option<String> {
     if path.contains('$') { None } else { Some(path) }
 }
 
+/// Whether the file has a mount of its own, and is not part of a mounted folder.
 fn is_mounted_alone(container: &Container<'_>, path: &str) -> bool {
     container.items("volumeMounts").any(|(_, mount)| mount_path(mount) == path)
 }
@@ -196,7 +202,7 @@ fn is_mounted_alone(container: &Container<'_>, path: &str) -> bool {
 /// Explains why a run cannot have the server's file. `None` if the file is not on an outside
 /// volume, or if any container of the manifests may create it.
 fn why_unavailable(set: &ObjectIndex<'_>, server: &Container<'_>, path: &str) -> Option<String> {
-    let why = server.outside_file(set, path)?;
+    let reason = server.outside_file(set, path)?;
 
     for container in set.manifests.workloads().flat_map(|workload| workload.containers()) {
         let has_access = container
@@ -206,7 +212,7 @@ fn why_unavailable(set: &ObjectIndex<'_>, server: &Container<'_>, path: &str) ->
             return None;
         }
     }
-    Some(why)
+    Some(reason)
 }
 
 /// Whether the container `other` can create the server's file through its mount `other_mount`.
@@ -241,6 +247,7 @@ fn gives_access(
     data::find_storage(set, other, mount_path(other_mount)).volume == storage.volume
 }
 
+/// Whether any command of the container may create a file. An unknown entry point may do anything.
 fn may_make_files(set: &ObjectIndex<'_>, container: &Container<'_>) -> bool {
     let has_unknown_entry_point =
         container.items("command").next().is_none() && !container.image().is_official();
@@ -251,8 +258,9 @@ fn may_make_file(command: &ScriptCommand) -> bool {
     if command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/")) {
         return true;
     }
-    // The commands of a script that is followed are listed too, and are judged by themselves.
-    if command.is_followed {
+    // The commands of a script that could be read are listed too, and are judged by themselves.
+    let calls_known_script = command.is_followed;
+    if calls_known_script {
         return false;
     }
 

@@ -1,7 +1,8 @@
 //! Decides whether a container runs Redis, Sentinel or something else, and with which arguments.
 //!
 //! It applies the image's entry point to the container's `command` and `args`, and then follows the
-//! scripts that these call.
+//! scripts that these call. Nothing is executed. A `Guard` limits how much text is read and
+//! expanded, and a `Place` is a location in the manifests.
 
 use super::{
     REDIS_PORT, SENTINEL_PORT, Unknown,
@@ -43,6 +44,7 @@ const REDIS_OPTIONS: &[&str] =
 /// The result of reading a container's start command and scripts.
 #[derive(Debug)]
 pub(super) struct ContainerStart {
+    /// Whether the container runs Redis, Sentinel or another program.
     pub(super) runs: StartedProgram,
     /// The command that most likely starts the server. `None` if no such command was found.
     pub(super) server: Option<ServerLaunch>,
@@ -62,13 +64,18 @@ pub(super) struct ContainerStart {
 /// of the image or the container, a Redis port, and a Redis option.
 fn is_redis_image(container: &Container<'_>) -> bool {
     let image = container.image();
-    let base = image.base();
-    if products::is_redis(base) || REDIS_EDITIONS.contains(&base) || is_sentinel_image(base) {
+    let image_name = image.base();
+    if products::is_redis(image_name)
+        || REDIS_EDITIONS.contains(&image_name)
+        || is_sentinel_image(image_name)
+    {
         return true;
     }
 
-    let name_words: Vec<&str> =
-        [base, container.name()].into_iter().flat_map(|name| name.split(['-', '_'])).collect();
+    let name_words: Vec<&str> = [image_name, container.name()]
+        .into_iter()
+        .flat_map(|name| name.split(['-', '_']))
+        .collect();
     let is_tool = TOOL_WORDS.iter().any(|word| name_words.contains(word));
     if is_tool || image.is_relay() || image.is_other_server() {
         return false;
@@ -95,8 +102,8 @@ fn is_sentinel_by_image(container: &Container<'_>) -> bool {
     is_sentinel_image(container.image().base()) || has_only_sentinel_port(container)
 }
 
-fn is_sentinel_image(base: &str) -> bool {
-    products::is_redis_with(base, "-sentinel")
+fn is_sentinel_image(image_name: &str) -> bool {
+    products::is_redis_with(image_name, "-sentinel")
 }
 
 fn has_only_sentinel_port(container: &Container<'_>) -> bool {
@@ -115,14 +122,14 @@ pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
 /// Returns a script reader that knows the container's variables and files, and the command that the
 /// container starts.
 pub(super) fn prepare_reader<'r>(
-    links: &ServiceLinks<'_>,
+    service_links: &ServiceLinks<'_>,
     container: &'r Container<'r>,
     environment: &[Variable],
     files: &'r [MountedFile],
-    written: &'r mut WrittenFiles,
+    written_files: &'r mut WrittenFiles,
     guard: &Guard,
 ) -> (ScriptReader<'r>, StartCommand) {
-    let mut values = variable_values(links, container, environment, files);
+    let mut values = variable_values(service_links, container, environment, files);
     let mut words = expanded_words(container, "command", &values, guard);
     words.extend(expanded_words(container, "args", &values, guard));
 
@@ -141,7 +148,7 @@ pub(super) fn prepare_reader<'r>(
     // it in `command` and `args`.
     values.entry("HOSTNAME".to_owned()).or_insert_with(|| mark_unresolved("HOSTNAME"));
 
-    let disk = ContainerDisk { container: Some(container), mounted: files, written };
+    let disk = ContainerDisk { container: Some(container), mounted: files, written: written_files };
     let mut reader = ScriptReader::new(disk, values, image_sets_variables(container));
     reader.guard = guard.clone();
     reader.entrypoint_starts_redis =
@@ -152,7 +159,7 @@ pub(super) fn prepare_reader<'r>(
 /// Returns the values of the container's variables by name. Each Service variable that its command
 /// line or files mention is added as unknown.
 fn variable_values(
-    links: &ServiceLinks<'_>,
+    service_links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
     files: &[MountedFile],
@@ -164,7 +171,7 @@ fn variable_values(
     let file_contents = files.iter().map(|file| file.content.as_str());
 
     let mut values = environment::values_by_name(environment);
-    for name in links.service_variables(container, words.chain(file_contents)) {
+    for name in service_links.service_variables(container, words.chain(file_contents)) {
         values.entry(name.to_owned()).or_insert_with(|| mark_unresolved(name));
     }
     values
@@ -192,7 +199,7 @@ fn expanded_words(
 /// Reads the container's start command and the scripts that it calls. `environment` and `files`
 /// belong to the container, and `written` has the files that earlier containers wrote.
 pub(super) fn read_start(
-    links: &ServiceLinks<'_>,
+    service_links: &ServiceLinks<'_>,
     container: &Container<'_>,
     environment: &[Variable],
     files: &[MountedFile],
@@ -200,37 +207,37 @@ pub(super) fn read_start(
     guard: &Guard,
 ) -> ContainerStart {
     let (mut script_reader, start_command) =
-        prepare_reader(links, container, environment, files, written, guard);
+        prepare_reader(service_links, container, environment, files, written, guard);
     script_reader.start(start_command.words);
-    let mut hidden = why_incomplete(container, &script_reader.missing_scripts, guard);
+    let mut uncertainty = why_incomplete(container, &script_reader.missing_scripts, guard);
 
     let launches = script_reader.servers;
-    let may_follow = launches.iter().any(starts_replica);
-    let master_launches =
+    let may_be_replica = launches.iter().any(starts_replica);
+    let master_launch_count =
         launches.iter().filter(|launch| !launch.is_temporary && !starts_replica(launch)).count();
-    let commands = launches.iter().map(|launch| launch.place.clone()).collect();
+    let launch_places = launches.iter().map(|launch| launch.place.clone()).collect();
     let server = most_likely_launch(container, launches);
 
-    let runs = match &server {
+    let program = match &server {
         Some(launch) => launch.runs,
-        None if hidden.is_some() => guess_from_image_and_ports(container),
+        None if uncertainty.is_some() => guess_from_image_and_ports(container),
         None => StartedProgram::Other,
     };
     if let Some(launch) = &server
-        && hidden.is_none()
-        && master_launches > 1
+        && uncertainty.is_none()
+        && master_launch_count > 1
     {
         let why = "its start script can start the server in more than one way".to_owned();
-        hidden = Some(Unknown { why, place: launch.place.clone() });
+        uncertainty = Some(Unknown { why, place: launch.place.clone() });
     }
 
     let is_configured_by_image = start_command.is_configured_by_image;
     ContainerStart {
-        runs,
+        runs: program,
         server,
-        commands,
-        hidden,
-        may_be_replica: may_follow,
+        commands: launch_places,
+        hidden: uncertainty,
+        may_be_replica,
         is_configured_by_image,
     }
 }
@@ -242,9 +249,9 @@ fn why_incomplete(
     unread_parts: &[ScriptWord],
     guard: &Guard,
 ) -> Option<Unknown> {
-    if let Err(refused) = guard.check() {
+    if let Err(refusal) = guard.check() {
         return Some(Unknown {
-            why: format!("its environment or start script {refused}"),
+            why: format!("its environment or start script {refusal}"),
             place: container.workload.object.place_of(&container.pointer),
         });
     }

@@ -1,5 +1,9 @@
 //! Builds the description of one Redis or Sentinel from its container: its configuration, ports,
 //! data directory and password.
+//!
+//! All of it is read from the manifests, and nothing runs. A part of a value that only the running
+//! container knows, such as `$HOSTNAME`, is marked as unresolved. An `Unknown` says why a setting
+//! cannot be known, and a `Place` is a location in the manifests.
 
 use super::{
     Config, ContainerId, InspectedContainer, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT,
@@ -122,27 +126,29 @@ fn read_command_line(launch: &ServerLaunch, disk: &ContainerDisk<'_>, config: &m
 
     // The first argument is a config file, unless it is an option. `-` is the standard input.
     let options = match launch.arguments.split_first() {
-        Some(((first, place), options)) if first == "-" => {
+        Some(((first, argument_place), options)) if first == "-" => {
             if launch.input.is_empty() {
                 config.add_unknown_line(
                     "it reads its configuration from a program".to_owned(),
-                    place.clone(),
+                    argument_place.clone(),
                 );
             }
+            let is_argument = false;
             for (text, origin) in &launch.input {
-                config.read(text, origin, false, &guard, &open_file);
+                config.read(text, origin, is_argument, &guard, &open_file);
             }
             options
         }
-        Some(((first, place), options)) if !first.starts_with('-') => {
-            config.include(first, place, &guard, &open_file);
+        Some(((first, argument_place), options)) if !first.starts_with('-') => {
+            config.include(first, argument_place, &guard, &open_file);
             options
         }
         _ => launch.arguments.as_slice(),
     };
 
-    for (line, place) in conf::arguments_to_lines(options) {
-        config.read(&line, &place, true, &guard, &open_file);
+    let is_argument = true;
+    for (line, argument_place) in conf::arguments_to_lines(options) {
+        config.read(&line, &argument_place, is_argument, &guard, &open_file);
     }
 }
 
@@ -161,6 +167,7 @@ fn configured_port(config: &Config) -> Option<u16> {
     config.value("port")?.parse().ok()
 }
 
+/// Whether a variable such as `REDIS_REPLICATION_MODE` makes the server a replica.
 fn selects_replica_mode(variable: &Variable) -> bool {
     variable.name.ends_with("_REPLICATION_MODE")
         && matches!(variable.value.as_deref(), Some("slave" | "replica"))
@@ -231,7 +238,8 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
     let place = setting.place.clone();
 
     let mut variables = inspected.environment.iter();
-    let variable = if setting.open {
+    let is_unresolved = setting.open;
+    let variable = if is_unresolved {
         // The text is a reference that could not be expanded, because only the cluster knows it.
         let name = text.trim_start_matches(['$', '(', '{']).trim_end_matches([')', '}']);
         variables.find(|variable| variable.name == name)
@@ -243,7 +251,7 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
     }
 
     let file = inspected.files.iter().find(|file| file.content.trim() == text);
-    let value = if setting.open { None } else { Some(text.clone()) };
+    let value = if is_unresolved { None } else { Some(text.clone()) };
     Some(Password { value, source: file.and_then(source_and_file_name), place })
 }
 
@@ -270,7 +278,8 @@ impl Redis {
         }
 
         let mut unknown_dir = self.unknown_dir.clone();
-        if unknown_dir.is_none() && self.server.starts.is_empty() {
+        let lacks_start_command = self.server.starts.is_empty();
+        if unknown_dir.is_none() && lacks_start_command {
             unknown_dir = self.why_setting_is_unknown("dir");
         }
         if let Some(reason) = unknown_dir {
@@ -285,7 +294,8 @@ impl Redis {
             return Some(reason);
         }
 
-        // A hidden part of the start may make a setting that the manifests do not write.
+        // A part of the start that could not be read, such as a script in the image, may make a
+        // setting that the manifests do not write.
         if config.setting(name).is_none() { self.hidden_start.clone() } else { None }
     }
 
@@ -386,7 +396,8 @@ fn read_monitors(config: &Config) -> Vec<Monitor> {
     for monitor in lines.iter().filter_map(parse_monitor) {
         match monitors.iter_mut().find(|earlier| earlier.name == monitor.name) {
             None => monitors.push(monitor),
-            // A script has a line for each of its branches. The best known one is judged.
+            // A start script may write one such line in each of its branches. Keep the line with
+            // the most known parts.
             Some(earlier) if earlier.known_parts() < monitor.known_parts() => *earlier = monitor,
             Some(_) => {}
         }

@@ -46,10 +46,12 @@ pub(super) fn plain_and_tls_services(
 ) -> Vec<ServicePort> {
     let mut service_ports = Vec::new();
     if port != 0 {
-        service_ports.extend(services(set, workload, port, false));
+        let uses_tls = false;
+        service_ports.extend(services(set, workload, port, uses_tls));
     }
     if let Some(tls) = tls {
-        service_ports.extend(services(set, workload, tls.port, true));
+        let uses_tls = true;
+        service_ports.extend(services(set, workload, tls.port, uses_tls));
     }
     service_ports
 }
@@ -72,6 +74,7 @@ impl Server {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else {
             return Vec::new();
         };
+        // The pod port that clients connect to.
         let (port, tls) = self.entrance();
 
         let mut pod_services = Vec::new();
@@ -149,8 +152,8 @@ pub(super) fn objects_selecting(
     let empty_selector = Value::Object(Map::new());
     set.selectors(kind, workload)
         .filter(|object| {
-            let written = object.at(pointer).filter(|selector| !selector.is_null());
-            selector::matches(written.unwrap_or(&empty_selector), workload.labels())
+            let written_selector = object.at(pointer).filter(|selector| !selector.is_null());
+            selector::matches(written_selector.unwrap_or(&empty_selector), workload.labels())
         })
         .map(Object::key)
         .collect()

@@ -8,7 +8,8 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
-/// The service links of a manifest set. They are computed on first use, and cached in the index.
+/// The service links of a manifest set. They are computed on first use, and cached in the set's
+/// [`ObjectIndex`].
 pub(super) struct ServiceLinks<'s> {
     set: &'s ObjectIndex<'s>,
 }
@@ -44,6 +45,8 @@ impl<'s> ServiceLinks<'s> {
             .collect()
     }
 
+    /// Returns the names of all service links of each namespace. Only a Service with a cluster IP
+    /// has any.
     fn names_by_namespace(&self) -> HashMap<String, HashSet<String>> {
         let mut names: HashMap<String, HashSet<String>> = HashMap::new();
         for service in self.set.manifests.of_kind("Service") {

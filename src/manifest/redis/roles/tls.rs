@@ -9,7 +9,7 @@ pub struct Tls {
     /// The value of `tls-port`.
     pub port: u16,
     /// The Secret or ConfigMap, and its key, with the CA certificate that the server itself trusts.
-    /// The object may be in no file.
+    /// That object need not be part of the manifests.
     pub authority: Option<(ObjectKey, String)>,
     /// Where the port is set.
     pub place: Place,
@@ -34,6 +34,7 @@ impl Server {
     pub fn entrance(&self) -> (u16, Option<&Tls>) {
         let clients_use_tls = match ServicePort::of_clients(&self.services) {
             Some(service) => service.tls,
+            // `port 0` turns the plain port off.
             None => self.port == 0,
         };
         match &self.tls {

@@ -4,7 +4,7 @@
 //! An unresolved part is enclosed in two control characters, so that it stays recognizable while
 //! scripts and config files are read.
 
-/// Begins an unresolved part. It stands for the dollar sign.
+/// Begins an unresolved part. [`without_marks`] turns it into a dollar sign.
 pub(super) const OPEN: char = '\u{1}';
 /// Ends an unresolved part.
 pub(super) const CLOSE: char = '\u{2}';

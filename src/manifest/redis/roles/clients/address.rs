@@ -1,4 +1,7 @@
 //! Parses the address of a Redis: a URL, a list of hosts, or a .NET connection string.
+//!
+//! The texts come from the settings of an application, and may hold placeholders that a shell or a
+//! template fills in later, such as `${HOST}`.
 
 use super::settings::is_placeholder;
 use crate::base::{products, redact::percent_decoded};
@@ -54,6 +57,7 @@ impl ParsedAddress {
             .filter_map(move |word| Self::from_word(word, accepts_bare_names))
     }
 
+    /// Reads one word as a host, or as a URL with a single host. `None` if it is neither.
     fn from_word(word: &str, accepts_bare_names: bool) -> Option<Self> {
         let has_scheme = word.contains("://");
         let after_scheme = word.split_once("://").map_or(word, |(_, rest)| rest);

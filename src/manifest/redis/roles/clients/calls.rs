@@ -1,4 +1,7 @@
 //! Finds the hosts that the commands of a container connect to, such as that of `redis-cli -h`.
+//!
+//! The commands are read from the manifests, including the shell scripts in them. Nothing is
+//! executed.
 
 use super::{address::ParsedAddress, leads_to};
 use crate::{
@@ -41,6 +44,8 @@ impl HostCall {
     /// Returns the calls of a container's start, hooks and probes, and of the mounted scripts that
     /// these may run.
     pub(crate) fn for_container(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<Self> {
+        // The last of these scripts is the container's own. Its `possible` commands are those of
+        // mounted scripts that the start may run in a way that cannot be followed.
         let possible_commands = Script::read_up_to(set, container)
             .pop()
             .map(|script| script.possible)
@@ -52,7 +57,8 @@ impl HostCall {
             calls.extend(Self::from_command(container, &command, is_certain));
         }
         for command in possible_commands {
-            calls.extend(Self::from_command(container, &command, false));
+            let is_certain = false;
+            calls.extend(Self::from_command(container, &command, is_certain));
         }
         calls
     }
@@ -62,8 +68,9 @@ impl HostCall {
         command: &ScriptCommand,
         is_certain: bool,
     ) -> Vec<Self> {
-        // The commands of a script that is followed are listed by themselves.
-        if command.is_followed {
+        // The commands of a script that could be read are listed by themselves.
+        let calls_known_script = command.is_followed;
+        if calls_known_script {
             return Vec::new();
         }
 
@@ -100,19 +107,21 @@ fn hosts(command: &ScriptCommand) -> Vec<(String, Option<u16>)> {
     let mut port = option_value(arguments, &["-p", "--port"]);
     let mut addresses: Vec<ParsedAddress> = Vec::new();
     if let Some(host) = option_value(arguments, &["-h", "--host"]) {
-        addresses.extend(ParsedAddress::find_in_text(host, true));
+        addresses.extend(addresses_or_bare_names(host));
     }
 
     if is_redis_tool(command) && !command.has_argument("--cluster") {
         // Its other arguments are keys and values, and `jobs:1` is not an address.
         if let Some(url) = option_value(arguments, &["-u"]) {
-            addresses.extend(ParsedAddress::find_in_text(url, false));
+            let accepts_bare_names = false;
+            addresses.extend(ParsedAddress::find_in_text(url, accepts_bare_names));
         }
         port = port.or(Some("6379"));
     } else if is_network_tool(command) {
+        // These two have a subcommand before the host, as in `getent hosts redis`.
         let subcommand_words = usize::from(matches!(command.program(), "wait4x" | "getent"));
         for operand in arguments.iter().skip(subcommand_words).take_while(|word| *word != "--") {
-            addresses.extend(ParsedAddress::find_in_text(operand, true));
+            addresses.extend(addresses_or_bare_names(operand));
         }
         port = port.or_else(|| port_operand(arguments));
     } else {
@@ -128,6 +137,12 @@ fn hosts(command: &ScriptCommand) -> Vec<(String, Option<u16>)> {
         .flat_map(|address| address.hosts)
         .map(|(host, port)| (host, port.or(default_port)))
         .collect()
+}
+
+/// Returns the addresses in an argument where a host is expected, so that `redis` alone counts too.
+fn addresses_or_bare_names(argument: &str) -> Vec<ParsedAddress> {
+    let accepts_bare_names = true;
+    ParsedAddress::find_in_text(argument, accepts_bare_names).collect()
 }
 
 /// Returns the argument that follows the last option with one of these names.

@@ -2,6 +2,9 @@
 //!
 //! An address is often spread over several settings, such as `REDIS_HOST`, `REDIS_PORT` and
 //! `REDIS_PASSWORD`. They are matched by the stem of their names, which here is `redis`.
+//!
+//! A setting is an environment variable, a command-line option or an entry of a config file. A
+//! [`FactSource`] says how a fact is known: it is written in the manifests, or only inferred.
 
 use super::{
     address::ParsedAddress,
@@ -161,9 +164,13 @@ pub(super) fn mentioned_addresses(
     let name = setting.name.to_lowercase();
     let is_variable = !setting.is_in_file && !name.starts_with('-');
     let may_be_bare = is_variable && BARE_HOST_HINTS.iter().any(|hint| name.contains(hint));
+    // A mere mention does not show that the address is meant for a Redis.
+    let is_redis = false;
     ParsedAddress::find_in_text(setting.value.as_deref().unwrap_or_default(), may_be_bare)
         .filter(has_wanted_host)
-        .map(|address| ConfiguredAddress::with_siblings(setting, address, false, settings).address)
+        .map(|address| {
+            ConfiguredAddress::with_siblings(setting, address, is_redis, settings).address
+        })
         .collect()
 }
 
@@ -222,15 +229,15 @@ impl<'s> ConfiguredAddress<'s> {
 
 /// Looks up the settings that belong to an address by their names.
 ///
-/// The examples of stems are those of a setting `REDIS_MASTER_HOST`.
+/// The examples below are for the setting `REDIS_MASTER_HOST`.
 struct SiblingSettings<'s> {
     address_setting: &'s ContainerSetting,
     settings: &'s [ContainerSetting],
-    /// `redis master`
+    /// The words of the name without its ending: `redis master`.
     stem: &'s [String],
-    /// `redis`
+    /// The stem without the [`ROLE_WORDS`]: `redis`.
     stem_without_role: Vec<String>,
-    /// `redis sentinel`
+    /// The stem of the settings that are about the Sentinels: `redis sentinel`.
     sentinel_stem: Vec<String>,
     /// Whether the hosts of the address are Sentinels.
     has_sentinels: bool,
@@ -397,7 +404,7 @@ fn host_source(setting: &ContainerSetting, address: &ParsedAddress) -> FactSourc
         ends_with_any(setting, &["server", "servers", "node", "nodes", "configuration"]);
     let is_certainly_host = address.is_url || has_obvious_host || !has_ambiguous_name;
 
-    // Of two sources, the greater one is the weaker one.
+    // Sources are ordered from certain to uncertain, so `max` picks the less certain one.
     let assumption = format!("{} is a host name", setting.name);
     setting.source.clone().max(FactSource::written_if(is_certainly_host, assumption))
 }
@@ -406,8 +413,8 @@ fn source_of(part: Option<&ContainerSetting>) -> FactSource {
     part.map(|setting| setting.source.clone()).unwrap_or_default()
 }
 
-/// Returns the source of a part without which a URL is complete. That the application adds such a
-/// part to a URL is only inferred.
+/// Returns the source of an optional part of an address: TLS, the user or the database. A URL is
+/// complete without it, so it is only inferred that the application adds it to a URL.
 fn source_of_addition(part: Option<&ContainerSetting>, address: &ParsedAddress) -> FactSource {
     match part {
         Some(setting) if address.is_url => {

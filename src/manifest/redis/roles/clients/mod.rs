@@ -49,6 +49,7 @@ impl Address {
 pub(super) struct RedisServices {
     /// By namespace, and then by name.
     ranked: HashMap<String, HashMap<String, RankedService>>,
+    /// The names of the Services of all namespaces.
     names: HashSet<String>,
 }
 
@@ -211,8 +212,9 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 /// Whether a text has a remote host that is none of these Services.
 fn has_host_other_than(text: &str, services: &[&Object], client_namespace: &str) -> bool {
-    let mut hosts =
-        address::ParsedAddress::find_in_text(text, false).flat_map(|address| address.hosts);
+    let accepts_bare_names = false;
+    let mut hosts = address::ParsedAddress::find_in_text(text, accepts_bare_names)
+        .flat_map(|address| address.hosts);
     hosts.any(|(host, port)| {
         is_remote_name(&host, port) && !names_any_service(&host, services, client_namespace)
     })
@@ -231,6 +233,7 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
     }
 
     let Some((_, ending)) = word.trim_end_matches('.').rsplit_once('.') else { return false };
+    // As in `${NAMESPACE}.svc.cluster.local`, where the variable is not part of the word.
     let follows_variable = word.starts_with(".svc");
     let is_file = port.is_none() && NON_DOMAIN_ENDINGS.contains(&ending);
     ending.starts_with(char::is_alphabetic) && !is_file && !follows_variable
@@ -238,7 +241,8 @@ fn is_remote_name(word: &str, port: Option<u16>) -> bool {
 
 /// Whether the host names one of these Services, or a pod behind one.
 fn names_any_service(host: &str, services: &[&Object], client_namespace: &str) -> bool {
-    // If a variable stands for the name of the pod, the first label is empty.
+    // The name of a StatefulSet's pod ends in its number. If a variable stands for that name, the
+    // first label is empty.
     let first_label = host.split('.').next().unwrap_or_default();
     let names_pod = first_label.is_empty() || first_label.ends_with(char::is_numeric);
     services.iter().any(|service| leads_to(host, &service.key(), names_pod, client_namespace))

@@ -15,7 +15,8 @@ use crate::{
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// Files with these endings are read as config files. Source code only has fallbacks.
+/// Files with these endings are read as config files. Source code is not read, because the values
+/// in it are only fallbacks.
 const CONFIG_FILES: [&str; 9] =
     [".properties", ".yaml", ".yml", ".json", ".toml", ".ini", ".env", ".conf", ".cfg"];
 
@@ -123,8 +124,10 @@ pub(super) fn lines(file: &MountedFile) -> impl Iterator<Item = ContainerSetting
     file.content
         .lines()
         .zip(1..)
-        .filter(move |(_, number)| !skipped_lines.contains(number))
-        .map(move |(text, number)| ContainerSetting::in_file("", split_at_tags(text), file, number))
+        .filter(move |(_, line_number)| !skipped_lines.contains(line_number))
+        .map(move |(text, line_number)| {
+            ContainerSetting::in_file("", split_at_tags(text), file, line_number)
+        })
 }
 
 fn scrape_target_lines(text: &str) -> Vec<u64> {
@@ -305,7 +308,8 @@ fn is_in_mounted_host_folder(container: &Container<'_>, file: &MountedFile) -> b
             .all(|(_, mount)| mount["mountPath"] != file.path.as_str())
 }
 
-/// Whether a file name has an environment, such as `dev`, that is none of these values.
+/// Whether a file name has an environment, such as `dev`, that none of the container's variables
+/// and arguments selects. `values` are their values.
 fn is_for_other_environment(name: &str, values: &[&str]) -> bool {
     let is_selected = |word: &str| values.iter().any(|value| value.eq_ignore_ascii_case(word));
     words(name).iter().any(|word| ENVIRONMENTS.contains(&word.as_str()) && !is_selected(word))
@@ -358,7 +362,7 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
     // has depth 0.
     let mut parents: Vec<(usize, &str)> = Vec::new();
 
-    for (line, number) in text.lines().zip(1..) {
+    for (line, line_number) in text.lines().zip(1..) {
         let unindented = line.trim_start_matches([' ', '\t', '-', '\u{feff}']);
         let depth = line.len() - unindented.len() + 1;
         let uncommented = unindented.split(" #").next().unwrap_or_default();
@@ -375,6 +379,7 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
 
         parents.retain(|(parent_depth, _)| *parent_depth < depth);
         let (key, value) = split_key_and_value(content);
+        // `key=` and `key: ""` set an empty value, while `key:` begins a nested block.
         let is_explicit_value = content.contains('=') || content.ends_with(['"', '\'']);
         let opens_block = ["", "{", "["].contains(&value) && !is_explicit_value;
         if opens_block {
@@ -387,7 +392,7 @@ fn entries(text: &str) -> Vec<ConfigEntry> {
         path.retain(|part| !part.is_empty());
         let value = flow_mapping(value).unwrap_or_else(|| value.into());
         for (key, value) in scalars(&path.join("."), &value) {
-            entries.push(ConfigEntry { key, value, line: number });
+            entries.push(ConfigEntry { key, value, line: line_number });
         }
     }
     entries

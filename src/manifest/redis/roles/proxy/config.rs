@@ -1,4 +1,5 @@
-//! Reads from a proxy's configuration which ports it forwards to which addresses.
+//! Reads from the configuration of a proxy in front of Redis which ports it forwards to which
+//! addresses. It knows HAProxy, twemproxy, Predixy, Envoy and redis-sentinel-proxy.
 
 use crate::manifest::object::{
     json::{every_text, has, list, text},
@@ -108,10 +109,12 @@ impl Upstream {
     /// Reads `host[:port[:weight]]` or an SRV name. The host ends before a variable, which usually
     /// holds the pod's own namespace.
     fn parse(address: &str, tls: bool) -> Self {
-        let mut parts = address.rsplit('@').next().unwrap_or_default().split([':', ' ']);
+        let after_prefix = address.rsplit('@').next().unwrap_or_default();
+        let mut parts = after_prefix.split([':', ' ']);
         let name = parts.next().unwrap_or_default();
         let port = parts.next().and_then(|port| port.parse().ok());
 
+        // An SRV name begins with labels such as `_redis._tcp`.
         let labels: Vec<&str> = name
             .split('.')
             .skip_while(|label| label.starts_with('_'))
@@ -216,10 +219,11 @@ fn twemproxy_routes(config: &Value) -> Vec<ProxyRoute> {
             Some(port) => vec![ListeningPort { number: port, terminates_tls: false }],
             None => Vec::new(),
         };
+        let uses_tls = false;
         let upstreams = list(pool, "/servers")
             .iter()
             .filter_map(Value::as_str)
-            .map(|address| Upstream::parse(address, false))
+            .map(|address| Upstream::parse(address, uses_tls))
             .collect();
         routes.push(ProxyRoute { ports, upstreams, purpose: RoutePurpose::from_name(name) });
     }
@@ -287,9 +291,10 @@ fn single_route(config: &str, port_setting: &str, default_port: u16) -> ProxyRou
         .find_map(|pair| listening_port(pair[1]))
         .unwrap_or(default_port);
 
+    let uses_tls = false;
     let upstreams = tokens
         .iter()
-        .map(|token| Upstream::parse(token, false))
+        .map(|token| Upstream::parse(token, uses_tls))
         .filter(|upstream| upstream.port.is_some())
         .collect();
     ProxyRoute {

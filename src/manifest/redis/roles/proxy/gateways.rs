@@ -21,8 +21,8 @@ const TUNNELS: [&str; 7] =
 /// Tunnels that can also forward from the inside to the outside.
 const TWO_WAY_TUNNELS: [&str; 2] = ["chisel", "autossh"];
 
-/// The prefixes of the variables that a tunnel reads. Its other variables may come from an env file
-/// that it shares with an application.
+/// The prefixes of the variables that a tunnel reads. Its other variables are ignored, because they
+/// may come from an env file that it shares with an application.
 const TUNNEL_VARIABLES: [&str; 3] = ["TUNNEL_", "NGROK_", "FRP_"];
 
 /// Returns the default and the declared ports of a web console, or `None` for any other container.
@@ -59,7 +59,7 @@ fn has_redis_address(line: &str) -> bool {
 }
 
 /// Returns the parts of a line that may hold a host. Redis Commander takes a list of
-/// `LABEL:HOST:PORT`, whose labels are no hosts.
+/// `LABEL:HOST:PORT`, where the label must not be taken for a host.
 fn without_labels(line: &str) -> Vec<&str> {
     let Some(list) = line.strip_prefix("redis_hosts=") else { return vec![line] };
     list.split(',')
@@ -97,9 +97,10 @@ fn tunnel_addresses(config: &str) -> Vec<Upstream> {
 
     let mut addresses = Vec::new();
     for pair in words.windows(2) {
-        let Ok(port) = pair[1].parse::<u16>() else { continue };
+        let &[word_before, word] = pair else { continue };
+        let Ok(port) = word.parse::<u16>() else { continue };
         // `ngrok tcp 6379` means this host.
-        let host = if pair[0] == "tcp" { "localhost" } else { pair[0] };
+        let host = if word_before == "tcp" { "localhost" } else { word_before };
         addresses.push(Upstream { host: host.into(), port: Some(port), tls: false });
     }
     addresses

@@ -1,5 +1,8 @@
 //! Finds every port at which a connection ends up in Redis: the server's own ports, and those of
 //! the proxies and relays in front of it.
+//!
+//! A relay, such as socat or stunnel, forwards plain TCP. An upstream is an address to which a
+//! proxy or relay connects.
 
 use super::{
     config::Upstream, config_texts, detect_proxy, gateways, is_host_of, long_running_containers,
@@ -18,6 +21,7 @@ const RELAYS: [(&str, &[&str]); 4] = [
     ("nginx", &["listen", "pass", "server"]),
 ];
 
+/// The way in which a container gives access to Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListenerKind {
     /// A server, or a proxy that passes the Redis protocol on.
@@ -65,13 +69,13 @@ impl RedisListener {
         // Search outwards from the servers. Each new listener may be the backend of another.
         let mut listeners: Vec<Self> =
             servers.iter().map(|server| Self::for_server(server)).collect();
-        let mut next = 0;
-        while let Some(backend) = listeners.get(next).cloned() {
+        let mut backend_index = 0;
+        while let Some(backend) = listeners.get(backend_index).cloned() {
             for rule in rules.extract_if(.., |rule| rule.leads_to(set, &backend)) {
                 let is_certain = rule.listener.is_certain && backend.is_certain;
                 listeners.push(Self { is_certain, ..rule.listener });
             }
-            next += 1;
+            backend_index += 1;
         }
         listeners
     }
@@ -112,6 +116,8 @@ impl<'s> ForwardingRule<'s> {
         Self { workload: container.workload, listener, upstreams }
     }
 
+    /// Whether this rule forwards to `backend`. If its addresses are unknown, that is assumed for a
+    /// proxy in the same workload, and for one in the same namespace that mentions Redis.
     fn leads_to(&self, set: &ObjectIndex<'_>, backend: &RedisListener) -> bool {
         let Some(upstreams) = &self.upstreams else {
             let proxy = self.workload.object;
@@ -123,8 +129,12 @@ impl<'s> ForwardingRule<'s> {
         let Some(workload) = set.get(&backend.id.workload).and_then(Workload::of) else {
             return false;
         };
-        let services =
-            backend.ports.iter().flat_map(|port| selectors::services(set, &workload, *port, false));
+        // Only the port numbers of the Services are used, so TLS makes no difference.
+        let uses_tls = false;
+        let services = backend
+            .ports
+            .iter()
+            .flat_map(|port| selectors::services(set, &workload, *port, uses_tls));
         let service_ports: Vec<u16> = services.map(|service| service.port).collect();
         let is_backend_port = |port: u16| backend.may_have(port) || service_ports.contains(&port);
 
@@ -149,7 +159,9 @@ fn forwarding_rules<'s>(
     }
     if gateways::is_tunnel(container) {
         let addresses = gateways::routes_of_tunnel(set, container);
-        return vec![ForwardingRule::new(container, Tunnel, Vec::new(), true, Some(addresses))];
+        let no_ports = Vec::new();
+        let is_certain = true;
+        return vec![ForwardingRule::new(container, Tunnel, no_ports, is_certain, Some(addresses))];
     }
 
     let mut rules = Vec::new();
@@ -170,14 +182,17 @@ fn forwarding_rules<'s>(
         return Vec::new();
     }
 
-    // A proxy without a known upstream may still lead to Redis. nginx is usually a web server.
+    // A proxy without a known upstream may still lead to Redis. That is not assumed for nginx,
+    // which is usually a web server.
     let has_known_upstream = rules
         .iter()
         .filter_map(|rule| rule.upstreams.as_ref())
         .flatten()
         .any(|upstream| !upstream.host.starts_with('$'));
     if !has_known_upstream && !runs_any_of(container, &["nginx"]) {
-        return vec![ForwardingRule::new(container, Direct, Vec::new(), false, None)];
+        let unknown_ports = Vec::new();
+        let is_certain = false;
+        return vec![ForwardingRule::new(container, Direct, unknown_ports, is_certain, None)];
     }
     rules
 }

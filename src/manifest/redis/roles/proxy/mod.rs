@@ -1,4 +1,7 @@
 //! Finds the proxies in front of Redis, and the Services through which clients reach them.
+//!
+//! A proxy's configuration, as the manifests show it, is read as routes: ports on which the proxy
+//! listens, and the upstreams to which it forwards them.
 
 mod config;
 mod gateways;
@@ -19,8 +22,8 @@ pub(crate) use listeners::{ListenerKind, RedisListener};
 #[derive(Clone, Debug)]
 pub(crate) struct Proxy {
     pub(crate) id: ContainerId,
-    /// The Services that lead to its Redis ports, the one for writes first. Empty if none is for
-    /// writes.
+    /// The Services that lead to its Redis ports, the one for writes first. Empty if all of them
+    /// are for reads.
     pub(crate) services: Vec<ServicePort>,
     /// The Redis or Sentinel workloads that its configuration names.
     pub(crate) backends: Vec<ObjectKey>,
@@ -155,8 +158,8 @@ fn position_of_program(container: &Container<'_>, names: &[&str]) -> Option<usiz
 /// Returns the texts that may hold a proxy's configuration: variables as `NAME=value`, mounted
 /// files and command lines, with known variables expanded.
 ///
-/// Those of the init containers are included, because one often copies the configuration into
-/// place.
+/// The texts of the init containers are included, because such a container often copies the
+/// configuration into place.
 fn config_texts(set: &ObjectIndex<'_>, proxy: &Container<'_>) -> Vec<String> {
     texts_with_variables(set, proxy, |_| true)
 }

@@ -1,5 +1,9 @@
 //! Models the effects of a script's commands, as far as they decide which server starts and how:
 //! assignments, shell builtins, nested shells and scripts, and the server itself.
+//!
+//! Nothing is executed. A word is a pair of its text and its `Place` in the manifests. A value that
+//! only the running container knows is marked as unresolved. The recorder lists the commands as
+//! they are read.
 
 use super::{
     ParentProcess, ScriptReader, ScriptWord, ServerLaunch, ShellBehavior, StartedProgram,
@@ -101,8 +105,9 @@ impl ScriptReader<'_> {
     /// Applies `NAME=value` or `NAME+=value`. `target` is the text before the `=`.
     fn assign(&mut self, target: &str, value: &str) {
         let name = target.trim_end_matches('+');
-        let kept = if target.ends_with('+') { self.variable_value(name) } else { String::new() };
-        self.variables.insert(name.to_owned(), kept + value);
+        let old_value =
+            if target.ends_with('+') { self.variable_value(name) } else { String::new() };
+        self.variables.insert(name.to_owned(), old_value + value);
     }
 
     /// Applies the effects of a builtin or a program, and returns its output. `path` and `place`
@@ -119,6 +124,7 @@ impl ScriptReader<'_> {
 
         let name = file_name(path);
         match name {
+            // A shell with a trap stays the parent of its last command, and does not `exec` it.
             "trap" => self.shell = ShellBehavior::Stays,
             "export" | "local" | "readonly" | "declare" => {
                 words.remove(0);
@@ -148,10 +154,12 @@ impl ScriptReader<'_> {
             "cd" => self.directory = words.get(1).cloned(),
             "." | "source" => {
                 words.remove(0);
-                self.read_script_file(words, true);
+                let must_exist = true;
+                self.read_script_file(words, must_exist);
             }
             "docker-entrypoint.sh" if self.entrypoint_starts_redis && names_no_program(&words) => {
-                words[0].0 = "redis-server".to_owned();
+                let (program, _) = &mut words[0];
+                "redis-server".clone_into(program);
                 return self.run_program("redis-server", place, words, input, is_in_background);
             }
             _ if output::is_text_command(name) => {
@@ -176,7 +184,7 @@ impl ScriptReader<'_> {
     fn follow_script(&mut self, name: &str, mut words: Vec<ScriptWord>) -> bool {
         let is_shell = matches!(name, "sh" | "bash" | "ash" | "dash" | "su" | "busybox");
         if !is_shell {
-            let path = words[0].0.as_str();
+            let (path, _) = &words[0];
             let is_known_program = is_system_program(path)
                 || server_kind(path).is_some()
                 || name == "docker-entrypoint.sh";
@@ -184,14 +192,15 @@ impl ScriptReader<'_> {
             return self.read_script_file(words, must_exist);
         }
 
-        if let Some(option) = words.iter().position(|(word, _)| is_command_option(word)) {
-            self.read_inline_script(name, words.split_off(option + 1));
+        if let Some(option_index) = words.iter().position(|(word, _)| is_command_option(word)) {
+            self.read_inline_script(name, words.split_off(option_index + 1));
             return true;
         }
 
         words.retain(|(word, _)| !word.starts_with('-'));
         words.remove(0);
-        self.read_script_file(words, true)
+        let must_exist = true;
+        self.read_script_file(words, must_exist)
     }
 
     /// Reads the script of `sh -c`. The operands are the script, its `$0`, and its arguments.
@@ -200,16 +209,17 @@ impl ScriptReader<'_> {
         let Some((script, place)) = operands.next() else { return };
         let arguments = operands.skip(1).collect();
 
-        // A YAML block has the location of its field, which is already the line above the script.
+        // The lines of a script are counted from the line above it. A YAML block has the location
+        // of its field, which is that line already. Only the outermost script can be such a block.
         let is_yaml_block = script.contains('\n') && self.guard.is_at_top();
-        let above = if is_yaml_block { place } else { line_above(&place) };
+        let origin = if is_yaml_block { place } else { line_above(&place) };
 
         let shell = ShellBehavior::for_inline_script(
             shell_name,
             &script,
             self.disk.container.map(Container::image),
         );
-        self.read_script_in(shell, &script, &above, arguments);
+        self.read_script_in(shell, &script, &origin, arguments);
     }
 
     /// Reads the file that the first word names, with the other words as its arguments. Returns
@@ -227,8 +237,8 @@ impl ScriptReader<'_> {
             return false;
         };
 
-        for (text, above) in &parts {
-            self.read_script(text, above, words.clone());
+        for (text, origin) in &parts {
+            self.read_script(text, origin, words.clone());
         }
         true
     }
@@ -319,8 +329,8 @@ fn wrapped_command(mut words: Vec<ScriptWord>, mut operands: usize) -> Vec<Scrip
             let next_may_be_value = words
                 .get(1)
                 .is_some_and(|(next, _)| !next.starts_with('-') && !looks_like_program(next));
-            let length = if next_may_be_value && !word.contains('=') { 2 } else { 1 };
-            words.drain(..length);
+            let option_word_count = if next_may_be_value && !word.contains('=') { 2 } else { 1 };
+            words.drain(..option_word_count);
         } else if operands > 0 && !looks_like_program(word) {
             operands -= 1;
             words.remove(0);

@@ -1,5 +1,8 @@
 //! Reads the words of a script as a shell does: it removes quotes, and expands variables and
 //! command substitutions. A value that only the running container knows is marked as unresolved.
+//!
+//! The reader's `guard` has a budget for the amount of text that is expanded, so that a script
+//! cannot make the reading explode. A value beyond the budget is dropped or marked as unresolved.
 
 use super::{
     ScriptCursor, ScriptReader, ScriptWord, TextParts, ends_word, has_unresolved_part,
@@ -13,24 +16,24 @@ impl ScriptReader<'_> {
     pub(super) fn read_word(&mut self, cursor: &mut ScriptCursor<'_>, words: &mut Vec<ScriptWord>) {
         let place = cursor.place();
         let mut word = String::new();
-        let mut quote = None;
+        let mut open_quote = None;
         let mut has_quotes = false;
         let mut has_array = false;
 
         while let Some(letter) = self.peek(cursor) {
-            match (quote, letter) {
+            match (open_quote, letter) {
                 (None, _) if ends_word(letter) => break,
                 (Some(open), close) if open == close => {
                     cursor.skip(1);
-                    quote = None;
+                    open_quote = None;
                 }
                 (None, '"' | '\'') => {
                     cursor.skip(1);
-                    quote = Some(letter);
+                    open_quote = Some(letter);
                     has_quotes = true;
                 }
                 (Some('\''), _) => word.push(cursor.take()),
-                (_, '\\') => read_escape(cursor, quote.is_some(), &mut word),
+                (_, '\\') => read_escape(cursor, open_quote.is_some(), &mut word),
                 (_, '$') if let Some(items) = self.expand_array(cursor) => {
                     words.extend(items);
                     has_array = true;
@@ -39,10 +42,12 @@ impl ScriptReader<'_> {
                     let value = self.expand(cursor);
                     if self.guard.spend(Cost::Text, value.len()).is_err() {
                         word = mark_unresolved("…");
-                    } else if quote.is_some()
+                    } else if open_quote.is_some()
                         || has_unresolved_part(&value)
                         || split_assignment(&word).is_some()
                     {
+                        // The shell does not split a quoted or assigned value, and an unresolved
+                        // one cannot be split.
                         word.push_str(&value);
                     } else {
                         // The shell splits any other value at whitespace.

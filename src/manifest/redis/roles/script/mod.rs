@@ -6,7 +6,8 @@
 //! stays unresolved, and the running Redis reports it later.
 //!
 //! This file splits a script into commands. `expansion` reads their words, and `command` and
-//! `output` model their effects.
+//! `output` model their effects. `recorder` lists the commands for callers that ask for them. A
+//! `Guard` has a budget for the text that is read, and stops a script that calls itself.
 
 mod command;
 mod expansion;
@@ -77,10 +78,10 @@ pub(crate) fn commands_of(words: &[serde_json::Value]) -> Vec<ScriptCommand> {
 
 /// Returns the script with `words` appended to each command that starts this kind of server, or
 /// `None` if no command does.
-pub(crate) fn with_arguments(script: &str, runs: StartedProgram, words: &str) -> Option<String> {
+pub(crate) fn with_arguments(script: &str, program: StartedProgram, words: &str) -> Option<String> {
     let mut edited = script.to_owned();
     // Backwards, so that an insertion does not move the positions that are still needed.
-    for command in server_commands(script).iter().rev().filter(|command| command.runs == runs) {
+    for command in server_commands(script).iter().rev().filter(|command| command.runs == program) {
         edited.insert_str(command.end, &format!(" {words}"));
     }
     (edited != script).then_some(edited)
@@ -100,6 +101,7 @@ pub(super) struct ServerLaunch {
     pub(super) is_temporary: bool,
     /// The argument of the last `cd` before the command, if there was one.
     pub(super) directory: Option<ScriptWord>,
+    /// The process that stands between the server and the container's signals, if any.
     pub(super) parent: ParentProcess,
 }
 
@@ -131,7 +133,7 @@ pub(super) struct ScriptReader<'r> {
     /// Limits the work. Reading ends when its budget is exceeded, and the caller reports that.
     pub(super) guard: Guard,
     recorder: CommandRecorder,
-    /// The shell of the script that is being read.
+    /// Whether the shell of the current script replaces itself with its last command.
     shell: ShellBehavior,
 }
 
@@ -222,7 +224,9 @@ impl<'r> ScriptReader<'r> {
 
     /// Creates a reader that has no mounted files, and to which all variables are unknown.
     fn without_container(written: &'r mut WrittenFiles) -> Self {
-        Self::new(ContainerDisk { container: None, mounted: &[], written }, BTreeMap::new(), true)
+        let disk = ContainerDisk { container: None, mounted: &[], written };
+        let image_may_set_variables = true;
+        Self::new(disk, BTreeMap::new(), image_may_set_variables)
     }
 
     /// Reads the command that the container starts.
@@ -293,7 +297,7 @@ impl<'r> ScriptReader<'r> {
         let outer_shell = std::mem::replace(&mut self.shell, shell);
         let caller = self.recorder.enter();
 
-        let starts = self.read_commands(&mut ScriptCursor::new(script, line_above));
+        let server_starts = self.read_commands(&mut ScriptCursor::new(script, line_above));
 
         self.recorder.leave(caller);
         self.shell = outer_shell;
@@ -301,13 +305,13 @@ impl<'r> ScriptReader<'r> {
         self.arguments = outer_arguments;
         self.guard = outer_guard;
 
-        starts.iter().filter_map(|start| start.locate(script)).collect()
+        server_starts.iter().filter_map(|start| start.locate(script)).collect()
     }
 
     /// Reads commands up to the end of the text, and returns those that start a server.
     fn read_commands(&mut self, cursor: &mut ScriptCursor<'_>) -> Vec<ServerSpans> {
         let mut command = PendingCommand::default();
-        let mut starts = Vec::new();
+        let mut server_starts = Vec::new();
         let mut open_subshells = 0_usize;
 
         while let Some(letter) = self.peek(cursor) {
@@ -340,12 +344,14 @@ impl<'r> ScriptReader<'r> {
                 ')' if open_subshells > 0 => {
                     cursor.skip(1);
                     open_subshells -= 1;
-                    starts.extend(self.finish_command(&mut command));
+                    server_starts.extend(self.finish_command(&mut command));
                     self.recorder.is_in_pattern = false;
                     command.words = vec![("}".to_owned(), cursor.place())];
                 }
-                '&' | '|' => starts.extend(self.finish_at_operator(cursor, &mut command)),
-                '\n' | ';' | ')' => starts.extend(self.finish_at_separator(cursor, &mut command)),
+                '&' | '|' => server_starts.extend(self.finish_at_operator(cursor, &mut command)),
+                '\n' | ';' | ')' => {
+                    server_starts.extend(self.finish_at_separator(cursor, &mut command));
+                }
                 _ => {
                     let word_start = cursor.offset();
                     self.read_word(cursor, &mut command.words);
@@ -354,9 +360,11 @@ impl<'r> ScriptReader<'r> {
             }
         }
 
-        command.parent = self.shell.parent("", false);
-        starts.extend(self.finish_command(&mut command));
-        starts
+        // The last command is followed by nothing, and is in no block.
+        let is_in_block = false;
+        command.parent = self.shell.parent("", is_in_block);
+        server_starts.extend(self.finish_command(&mut command));
+        server_starts
     }
 
     /// Reads `&&`, `||`, `&` or `|`, and finishes the command before it.
@@ -384,14 +392,14 @@ impl<'r> ScriptReader<'r> {
         command.parent = self.shell.parent(cursor.rest(), self.recorder.is_in_block());
         let ends_case_branch = cursor.rest().starts_with(";;");
         let separator = cursor.take();
-        let start = self.finish_command(command);
+        let server_start = self.finish_command(command);
 
         if ends_case_branch {
             self.recorder.is_in_pattern = true;
         } else if separator == ')' {
             self.recorder.is_in_pattern = false;
         }
-        start
+        server_start
     }
 
     /// Reads the `(…)` of `NAME=(…)` or `NAME+=(…)`. `target` is the text before the `=`.
@@ -415,7 +423,8 @@ impl<'r> ScriptReader<'r> {
         }
 
         self.recorder.assignment(&items[first_new..]);
-        self.recorder.end(false, None);
+        let is_piped = false;
+        self.recorder.end(is_piped, None);
         self.arrays.insert(name.to_owned(), items);
     }
 
@@ -476,7 +485,8 @@ impl<'r> ScriptReader<'r> {
             // A redirection alone empties its file, as `: > file` does.
             let no_op = [(":".to_owned(), Place::default())];
             self.recorder.command(&no_op, &[], self.directory.as_ref());
-            self.recorder.end(false, output_path);
+            let feeds_pipe = false;
+            self.recorder.end(feeds_pipe, output_path);
         }
         let (_, place) = words.first().cloned()?;
         if !self.try_spend(&words) {
@@ -487,12 +497,14 @@ impl<'r> ScriptReader<'r> {
         let forks = is_piped || is_in_background || !stays_in_process(&words);
         let mut printed = self.run(words, input, is_in_background);
         self.recorder.end(is_piped, output_path);
+        // The shell stays between a child process and the container's signals.
         if forks {
             for server in &mut self.servers[first_new_server..] {
                 server.parent = server.parent.max(parent);
             }
         }
 
+        // An output that is needed but not modelled is unresolved, and not empty.
         let is_output_used = is_piped || output.is_some();
         if is_output_used && printed.is_empty() {
             printed = vec![(mark_unresolved("(…)") + "\n", place)];
