@@ -1,7 +1,8 @@
 //! Finds every file that can change what a deployment renders.
 //!
 //! It follows kustomizations, charts and declared releases to any depth, and renders nothing. In
-//! doubt, a file counts as an input.
+//! doubt, a file counts as an input. A release is what a Flux, Argo CD or helmfile declaration, or
+//! a `helmCharts` entry of a kustomization, installs.
 
 use super::{
     kustomization::Kustomization,
@@ -177,12 +178,12 @@ impl InputGraph {
         }
 
         for release in releases {
-            let listed = release.summary(&[]);
-            for path in release.referred_files().chain(listed.files.iter().cloned()) {
+            let summary = release.summary(&[]);
+            for path in release.referred_files().chain(summary.files.iter().cloned()) {
                 node.own.files.extend(with_link_target(path, root));
             }
-            node.references.extend_from_slice(&listed.folders);
-            self.releases.insert(listed);
+            node.references.extend_from_slice(&summary.folders);
+            self.releases.insert(summary);
         }
         node
     }
@@ -274,8 +275,8 @@ fn read_chart(chart: &Path, root: &BaseFolder) -> InputNode {
     let texts: Vec<String> =
         chart_files.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
 
-    let calls = texts.iter().flat_map(|text| text.split(".Files").skip(1));
-    let read_by_templates: BTreeSet<&str> = calls.map(path_of_call).collect();
+    let texts_after_files = texts.iter().flat_map(|text| text.split(".Files").skip(1));
+    let read_by_templates: BTreeSet<&str> = texts_after_files.map(path_of_call).collect();
     for path in read_by_templates {
         chart_files.extend(files_below(&chart.join(path), root));
     }
@@ -299,10 +300,10 @@ fn may_render_release(text: &str) -> bool {
 
 /// Returns the file or folder that a template reads, given the text after `.Files`. Unless the
 /// argument is a string literal, the result is empty, which stands for the whole chart.
-fn path_of_call(call: &str) -> &str {
+fn path_of_call(text_after_files: &str) -> &str {
     let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""]
         .iter()
-        .find_map(|start| call.strip_prefix(*start));
+        .find_map(|start| text_after_files.strip_prefix(*start));
     let Some(argument) = argument else { return "" };
     let path = argument.split('"').next().unwrap_or_default();
     if path.starts_with('/') || path.contains("..") {

@@ -79,7 +79,8 @@ impl Kustomization {
         }))
     }
 
-    /// Returns `edited` as the kustomization of the folder, or else reads the folder's own.
+    /// Returns `edited`, a kustomization that was changed in memory, as that of the folder. Without
+    /// one, it reads the folder's own.
     pub(in crate::manifest) fn edited_or_read(
         folder: &Path,
         edited: Option<&Self>,
@@ -136,10 +137,10 @@ impl Kustomization {
     /// Returns the URL and location of the first resource that kustomize has to download.
     pub(in crate::manifest) fn remote_base(&self) -> Option<(&str, Place)> {
         for field in RESOURCES {
-            for (at, entry) in self.object.items_at(field) {
+            for (pointer, entry) in self.object.items_at(field) {
                 let Some(resource) = entry.as_str() else { continue };
                 if resource.contains(':') || resource.starts_with("github.com") {
-                    return Some((resource, self.object.place_of(&at)));
+                    return Some((resource, self.object.place_of(&pointer)));
                 }
             }
         }
@@ -174,12 +175,12 @@ impl Kustomization {
 
         let mut next_folders = Vec::new();
         for field in LOADED_FIELDS {
-            for (at, entry) in kustomization.object.items_at(&format!("/{field}")) {
+            for (pointer, entry) in kustomization.object.items_at(&format!("/{field}")) {
                 let reference = entry.as_str().unwrap_or_default();
                 let path = files::normalize_path(&folder.join(reference));
                 if !is_admitted(reference, &path, trust) {
                     return Err(ManifestError::Outside {
-                        place: kustomization.object.place_of(&at),
+                        place: kustomization.object.place_of(&pointer),
                         words: trust.refuse_path(Path::new(reference)),
                     });
                 }
@@ -221,12 +222,12 @@ impl Kustomization {
     }
 
     /// Returns the patches, whether inline or in files of their own, with their locations. A patch
-    /// that we cannot read is left out, because kustomize has accepted it.
+    /// that we cannot read is left out without an error, because kustomize has accepted it.
     pub(in crate::manifest) fn patches(&self) -> Vec<Patch> {
         let mut patches = Vec::new();
         for field in ["/patches", "/patchesStrategicMerge", "/patchesJson6902"] {
-            for (at, entry) in self.object.items_at(field) {
-                let Some(patch_text) = self.patch_text(&at, entry) else { continue };
+            for (pointer, entry) in self.object.items_at(field) {
+                let Some(patch_text) = self.patch_text(&pointer, entry) else { continue };
                 for document in patch_text.documents() {
                     patches.push(Patch::new(entry, document));
                 }
@@ -235,15 +236,18 @@ impl Kustomization {
         patches
     }
 
-    /// Returns the text of the patch entry at the pointer `at`, or `None` if it cannot be read.
-    fn patch_text(&self, at: &str, entry: &Value) -> Option<PatchText> {
+    /// Returns the text of the patch entry at this JSON pointer, or `None` if it cannot be read.
+    fn patch_text(&self, pointer: &str, entry: &Value) -> Option<PatchText> {
         if let Some(patch) = entry["patch"].as_str() {
-            return Some(PatchText::inline(patch, self.object.place_of(&format!("{at}/patch"))));
+            return Some(PatchText::inline(
+                patch,
+                self.object.place_of(&format!("{pointer}/patch")),
+            ));
         }
         if let Some(patch) = entry.as_str()
             && patch.contains('\n')
         {
-            return Some(PatchText::inline(patch, self.object.place_of(at)));
+            return Some(PatchText::inline(patch, self.object.place_of(pointer)));
         }
 
         let path = entry["path"].as_str().or(entry.as_str())?;
@@ -276,7 +280,8 @@ impl PatchText {
 }
 
 impl Patch {
-    /// The patch is for the entry's `target`, or else for the object with its own kind and name.
+    /// Creates the patch for the entry's `target`. Without a target, the patch is for the object
+    /// with the patch's own kind and name.
     fn new(entry: &Value, object: Object) -> Self {
         let (kind, name) = match entry.get("target") {
             Some(target) => (text(target, "/kind"), text(target, "/name")),
@@ -333,6 +338,7 @@ fn check_size(file: &Path, root: &BaseFolder) -> Result<(), ManifestError> {
         return Ok(());
     }
     match yaml::read(&text, &Arc::new(files::normalize_path(file))) {
+        // The messages about an exceeded limit are those with "more than".
         Err(error) if error.message.contains("more than ") => {
             Err(ManifestError::NotYaml { place: error.place, words: error.message })
         }

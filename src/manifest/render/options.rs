@@ -15,6 +15,8 @@ static LIBRARY_VALUES_FILES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 #[derive(Clone, Debug)]
 pub(crate) struct LoadOptions {
     pub(crate) charts: Arc<ChartOptions>,
+    /// The files and hosts that the manifests may reach, and the folder that relative paths start
+    /// in.
     pub(crate) trust: Trust,
 }
 
@@ -32,8 +34,8 @@ impl LoadOptions {
         self.trust.root()
     }
 
-    /// Returns the defaults for the public library functions, which take no options. The engine
-    /// passes its own options instead.
+    /// Returns the defaults for the public library functions, which take no options. The rest of
+    /// this crate passes its own options instead.
     pub(crate) fn for_library() -> Self {
         let values = LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Self::new(ChartOptions { values, ..ChartOptions::default() }, Trust::inherited())

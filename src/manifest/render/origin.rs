@@ -3,6 +3,9 @@
 //!
 //! Kustomize only annotates each object with the file or generator that it came from. The fields
 //! are traced by comparing their rendered values with the source and the patches.
+//!
+//! A [`Place`] is a file with a line and a column. `Object::places` has one for each field, by the
+//! field's JSON pointer. Variables named `at` hold such pointers.
 
 use super::kustomization::{Kustomization, Patch};
 use crate::{
@@ -89,13 +92,13 @@ struct GeneratedEntry {
 
 impl Origins {
     pub(in crate::manifest) fn new(
-        naming: FileNamer,
+        file_namer: FileNamer,
         kustomizations: Vec<Kustomization>,
         rendered_in: &Path,
     ) -> Self {
         let patches = kustomizations.iter().flat_map(Kustomization::patches).collect();
         Self {
-            naming,
+            naming: file_namer,
             rendered_in: rendered_in.to_owned(),
             kustomizations,
             patches,

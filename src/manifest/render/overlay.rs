@@ -1,7 +1,8 @@
 //! Applies the changes that Flux or Argo CD makes to a kustomization before it builds it.
 //!
 //! The object that declares a release can carry kustomize fields such as `patches` and `images`.
-//! They keep their locations, so that findings point to the declaration.
+//! They keep their locations, so that findings point to the declaration. The variables `at`, `from`
+//! and `to` hold JSON pointers.
 
 use super::kustomization::Kustomization;
 use crate::manifest::{

@@ -193,8 +193,8 @@ fn read_kustomizations(
     Ok(TreeKustomizations { top_level, referenced })
 }
 
-/// Whether a text mentions Redis, or declares something that may deploy it. This check is quicker
-/// than parsing.
+/// Whether a text mentions Redis, or declares something that may deploy it, such as a Flux or Argo
+/// CD release. This check is quicker than parsing.
 pub(in crate::manifest) fn hints_at_redis(text: &str) -> bool {
     mentions_any_server(text)
         || may_declare_release(text)

@@ -1,4 +1,5 @@
-//! Provides kustomize's output for the examples of the tour, for machines without kustomize.
+//! Provides kustomize's output for the examples that `demo --tour` runs, for machines without
+//! kustomize.
 //!
 //! The output is stored in `fixtures/rendered/` and compiled in. It is used only while the files of
 //! the example are unchanged, which a digest in its first line shows.

@@ -69,7 +69,7 @@ fn build_command(program: &Path, trust: &Trust) -> Command {
         command.env_clear().envs(environment);
     }
     // The programs are written in Go and exit soon, so they need not collect garbage as often as a
-    // server does.
+    // server does. A higher `GOGC` makes collections rarer.
     if std::env::var_os("GOGC").is_none() {
         command.env("GOGC", "400");
     }

@@ -1,4 +1,4 @@
-//! Teaches a redactor the passwords of a manifest set.
+//! Registers the passwords of a manifest set with a redactor, which removes them from all output.
 //!
 //! Passwords can be in the objects, and in the Helm values and Compose variables that the objects
 //! were rendered from.
@@ -16,7 +16,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, env, path::Path};
 
-/// The value of every unset password. They are all equal, so that replicas and clients can log in.
+/// The made-up value of every password that is not set. All such passwords are equal, so that
+/// replicas and clients can log in.
 pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 
 impl ManifestSet {
@@ -55,7 +56,8 @@ impl ManifestSet {
     }
 
     /// Returns the Compose files as they are written, with their variables. The objects are not
-    /// enough: of `pa$sword` they have only what is left after Compose has replaced `$sword`.
+    /// enough: Compose replaces the `$sword` in the password `pa$sword`, so the objects have only
+    /// the rest.
     pub(crate) fn compose_inputs(&self, root: &BaseFolder) -> Vec<Value> {
         let services = self.objects.iter().filter(|object| object.is_of_compose());
         let files: BTreeSet<&Path> = services

@@ -1,4 +1,7 @@
 //! The basic methods of [`ManifestSet`]: parsing it, looking up objects, and writing it as YAML.
+//!
+//! A remark is a note on something odd in the manifests, with its location. The evidence is the
+//! folder of files that a run leaves behind.
 
 use super::{helm, ignore::LEFT_OUT, release::MARKER};
 use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
@@ -83,8 +86,8 @@ impl ManifestSet {
         Ok(text)
     }
 
-    /// Whether an object of this name may be missing only because rendering used a stand-in for a
-    /// value or a file.
+    /// Whether an object of this name may be missing only because rendering used a stand-in, a
+    /// made-up substitute for a missing value or file.
     pub(crate) fn lacks_by_stand_in(&self, name: &str) -> bool {
         name.contains(MARKER) || self.remarks.iter().any(|(_, remark)| remark.ends_with(LEFT_OUT))
     }

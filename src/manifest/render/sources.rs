@@ -1,5 +1,6 @@
 //! Finds the files that a manifest set is made from, and the releases that it declares, without
-//! rendering it.
+//! rendering it. A release is what a Flux, Argo CD or helmfile declaration, or a `helmCharts` entry
+//! of a kustomization, installs.
 
 use super::{
     compose, helm,
@@ -114,7 +115,8 @@ fn leads_to_redis(path: &Path, options: &LoadOptions) -> bool {
     }
 
     // Count the files of all declarations without following them: one may name this path again.
-    let sources = collect_for_path(&Path::new(".").join(path), |_, _| true, options);
+    let always_leads_to_redis: LeadsToRedis = |_, _| true;
+    let sources = collect_for_path(&Path::new(".").join(path), always_leads_to_redis, options);
     sources.iter().any(|source| has_redis_below(source, options.root()))
 }
 

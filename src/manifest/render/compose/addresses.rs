@@ -3,6 +3,9 @@
 //! A service may have a fixed `ipv4_address`, or reach its peers through the ports that they
 //! publish on the Docker host. A run emulates these addresses, and the names and ports of the host.
 //! They exist only inside the run.
+//!
+//! A run is a test in which each service is a Kubernetes Deployment. A server is a Redis or a
+//! Sentinel, and `Project::model` is the merged Compose file as JSON.
 
 use super::{Project, port::ComposePort, service::replicas};
 use crate::{
@@ -42,7 +45,8 @@ pub(crate) struct AssumedHost {
 }
 
 impl AssumedHost {
-    /// Describes the assumption for the report.
+    /// Describes the assumption for the report. With the effect `Helps`, the report says that a
+    /// pass may depend on it.
     pub(crate) fn assumption(&self) -> Assumption {
         let name = self.variable.clone().unwrap_or_else(|| self.address.to_string());
         let problem =
@@ -235,30 +239,30 @@ impl Project {
     /// Returns the one address that the servers use and no container has, if all signs say that it
     /// is the host's.
     fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
-        // These unset variables got `HOST_GATEWAY` as their stand-in.
+        // These variables are unset, and were given the value `HOST_GATEWAY`.
         let variables = self.announced_variables();
-        let mut unknown = Vec::new();
+        let mut unknown_contacts = Vec::new();
         for contact in contacts {
             let is_unknown = match *contact.socket.ip() {
                 address if address == HOST_GATEWAY => !variables.is_empty(),
                 address => !self.is_container_address(address),
             };
             if is_unknown {
-                unknown.push(contact);
+                unknown_contacts.push(contact);
             }
         }
 
-        let address = *unknown.first()?.socket.ip();
-        let has_several_machines =
-            variables.len() > 1 || unknown.iter().any(|contact| *contact.socket.ip() != address);
+        let address = *unknown_contacts.first()?.socket.ip();
+        let has_several_machines = variables.len() > 1
+            || unknown_contacts.iter().any(|contact| *contact.socket.ip() != address);
         let differs_from_variable = !variables.is_empty() && address != HOST_GATEWAY;
         if has_several_machines || differs_from_variable {
             return None;
         }
 
-        let is_announced = unknown.iter().any(|contact| contact.is_announced);
+        let is_announced = unknown_contacts.iter().any(|contact| contact.is_announced);
         if !may_be_host_address(address, is_announced)
-            || !self.fits_published_ports(address, &unknown)
+            || !self.fits_published_ports(address, &unknown_contacts)
         {
             return None;
         }
@@ -342,12 +346,12 @@ impl Project {
             }
             let owner =
                 services.iter().find(|(_, service)| fixed_addresses(service).contains(&address));
-            if let Some((other, _)) = owner {
+            if let Some((owner_name, _)) = owner {
                 let reason = format!(
-                    "{name} uses the fixed address {address}, which {other} cannot get here; to \
-                     test it, use the name {other}"
+                    "{name} uses the fixed address {address}, which {owner_name} cannot get here; to \
+                     test it, use the name {owner_name}"
                 );
-                return Some((self.place(other, "networks", ""), reason));
+                return Some((self.place(owner_name, "networks", ""), reason));
             }
         }
 
@@ -391,10 +395,10 @@ fn ports_through_host(
 
 /// Whether an address is in a range that the Docker host could be in.
 fn may_be_host_address(address: Ipv4Addr, is_announced: bool) -> bool {
-    let is_on_site = address.is_private() || (is_announced && address.is_documentation());
+    let is_internal = address.is_private() || (is_announced && address.is_documentation());
     // Docker gives these to the containers of networks without a subnet.
     let is_assigned_by_docker = matches!(address.octets(), [172, 17..=31, 0, 2..=255]);
-    is_on_site && !is_assigned_by_docker && !is_reserved(address)
+    is_internal && !is_assigned_by_docker && !is_reserved(address)
 }
 
 fn is_reserved(address: Ipv4Addr) -> bool {

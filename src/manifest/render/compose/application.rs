@@ -1,8 +1,9 @@
 //! Records facts about a Compose service that its Deployment has no field for: its build, job
 //! library, restart policy, dependencies, and missing env files or variables.
 //!
-//! Each fact is an extra key in `Object::places`, so that it comes with a location. The constants
-//! below are those keys.
+//! Each Compose service is converted to a Deployment, whose `Object::places` maps JSON pointers to
+//! their locations in the files. Each fact is an extra key in that map, so that it comes with a
+//! location. The constants below are those keys.
 
 use super::Project;
 use crate::{

@@ -17,11 +17,15 @@ use std::path::Path;
 /// Our reference to a built image is this prefix followed by `PROJECT.SERVICE`. Compose's own name,
 /// such as `redis-exporter` in a folder `redis`, could be mistaken for a known image.
 const REFERENCE_PREFIX: &str = "compose-build:";
-/// The key of `images:` that stands for every built service.
+/// The key of `images:` in the config file that stands for every built service.
 const ANY_SERVICE: &str = "built.invalid/application";
 
-/// Keys in `Object::places`, each followed by a path in the container.
+// These facts have no field in a Deployment, so they are extra keys in its map of locations,
+// `Object::places`. Each is followed by a path in the container.
+
+/// A built service mounts its source tree or a volume for libraries here.
 const OVER_CODE: &str = "/mounts-over-code/";
+/// A bind mount that lacks its subfolders in a run.
 const PARTLY_BOUND: &str = "/partly-bound/";
 /// Folders that a Dockerfile fills with libraries.
 const LIBRARY_FOLDERS: [&str; 4] = ["node_modules", "vendor", ".venv", "venv"];

@@ -28,58 +28,58 @@ fn split(text: &str) -> Option<SplitCommand> {
     let mut command = SplitCommand::default();
     // `None` between words. An empty word, as from `''`, still counts.
     let mut current_word: Option<String> = None;
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        match character {
             ' ' | '\t' | '\r' | '\n' => command.words.extend(current_word.take()),
             ';' | '&' | '|' | '<' | '>' => {
                 // The number in `2>` belongs to the operator.
                 let is_number =
                     current_word.as_ref().is_some_and(|word| word.parse::<u64>().is_ok());
-                if letter == '>' && is_number {
+                if character == '>' && is_number {
                     current_word = None;
                 }
-                command.cut_at = Some(letter);
+                command.cut_at = Some(character);
                 break;
             }
-            _ => extend_word(current_word.get_or_insert_default(), letter, &mut letters)?,
+            _ => extend_word(current_word.get_or_insert_default(), character, &mut characters)?,
         }
     }
     command.words.extend(current_word);
     Some(command)
 }
 
-/// Adds a letter to a word. If the letter opens a quote or a substitution, this reads up to its
-/// end. `None` for a syntax error.
-fn extend_word(word: &mut String, letter: char, rest: &mut Chars<'_>) -> Option<()> {
-    match letter {
+/// Adds a character to a word. If it opens a quote or a substitution, this reads up to the end of
+/// that. Returns `None` for a syntax error.
+fn extend_word(word: &mut String, character: char, rest: &mut Chars<'_>) -> Option<()> {
+    match character {
         '\\' => word.push(unescape(rest.next()?)),
-        '\'' | '"' => word.push_str(&read_until(letter, rest)?),
+        '\'' | '"' => word.push_str(&read_until(character, rest)?),
         '`' => word.extend(["`", &read_until('`', rest)?, "`"]),
         '(' if word.ends_with('$') => word.extend(["(", &read_until(')', rest)?, ")"]),
         '(' | ')' => return None,
-        _ => word.push(letter),
+        _ => word.push(character),
     }
     Some(())
 }
 
-/// Reads the text before the closing letter `end`. `None` if that letter is missing.
+/// Reads the text before the closing character `end`. Returns `None` if that character is missing.
 fn read_until(end: char, rest: &mut Chars<'_>) -> Option<String> {
     let mut text = String::new();
     loop {
         match rest.next()? {
-            letter if letter == end => return Some(text),
+            character if character == end => return Some(text),
             // Escapes are resolved in double quotes, and kept as they are in substitutions.
             '\\' if end == '"' => text.push(unescape(rest.next()?)),
             '\\' if end != '\'' => text.extend(['\\', rest.next()?]),
-            letter => text.push(letter),
+            character => text.push(character),
         }
     }
 }
 
-/// Returns the character that a letter stands for after a backslash.
-fn unescape(letter: char) -> char {
-    match letter {
+/// Returns what a character stands for after a backslash.
+fn unescape(character: char) -> char {
+    match character {
         'n' => '\n',
         't' => '\t',
         other => other,

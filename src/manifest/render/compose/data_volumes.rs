@@ -3,6 +3,9 @@
 //! `storage` converts the mounts that a Compose file lists. This module runs afterwards, when the
 //! data directory of each server is known. It adds the volumes that the file does not list, gives
 //! new volumes their owner, and makes folders of the project writable.
+//!
+//! Each Compose service is a Deployment by then. A claim is a PersistentVolumeClaim, and variables
+//! whose names end in `at` hold JSON pointers.
 
 use super::{
     SERVICE,
@@ -120,7 +123,7 @@ pub(crate) fn directory_of_image(container: &Value) -> Option<&Path> {
 /// Whether the owner of a new volume matters to Redis: the service has a `user`, or root lacks a
 /// capability.
 fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
-    let has = |capability: &str| has_capability(deployment, capability);
+    let is_granted = |capability: &str| has_capability(deployment, capability);
     let run_as_user = deployment.at(&format!("{POD}/securityContext/runAsUser"));
     let user = run_as_user.and_then(Value::as_u64).unwrap_or(0);
     let is_root = user == 0;
@@ -128,10 +131,10 @@ fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
     match &redis.data.volume {
         // A folder of the host is assumed to belong to the user that Redis runs as.
         Volume::Claim { name, .. } if name.starts_with("folder-") => {
-            is_root && has("SETUID") && !has("CHOWN")
+            is_root && is_granted("SETUID") && !is_granted("CHOWN")
         }
         Volume::Claim { .. } | Volume::EmptyDir { .. } | Volume::Container if is_root => {
-            !has("CHOWN") || !has("DAC_OVERRIDE")
+            !is_granted("CHOWN") || !is_granted("DAC_OVERRIDE")
         }
         Volume::Claim { .. } => true,
         Volume::EmptyDir { .. } | Volume::Container => {
@@ -181,7 +184,7 @@ pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Op
 }
 
 /// Like [`claim_for_mixed_folder`], but for the folder with the config file of a Sentinel, which
-/// rewrites that file. Sentinels that share the file get an obstacle and are not tested.
+/// rewrites that file. Sentinels that share the file are marked as untestable.
 pub(super) fn claim_for_sentinel_folder(
     set: &mut ManifestSet,
     sentinel: &Sentinel,

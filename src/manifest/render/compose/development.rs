@@ -17,7 +17,7 @@ use crate::{
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-// The keys in `Object::places`.
+// The keys in `Object::places`. The first three stand for the variants of `Development`.
 const NAMED: &str = "/development";
 const DEBUGGED: &str = "/debugged";
 const LIKELY: &str = "/likely-development";
@@ -72,7 +72,8 @@ pub(crate) enum Development {
 }
 
 impl Development {
-    /// Whether this sign still counts, given what is known about the use of the Redis.
+    /// Whether this sign of development still counts, given what is known about the use of the
+    /// Redis as a cache, a queue or a store.
     ///
     /// `is_stated` means that the user states the use. `is_written` means that either the user or a
     /// client's setting names it.

@@ -37,12 +37,14 @@ pub(super) struct ComposeEndpoint {
     /// Whether one of its networks is not declared, as when an unset variable names it.
     pub(super) has_unknown_network: bool,
     pub(super) depends_on: Vec<String>,
-    /// Whether the files decide the project's name, which is a part of container names.
+    /// Whether the files decide the project's name, which is a part of container names. Otherwise
+    /// that name is a guess.
     pub(super) is_named: bool,
 }
 
 impl ComposeEndpoint {
-    /// Identifies its network stack by the owner: the host, another container, or itself.
+    /// Identifies the service's network stack (its network namespace) by the owner: the host,
+    /// another container, or the service itself.
     fn stack(&self) -> String {
         if self.mode == HOST_MODE || self.joins_other_container() {
             self.mode.clone()
@@ -191,9 +193,10 @@ impl<'s> Dns<'s> {
         client: &Object,
     ) -> Option<DnsAnswer<'s>> {
         // A client that joins another service has the networks and the hosts file of that service.
-        let own = self.endpoint(client.service_name())?;
-        let joined = own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
-        let client = joined.unwrap_or(own);
+        let own_endpoint = self.endpoint(client.service_name())?;
+        let joined_endpoint =
+            own_endpoint.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
+        let client = joined_endpoint.unwrap_or(own_endpoint);
         if client.joins_other_container() {
             return Some(DnsAnswer::Unknown("it has the network of another container"));
         }
@@ -250,8 +253,8 @@ impl<'s> Dns<'s> {
         }
     }
 
-    /// Returns the services that have this host name on any network, after the one that the
-    /// client's `links` give the name.
+    /// Returns the services that have this host name on any network. If the client's `links` give
+    /// the name to a service, that service comes first.
     fn endpoints_named(&self, host: &str, client: &ComposeEndpoint) -> Vec<&ComposeEndpoint> {
         let mut services = self.services_by_host.get(host).cloned().unwrap_or_default();
         if let Some(linked) = client.links.get(host) {
@@ -266,6 +269,7 @@ impl<'s> Dns<'s> {
         other: &ComposeEndpoint,
         client: &ComposeEndpoint,
     ) -> DnsAnswer<'s> {
+        // A network has an empty name if an unset variable names it.
         if client.is_on_network("") || other.is_on_network("") {
             return DnsAnswer::Unknown("an unset variable names a network");
         }

@@ -1,5 +1,9 @@
 //! Records how the Docker host treats a Redis: where its data goes without a mount, whether other
 //! machines can reach its port, and whether it starts after a reboot.
+//!
+//! The service has already been converted to a Deployment. Facts that a Deployment has no field for
+//! become extra keys, such as [`OPEN_PORT`], in its map of locations (`Object::places`). A remark
+//! is a note for the user with its location.
 
 use super::{
     NO_RESTART, OPEN_LISTENER, OPEN_PORT, Project, Remarks, data_volumes, port::ComposePort,
@@ -21,21 +25,22 @@ impl Project {
     /// Applies what the image and the Docker host mean for one Redis, and adds remarks about it.
     pub(super) fn apply_host_behavior(&self, set: &mut ManifestSet, redis: &Redis) {
         let workload = &redis.server.id.workload;
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
+        let Some(deployment) = set.objects.iter_mut().find(|object| object.key() == *workload)
+        else {
             return;
         };
-        let name = object.service_name().to_owned();
+        let name = deployment.service_name().to_owned();
 
-        self.mount_unlisted_data_dir(object, &name, redis, &mut set.remarks);
-        data_volumes::give_owner_of_image(object, redis);
-        self.report_open_port(object, &name, redis.server.port, &mut set.remarks);
-        self.report_missing_restart(object, &name, &mut set.remarks);
+        self.mount_unlisted_data_dir(deployment, &name, redis, &mut set.remarks);
+        data_volumes::give_owner_of_image(deployment, redis);
+        self.report_open_port(deployment, &name, redis.server.port, &mut set.remarks);
+        self.report_missing_restart(deployment, &name, &mut set.remarks);
     }
 
     /// Adds a volume for a writable data directory that the Compose file does not mount.
     fn mount_unlisted_data_dir(
         &self,
-        object: &mut Object,
+        deployment: &mut Object,
         name: &str,
         redis: &Redis,
         remarks: &mut Remarks,
@@ -55,11 +60,16 @@ impl Project {
             return;
         }
 
-        self.mark_misplaced_volume(object, redis);
+        self.mark_misplaced_volume(deployment, redis);
         let image_place = self.place(name, "image", "");
-        data_volumes::mount_implicit_volume(object, dir, is_declared == Some(true), &image_place);
+        data_volumes::mount_implicit_volume(
+            deployment,
+            dir,
+            is_declared == Some(true),
+            &image_place,
+        );
         if is_read_only && is_declared.is_none() {
-            self.record_ignored_field(object, "read_only", &Value::Null);
+            self.record_ignored_field(deployment, "read_only", &Value::Null);
         }
 
         if !is_under_data(dir) {
@@ -72,7 +82,13 @@ impl Project {
     }
 
     /// Adds a remark for each way in which other machines can reach the port of a Redis.
-    fn report_open_port(&self, object: &mut Object, name: &str, port: u16, remarks: &mut Remarks) {
+    fn report_open_port(
+        &self,
+        deployment: &mut Object,
+        name: &str,
+        port: u16,
+        remarks: &mut Remarks,
+    ) {
         let owner = self.network_owner(name);
         for entry in self.ports_open_to_others(owner).filter(|entry| entry.target == port) {
             let place = self.place(owner, "ports", &port.to_string());
@@ -82,7 +98,7 @@ impl Project {
                 entry.published
             );
             remarks.push((place.clone(), message));
-            object.places.insert(OPEN_PORT.to_owned(), place);
+            deployment.places.insert(OPEN_PORT.to_owned(), place);
         }
 
         if text(&self.model["services"][owner], "/network_mode") == "host" {
@@ -94,13 +110,13 @@ impl Project {
         }
     }
 
-    fn report_missing_restart(&self, object: &mut Object, name: &str, remarks: &mut Remarks) {
+    fn report_missing_restart(&self, deployment: &mut Object, name: &str, remarks: &mut Remarks) {
         if self.starts_after_reboot(name, &self.model["services"][name]) {
             return;
         }
 
         let place = self.place(name, "restart", "");
-        object.places.insert(NO_RESTART.to_owned(), place.clone());
+        deployment.places.insert(NO_RESTART.to_owned(), place.clone());
         let message = format!(
             "after a reboot of the host {name} stays down until `docker compose up`: set \
              `restart: unless-stopped`"
@@ -111,15 +127,16 @@ impl Project {
     /// Records the first port of a Redis, Sentinel or proxy that other machines can reach.
     pub(super) fn mark_open_listener(&self, set: &mut ManifestSet, listener: &RedisListener) {
         let workload = &listener.id.workload;
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
+        let Some(deployment) = set.objects.iter_mut().find(|object| object.key() == *workload)
+        else {
             return;
         };
 
-        let owner = self.network_owner(object.service_name()).to_owned();
+        let owner = self.network_owner(deployment.service_name()).to_owned();
         let open = self.ports_open_to_others(&owner).find(|port| listener.may_have(port.target));
         if let Some(ComposePort { target, .. }) = open {
             let place = self.place(&owner, "ports", &target.to_string());
-            object.places.insert(format!("{OPEN_LISTENER}{target}"), place);
+            deployment.places.insert(format!("{OPEN_LISTENER}{target}"), place);
         }
     }
 

@@ -37,7 +37,8 @@ enum EnvStatement<'t> {
 /// Adds the variables that a file defines to `defined`.
 ///
 /// A reference to a variable is looked up in `outer` first, then in `defined`. Invalid lines are
-/// skipped, and the location of the first one is returned.
+/// skipped, and the location of the first one is returned. `guard` limits the number and size of
+/// the values.
 pub(super) fn parse(
     (file, text): (&Path, &str),
     format: EnvFileFormat,
@@ -72,6 +73,7 @@ pub(super) fn parse(
 
         let mut layers = outer.to_vec();
         layers.push(&*defined);
+        // An unset variable becomes an empty string.
         let value = interpolate(&template, &layers, &mut |_, _| String::new(), guard)
             .map_err(|refused| refused.at(place()))?;
         defined.insert(name.to_owned(), value);
