@@ -89,16 +89,16 @@ impl BuildRepair {
         };
         let risk = if is_for_copy_only { OTHER_VALUES_RISK } else { REPLACEMENT_RISK };
 
-        let at = &clash.pointer;
+        let generator_pointer = &clash.pointer;
         let mut edits = Vec::new();
         for (key, value) in clash.missing_fields {
-            edits.push(Edit::set(object, &format!("{at}/{key}"), value));
+            edits.push(Edit::set(object, &format!("{generator_pointer}/{key}"), value));
         }
 
         let name = clash.generator["name"].as_str().unwrap_or_default();
         Some(Self {
             error: without_remedy(error, clash.kind, name),
-            place: object.place_of(at),
+            place: object.place_of(generator_pointer),
             edits,
             change,
             risk: Some(risk),
@@ -196,8 +196,9 @@ fn missing_fields(
         return names_generator.then(|| vec![replace]);
     }
 
-    // Here the two clash only after `namespace:` has moved both. To replace the other object, the
-    // generator needs the namespace that the object is written with.
+    // In an ID conflict, the generator and the object clash only after `namespace:` has moved both.
+    // To replace the other object, the generator needs the namespace that the object is written
+    // with.
     let is_conflict = error.contains("ID conflict") && error.contains(&format!("/{name} {kind} "));
     if !is_conflict {
         return None;

@@ -28,16 +28,16 @@ pub(super) fn has_all_values(
     root: &BaseFolder,
 ) -> Option<bool> {
     let name = text(generator, "/name");
-    let own = generator_entries(generator, folder, root)?;
+    let own_entries = generator_entries(generator, folder, root)?;
     // The user will fill in one of the two definitions, and we cannot know which.
-    if own.values().any(|value| is_placeholder(value.trim())) {
+    if own_entries.values().any(|value| is_placeholder(value.trim())) {
         return None;
     }
 
-    let mut others = Vec::new();
+    let mut other_definitions = Vec::new();
     for object in objects {
         if object.kind() == "Secret" && object.name() == name {
-            others.push(secret_entries(object)?);
+            other_definitions.push(secret_entries(object)?);
         }
     }
     for kustomization in kustomizations {
@@ -46,15 +46,15 @@ pub(super) fn has_all_values(
         }
         for other in list(&kustomization.object.json, "/secretGenerator") {
             if other["name"] == name && !std::ptr::eq(other, generator) {
-                others.push(generator_entries(other, &kustomization.folder, root)?);
+                other_definitions.push(generator_entries(other, &kustomization.folder, root)?);
             }
         }
     }
-    if others.is_empty() {
+    if other_definitions.is_empty() {
         return None;
     }
 
-    Some(others.iter().flatten().all(|(key, value)| own.get(key) == Some(value)))
+    Some(other_definitions.iter().flatten().all(|(key, value)| own_entries.get(key) == Some(value)))
 }
 
 /// Returns the decoded entries of a Secret, or `None` if a value is not text.

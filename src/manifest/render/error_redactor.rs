@@ -52,25 +52,26 @@ impl ErrorRedactor {
     /// Learns the secrets of a kustomization, and where its objects are defined. Unreadable files
     /// are skipped, because kustomize reports them.
     pub(in crate::manifest) fn for_kustomization(folder: &Path, root: &BaseFolder) -> Self {
-        let mut quoted = Self::default();
+        let mut error_redactor = Self::default();
         for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
-            quoted.redactor.object(&kustomization.object.json);
-            quoted.learn_generators(&kustomization);
-            quoted.learn_referenced_files(&kustomization, root);
+            error_redactor.redactor.object(&kustomization.object.json);
+            error_redactor.learn_generators(&kustomization);
+            error_redactor.learn_referenced_files(&kustomization, root);
         }
-        quoted
+        error_redactor
     }
 
     /// Learns the passwords and tokens in documents such as the values of a Helm chart.
     pub(in crate::manifest) fn for_documents<'v>(
         documents: impl Iterator<Item = &'v Value>,
     ) -> Self {
-        let quoted = Self::default();
+        let error_redactor = Self::default();
         for document in documents {
-            quoted.redactor.object(document);
-            quoted.learn_values(document, false);
+            error_redactor.redactor.object(document);
+            let is_secret = false;
+            error_redactor.learn_values(document, is_secret);
         }
-        quoted
+        error_redactor
     }
 
     /// Learns the strings below fields whose names suggest a secret. `is_secret` says whether
@@ -104,7 +105,8 @@ impl ErrorRedactor {
                 continue;
             }
             let Ok(text) = files::read_text(&path, root) else { continue };
-            // A file that is not valid YAML may still hold secrets.
+            // A file that is not valid YAML may still hold secrets. This call learns them, and its
+            // result is not needed.
             self.redactor.without_secret_maps(&text);
 
             let is_resource = resources.contains(&path);
@@ -124,11 +126,11 @@ impl ErrorRedactor {
     fn learn_generators(&mut self, kustomization: &Kustomization) {
         for (field, kind) in [("/secretGenerator", "Secret"), ("/configMapGenerator", "ConfigMap")]
         {
-            for (at, generator) in kustomization.object.items_at(field) {
+            for (generator_pointer, generator) in kustomization.object.items_at(field) {
                 self.definitions.push(ObjectDefinition {
                     kind: kind.to_owned(),
                     name: generator["name"].as_str().unwrap_or_default().to_owned(),
-                    place: kustomization.object.place_of(&at),
+                    place: kustomization.object.place_of(&generator_pointer),
                 });
                 if kind == "Secret" {
                     self.learn_secret_generator(generator, kustomization);

@@ -83,8 +83,8 @@ pub(in crate::manifest) async fn helm_request_if_reachable<T>(
         return request_if_reachable(url, request).await;
     }
 
-    let resolves = async { tokio::net::lookup_host((without_port(host), 0)).await.is_ok() };
-    request_if_reachable(url, unless_unresolved(&DNS_OUTAGE, host, resolves, request)).await
+    let host_resolves = async { tokio::net::lookup_host((without_port(host), 0)).await.is_ok() };
+    request_if_reachable(url, unless_unresolved(&DNS_OUTAGE, host, host_resolves, request)).await
 }
 
 fn has_proxy() -> bool {
@@ -98,11 +98,11 @@ fn has_proxy() -> bool {
 async fn unless_unresolved<T>(
     dns_outage: &OnceLock<String>,
     host: &str,
-    resolves: impl Future<Output = bool>,
+    host_resolves: impl Future<Output = bool>,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     if let Some(reason) = dns_outage.get()
-        && !resolves.await
+        && !host_resolves.await
     {
         return Err(format!("Get \"https://{host}\": dial tcp: lookup: {reason}"));
     }

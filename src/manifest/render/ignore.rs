@@ -16,7 +16,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The remark on a missing file of secrets that git ignores. It follows the name of the file.
+/// The note for the user about a missing file of secrets that git ignores. It follows the name of
+/// the file. Stand-ins are values that are invented for the test run.
 pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in it get stand-ins";
 
 /// Matches paths against ignore files, and caches the patterns of each file.
@@ -136,7 +137,8 @@ fn build_matcher(line: &str) -> Option<Gitignore> {
 fn last_match(patterns: &[Gitignore], path: &Path) -> Option<bool> {
     for pattern in patterns.iter().rev() {
         for ancestor in path.ancestors().filter(|ancestor| !ancestor.as_os_str().is_empty()) {
-            let matched = pattern.matched(ancestor, true);
+            let is_folder = true;
+            let matched = pattern.matched(ancestor, is_folder);
             if !matched.is_none() {
                 return Some(matched.is_ignore());
             }

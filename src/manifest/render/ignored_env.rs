@@ -1,5 +1,5 @@
 //! Finds the private values in env files that git ignores. The user keeps these values out of the
-//! repository, so they must stay out of the evidence too.
+//! repository, so they must stay out of the logs and reports of a run too.
 
 use super::ignore::is_ignored;
 use crate::{

@@ -1,5 +1,9 @@
 //! Finds the TLS certificates and keys that servers read from Secrets or ConfigMaps, and generates
 //! the missing ones where a generated certificate would work.
+//!
+//! A stand-in is an object that is made for a test run, because the manifests expect it from their
+//! own cluster. Here that is a Secret or ConfigMap with a generated certificate. A server is a
+//! container that runs Redis or Sentinel, and an entry is one key of a Secret or ConfigMap.
 
 use super::{references::WorkloadReference, values::words, x509};
 use crate::manifest::{
@@ -37,8 +41,8 @@ pub(crate) struct TlsFile {
 
 impl TlsFile {
     /// Returns the files that a server's settings name, and those that its probes and sidecars use.
-    pub(crate) fn for_server(set: &ObjectIndex<'_>, server: &Server) -> BTreeSet<Self> {
-        let Some(container) = container_with_tls(set, server) else { return BTreeSet::new() };
+    pub(crate) fn for_server(index: &ObjectIndex<'_>, server: &Server) -> BTreeSet<Self> {
+        let Some(container) = container_with_tls(index, server) else { return BTreeSet::new() };
 
         let mut files = BTreeSet::new();
         for (setting, expected_part) in SETTINGS {
@@ -50,7 +54,7 @@ impl TlsFile {
         }
 
         for WorkloadReference { to: holder, entry, .. } in
-            WorkloadReference::for_workload(set, &container.workload)
+            WorkloadReference::for_workload(index, &container.workload)
         {
             let Some(entry) = entry else { continue };
             let is_listed = files.iter().any(|file| file.holder == holder && file.entry == entry);
@@ -65,6 +69,7 @@ impl TlsFile {
 impl ManifestSet {
     /// Returns the first object that holds a generated certificate or key.
     pub(crate) fn generated_certificate(&self) -> Option<ObjectKey> {
+        // An object without places comes from no file.
         let mut stand_ins = self.objects.iter().filter(|object| object.places.is_empty());
         stand_ins
             .find(|object| object.entries().values().any(|(text, _)| x509::is_generated(text)))
@@ -104,21 +109,21 @@ pub(super) fn generate(set: &ManifestSet) -> BTreeMap<ObjectKey, BTreeMap<String
 }
 
 /// Returns the server's container, or `None` if the server does not use TLS.
-fn container_with_tls<'s>(set: &ObjectIndex<'s>, server: &Server) -> Option<Container<'s>> {
+fn container_with_tls<'s>(index: &ObjectIndex<'s>, server: &Server) -> Option<Container<'s>> {
     server.tls.as_ref()?;
 
-    let workload = Workload::of(set.get(&server.id.workload)?)?;
+    let workload = Workload::of(index.get(&server.id.workload)?)?;
     workload.containers().find(|container| container.pointer == server.id.pointer)
 }
 
 /// Whether the server's pod works with a generated certificate. A pod that trusts a real CA or
 /// allows only RSA would refuse it, and that would look like a fault of the manifests.
-fn accepts_stand_in(set: &ObjectIndex<'_>, server: &Server) -> bool {
-    let Some(container) = container_with_tls(set, server) else { return false };
+fn accepts_stand_in(index: &ObjectIndex<'_>, server: &Server) -> bool {
+    let Some(container) = container_with_tls(index, server) else { return false };
     let config = &server.config;
 
     let has_real_file =
-        TlsFile::for_server(set, server).iter().any(|file| set.get(&file.holder).is_some());
+        TlsFile::for_server(index, server).iter().any(|file| index.get(&file.holder).is_some());
     let needs_rsa = config
         .value("tls-ciphers")
         .is_some_and(|ciphers| ciphers.contains("RSA") && !ciphers.contains("ECDSA"));
@@ -126,19 +131,20 @@ fn accepts_stand_in(set: &ObjectIndex<'_>, server: &Server) -> bool {
         return false;
     }
 
-    let has_real_ca_file =
-        config.value("tls-ca-cert-file").is_some_and(|path| !needs_stand_in(set, &container, path));
+    let has_real_ca_file = config
+        .value("tls-ca-cert-file")
+        .is_some_and(|path| !needs_stand_in(index, &container, path));
     if has_real_ca_file || config.value("tls-ca-cert-dir").is_some() {
         return false;
     }
 
-    let commands = Script::all_commands(set, &container);
-    !commands.iter().any(|command| needs_real_ca(set, &container, command))
+    let commands = Script::all_commands(index, &container);
+    !commands.iter().any(|command| needs_real_ca(index, &container, command))
 }
 
 /// Whether a command is a `redis-cli` that verifies the server against a CA other than ours.
 fn needs_real_ca(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     command: &ScriptCommand,
 ) -> bool {
@@ -146,12 +152,12 @@ fn needs_real_ca(
         && command.has_argument("--tls")
         && !command.has_argument("--insecure");
     let ca_file = command.arguments().iter().skip_while(|word| *word != "--cacert").nth(1);
-    verifies && !ca_file.is_some_and(|path| needs_stand_in(set, container, path))
+    verifies && !ca_file.is_some_and(|path| needs_stand_in(index, container, path))
 }
 
 /// Whether the file at this path is mounted from a Secret or ConfigMap that is not in the set.
-fn needs_stand_in(set: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
-    container.source_of_file(path).is_some_and(|(holder, _)| set.get(&holder).is_none())
+fn needs_stand_in(index: &ObjectIndex<'_>, container: &Container<'_>, path: &str) -> bool {
+    container.source_of_file(path).is_some_and(|(holder, _)| index.get(&holder).is_none())
 }
 
 fn part_by_extension(entry: &str) -> Option<PemPart> {

@@ -1,4 +1,8 @@
 //! Creates the Secrets and ConfigMaps that containers refer to and that are in no file.
+//!
+//! Such an object is called a stand-in. Its values are invented for the test run. The draft is the
+//! copy of the manifests that is being adapted to the test cluster. A remark is a note to the user
+//! about such an edit.
 
 use super::{
     StandInDraft, certificates, format_places,
@@ -37,15 +41,17 @@ impl RequestedObject {
     }
 
     /// Adjusts the entries to those that the operator would write.
-    fn adjust_to_operator(&mut self, maker: &SecretGenerator) {
-        self.entries.retain(|entry, _| maker.may_provide(entry));
-        for entry in &maker.entries {
+    fn adjust_to_operator(&mut self, generator: &SecretGenerator) {
+        self.entries.retain(|entry, _| generator.may_provide(entry));
+        for entry in &generator.entries {
             self.entries.entry(entry.clone()).or_insert_with(|| guess_meaning(entry, ""));
         }
     }
 
     fn needs_address(&self) -> bool {
-        self.entries.values().any(|kind| !matches!(kind, EntryMeaning::File | EntryMeaning::Word))
+        self.entries
+            .values()
+            .any(|meaning| !matches!(meaning, EntryMeaning::File | EntryMeaning::Word))
     }
 }
 
@@ -59,7 +65,7 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
         return;
     }
 
-    let makers = SecretGenerator::find_all(&draft.set);
+    let generators = SecretGenerator::find_all(&draft.set);
     let mut generated = certificates::generate(&draft.set);
     let mut address_by_namespace: BTreeMap<String, Option<StandInAddress>> = BTreeMap::new();
     for (key, mut requested) in missing {
@@ -69,11 +75,11 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
             requested.entries.insert(entry.clone(), EntryMeaning::File);
         }
 
-        let maker = makers.get(&key);
-        if let Some(maker) = maker {
-            requested.adjust_to_operator(maker);
-        } else if let Some(meant) = makers.keys().find(|other| is_similar_key(other, &key)) {
-            draft.remark(typing_error_remark(&key.kind, &key.name, &meant.name, &place));
+        let generator = generators.get(&key);
+        if let Some(generator) = generator {
+            requested.adjust_to_operator(generator);
+        } else if let Some(intended) = generators.keys().find(|other| is_similar_key(other, &key)) {
+            draft.remark(typing_error_remark(&key.kind, &key.name, &intended.name, &place));
             continue;
         } else if draft.report_typing_error(&key.kind, &key.namespace, &key.name, &place) {
             continue;
@@ -87,7 +93,7 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
         } else {
             None
         };
-        create_object(draft, &key, &requested, maker, address);
+        create_object(draft, &key, &requested, generator, address);
     }
 }
 
@@ -108,11 +114,12 @@ fn report_misspelled_entries(draft: &mut StandInDraft<'_>, references: &[Workloa
             continue;
         }
 
-        let Some(meant) = similar_entry(object, entry) else { continue };
+        let Some(intended) = similar_entry(object, entry) else { continue };
         if reported.insert((to, entry)) {
-            let at = format_places([place]);
+            let location = format_places([place]);
             draft.remark(format!(
-                "{at} asks for {entry} of {} {}, which has none; it has {meant}: a typing error?",
+                "{location} asks for {entry} of {} {}, which has none; it has {intended}: a \
+                 typing error?",
                 to.kind, to.name
             ));
         }
@@ -162,22 +169,22 @@ fn create_object(
     draft: &mut StandInDraft<'_>,
     key: &ObjectKey,
     requested: &RequestedObject,
-    maker: Option<&SecretGenerator>,
+    generator: Option<&SecretGenerator>,
     address: Option<&StandInAddress>,
 ) {
     let mut has_random_value = false;
     let mut data = Map::new();
-    for (entry, kind) in &requested.entries {
-        let value = match (kind, address) {
+    for (entry, meaning) in &requested.entries {
+        let value = match (meaning, address) {
             (EntryMeaning::File, _) => requested.generated.get(entry).cloned().unwrap_or_default(),
             (EntryMeaning::Word, _) | (_, None) => random_word(key, entry),
-            (_, Some(address)) => address.value(*kind, &key.namespace),
+            (_, Some(address)) => address.value(*meaning, &key.namespace),
         };
         has_random_value |= value == random_word(key, entry);
         data.insert(entry.clone(), encode_entry(key, value));
     }
 
-    let values = if !requested.generated.is_empty() {
+    let values_note = if !requested.generated.is_empty() {
         " with a generated certificate"
     } else if has_random_value {
         " with random values"
@@ -186,23 +193,23 @@ fn create_object(
     } else {
         ""
     };
-    let at = format_places(&requested.places);
-    let place = if let Some(maker) = maker {
-        let resource = &draft.set.objects[maker.index];
+    let location = format_places(&requested.places);
+    let place = if let Some(generator) = generator {
+        let resource = &draft.set.objects[generator.index];
         let resource_place = resource.place.clone();
-        let by = format!(
+        let generator_label = format!(
             "{} {} ({})",
             resource.kind(),
             resource.name(),
             format_places([&resource_place])
         );
         draft.remark(format!(
-            "{key} is in no file ({at}), and nothing here carries out {by}: made for this \
-             run{values}"
+            "{key} is in no file ({location}), and nothing here carries out {generator_label}: \
+             made for this run{values_note}"
         ));
         resource_place
     } else {
-        draft.remark(format!("{key} is in no file ({at}): made for this run{values}"));
+        draft.remark(format!("{key} is in no file ({location}): made for this run{values_note}"));
         requested.places.first().cloned().unwrap_or_default()
     };
 
@@ -224,6 +231,7 @@ fn encode_entry(key: &ObjectKey, value: String) -> Value {
 /// an upgrade does not seem to change it. Returns the objects in which a value was replaced.
 pub(crate) fn take_known_values(set: &mut ManifestSet, other: &ManifestSet) -> BTreeSet<ObjectKey> {
     let other = ObjectIndex::new(other);
+    // An object without places comes from no file.
     let stand_ins = set.objects.iter_mut().filter(|object| {
         object.places.is_empty() && matches!(object.kind(), "Secret" | "ConfigMap")
     });

@@ -2,6 +2,9 @@
 //!
 //! The output of `kubectl get -o yaml` has values that the cluster assigned, such as the address of
 //! a Service or the volume of a claim. Another cluster cannot honor them.
+//!
+//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
+//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::manifest::{
@@ -42,7 +45,8 @@ struct RemovedField {
 pub(super) fn clean(draft: &mut StandInDraft<'_>) {
     let volumes: BTreeSet<String> =
         draft.names("PersistentVolume", "").map(ToOwned::to_owned).collect();
-    // Only the local target has disks. Any other cluster may have other users.
+    // Only this program's own local cluster has the disk provisioner. Any other cluster may have
+    // other users.
     let is_shared_cluster = !draft.surroundings.has_disks;
 
     let mut removed = Vec::new();
@@ -99,11 +103,11 @@ fn doubtful_node_ports(
     let is_exported = service.at("/spec/clusterIP").is_some_and(has_value);
 
     let mut fields = Vec::new();
-    for (at, port) in service.items_at("/spec/ports") {
+    for (port_pointer, port) in service.items_at("/spec/ports") {
         let Some(number @ 1..) = port["nodePort"].as_u64() else { continue };
         let is_duplicate = !used_ports.insert(number);
         if is_duplicate || is_exported || is_shared_cluster {
-            fields.push(format!("{at}/nodePort"));
+            fields.push(format!("{port_pointer}/nodePort"));
         }
     }
     fields

@@ -2,6 +2,9 @@
 //!
 //! It can write to the volumes of kind, which are world-writable, but not to a cloud disk, which is
 //! owned by root.
+//!
+//! The warning is a remark: a note to the user that is collected on the draft, the copy of the
+//! manifests that is being adapted to the test cluster.
 
 use super::{DISK, StandInDraft, format_places, key, provisioners, provisioners::StorageBehavior};
 use crate::manifest::{
@@ -41,7 +44,7 @@ pub(super) fn check(draft: &mut StandInDraft<'_>) {
     }
 }
 
-/// Returns `None` if this Redis does not need an `fsGroup`, or has one.
+/// Returns the warning for a Redis, or `None` if it does not need an `fsGroup`, or has one.
 fn missing_fs_group_remark(draft: &StandInDraft<'_>, redis: &Redis) -> Option<String> {
     let id = &redis.server.id;
     let object = draft.get(&id.workload)?;
@@ -83,17 +86,18 @@ fn missing_fs_group_remark(draft: &StandInDraft<'_>, redis: &Redis) -> Option<St
 /// Returns the container's user. Returns `None` if that is root or unknown, or if the pod has an
 /// `fsGroup`.
 fn user_without_fs_group(container: &Container<'_>) -> Option<ContainerUser> {
-    let pod = container.workload.pod_spec();
-    if has(&container.workload.object.json, &format!("{pod}/securityContext/fsGroup")) {
+    let pod_spec_pointer = container.workload.pod_spec();
+    if has(&container.workload.object.json, &format!("{pod_spec_pointer}/securityContext/fsGroup"))
+    {
         return None;
     }
-    container_user(container, &pod).filter(|user| user.id != 0)
+    container_user(container, &pod_spec_pointer).filter(|user| user.id != 0)
 }
 
 /// Returns the `runAsUser` of the container or of its pod, or else the known user of its image.
-fn container_user(container: &Container<'_>, pod: &str) -> Option<ContainerUser> {
-    for at in [container.pointer.as_str(), pod] {
-        let pointer = format!("{at}/securityContext/runAsUser");
+fn container_user(container: &Container<'_>, pod_spec_pointer: &str) -> Option<ContainerUser> {
+    for parent_pointer in [container.pointer.as_str(), pod_spec_pointer] {
+        let pointer = format!("{parent_pointer}/securityContext/runAsUser");
         if let Some(id) = container.workload.object.at(&pointer).and_then(Value::as_u64) {
             return Some(ContainerUser { id, pointer });
         }

@@ -2,8 +2,8 @@
 //! start on another one.
 //!
 //! Such things are Secrets, storage classes, node labels or NFS shares that no file describes. This
-//! module only edits the manifest set and explains each edit in a remark. It knows no target and
-//! applies nothing.
+//! module only edits the manifest set and explains each edit in a remark, which is a note to the
+//! user. It does not talk to a cluster and applies nothing.
 
 pub(in crate::manifest) mod certificates;
 pub(in crate::manifest) mod configuration;
@@ -74,11 +74,11 @@ pub fn complete(set: &ManifestSet, surroundings: &Surroundings<'_>) -> Completed
 
     // A custom resource is kept only if its operator runs. The others were needed only to know
     // what their operators would create.
-    let operated: Vec<ObjectKey> = draft.set.objects.iter().filter_map(Object::made_for).collect();
-    draft
-        .set
-        .objects
-        .retain(|object| is_built_in(object.api_version()) || operated.contains(&object.key()));
+    let with_running_operator: Vec<ObjectKey> =
+        draft.set.objects.iter().filter_map(Object::made_for).collect();
+    draft.set.objects.retain(|object| {
+        is_built_in(object.api_version()) || with_running_operator.contains(&object.key())
+    });
 
     Completed { set: draft.set, remarks: draft.remarks }
 }
@@ -142,9 +142,9 @@ impl<'a> StandInDraft<'a> {
         place: &Place,
     ) -> bool {
         let similar = self.names(kind, namespace).find(|other| typos::is_typo_of(name, other));
-        let Some(meant) = similar.map(ToOwned::to_owned) else { return false };
+        let Some(intended) = similar.map(ToOwned::to_owned) else { return false };
 
-        self.remark(typing_error_remark(kind, name, &meant, place));
+        self.remark(typing_error_remark(kind, name, &intended, place));
         true
     }
 
@@ -153,9 +153,9 @@ impl<'a> StandInDraft<'a> {
     }
 }
 
-fn typing_error_remark(kind: &str, name: &str, meant: &str, place: &Place) -> String {
+fn typing_error_remark(kind: &str, name: &str, intended: &str, place: &Place) -> String {
     format!(
-        "{} asks for {kind} {name}, which is in no file; {meant} is: a typing error?",
+        "{} asks for {kind} {name}, which is in no file; {intended} is: a typing error?",
         format_places([place])
     )
 }

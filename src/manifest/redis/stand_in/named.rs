@@ -1,5 +1,8 @@
 //! Creates the Namespaces, ServiceAccounts and PriorityClasses that only have to exist for pods to
 //! start. It also removes RuntimeClasses from pods, and runs ReplicationControllers as ReplicaSets.
+//!
+//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
+//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::manifest::{
@@ -58,11 +61,11 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
             continue;
         }
 
-        let at = format_places([&named.place]);
+        let location = format_places([&named.place]);
         draft.add_object(named.minimal_manifest(), named.place);
-        let made =
+        let created =
             draft.set.objects.last().map(|object| object.key().to_string()).unwrap_or_default();
-        draft.remark(format!("{made} is in no file ({at}): made for this run"));
+        draft.remark(format!("{created} is in no file ({location}): made for this run"));
     }
 
     remove_runtime_classes(draft);
@@ -80,10 +83,12 @@ fn named_objects(set: &ManifestSet) -> Vec<NamedObject> {
             });
         }
 
-        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
+        let Some(spec_pointer) = Workload::of(object).map(|workload| workload.pod_spec()) else {
+            continue;
+        };
         for (field, kind) in POD_FIELDS {
-            let at = format!("{spec}/{field}");
-            let name = text(&object.json, &at);
+            let field_pointer = format!("{spec_pointer}/{field}");
+            let name = text(&object.json, &field_pointer);
             if name.is_empty() {
                 continue;
             }
@@ -93,7 +98,7 @@ fn named_objects(set: &ManifestSet) -> Vec<NamedObject> {
                 kind,
                 namespace: namespace.to_owned(),
                 name: name.to_owned(),
-                place: object.place_of(&at),
+                place: object.place_of(&field_pointer),
             });
         }
     }
@@ -105,11 +110,13 @@ fn named_objects(set: &ManifestSet) -> Vec<NamedObject> {
 fn remove_runtime_classes(draft: &mut StandInDraft<'_>) {
     let mut places_by_class: BTreeMap<String, Vec<Place>> = BTreeMap::new();
     for object in &mut draft.set.objects {
-        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { continue };
-        let at = format!("{spec}/runtimeClassName");
-        if let Some(Value::String(name)) = object.at(&at).cloned() {
-            places_by_class.entry(name).or_default().push(object.place_of(&at));
-            pointer::remove(&mut object.json, &at);
+        let Some(spec_pointer) = Workload::of(object).map(|workload| workload.pod_spec()) else {
+            continue;
+        };
+        let field_pointer = format!("{spec_pointer}/runtimeClassName");
+        if let Some(Value::String(name)) = object.at(&field_pointer).cloned() {
+            places_by_class.entry(name).or_default().push(object.place_of(&field_pointer));
+            pointer::remove(&mut object.json, &field_pointer);
         }
     }
 

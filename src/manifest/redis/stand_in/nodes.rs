@@ -2,6 +2,9 @@
 //!
 //! An unknown node name is replaced with that of a real node. A label that no node has is removed
 //! from selectors, and replaced with the host name where it is a topology key.
+//!
+//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
+//! note to the user about such an edit.
 
 use super::{StandInDraft, format_places};
 use crate::manifest::{
@@ -37,9 +40,11 @@ pub(super) fn complete(draft: &mut StandInDraft<'_>) {
         replaced_topology_keys: BTreeMap::new(),
     };
     for object in &mut draft.set.objects {
-        for at in node_name_pointers(object) {
-            if let Some(substitute) = object.str_at(&at).and_then(|name| substitutes.get(name)) {
-                pointer::set(&mut object.json, &at, substitute.node.as_str().into());
+        for name_pointer in node_name_pointers(object) {
+            if let Some(substitute) =
+                object.str_at(&name_pointer).and_then(|name| substitutes.get(name))
+            {
+                pointer::set(&mut object.json, &name_pointer, substitute.node.as_str().into());
             }
         }
         relaxer.relax(object, &usable_nodes);
@@ -89,12 +94,16 @@ fn choose_substitutes(
 ) -> BTreeMap<String, SubstituteNode> {
     let mut substitutes: BTreeMap<String, SubstituteNode> = BTreeMap::new();
     for object in &draft.set.objects {
-        for at in node_name_pointers(object) {
-            let name = object.str_at(&at).unwrap_or_default();
+        for name_pointer in node_name_pointers(object) {
+            let name = object.str_at(&name_pointer).unwrap_or_default();
             if name.is_empty() || draft.surroundings.nodes.iter().any(|node| is_named(node, name)) {
                 continue;
             }
-            substitutes.entry(name.to_owned()).or_default().places.push(object.place_of(&at));
+            substitutes
+                .entry(name.to_owned())
+                .or_default()
+                .places
+                .push(object.place_of(&name_pointer));
         }
     }
 
@@ -113,12 +122,12 @@ fn is_named(node: &Value, name: &str) -> bool {
 /// Returns the JSON pointers at which a workload or a PersistentVolume may name a node.
 fn node_name_pointers(object: &Object) -> Vec<String> {
     if let Some(workload) = Workload::of(object) {
-        let spec = workload.pod_spec();
+        let spec_pointer = workload.pod_spec();
         let mut pointers = vec![
-            format!("{spec}/nodeName"),
-            pointer::join(&format!("{spec}/nodeSelector"), HOSTNAME),
+            format!("{spec_pointer}/nodeName"),
+            pointer::join(&format!("{spec_pointer}/nodeSelector"), HOSTNAME),
         ];
-        pointers.extend(node_names_in_affinity(object, &node_affinity_pointer(&spec)));
+        pointers.extend(node_names_in_affinity(object, &node_affinity_pointer(&spec_pointer)));
         pointers
     } else if object.kind() == "PersistentVolume" {
         node_names_in_affinity(object, VOLUME_AFFINITY)
@@ -128,24 +137,26 @@ fn node_name_pointers(object: &Object) -> Vec<String> {
 }
 
 /// Returns the JSON pointer to the required node affinity of a pod spec.
-fn node_affinity_pointer(spec: &str) -> String {
-    format!("{spec}/affinity/nodeAffinity/{REQUIRED}")
+fn node_affinity_pointer(spec_pointer: &str) -> String {
+    format!("{spec_pointer}/affinity/nodeAffinity/{REQUIRED}")
 }
 
 /// Returns the JSON pointers to the node names that the node affinity at `affinity` allows.
 fn node_names_in_affinity(object: &Object, affinity: &str) -> Vec<String> {
     let mut conditions = Vec::new();
-    for (term, _) in object.items_at(&format!("{affinity}/nodeSelectorTerms")) {
+    for (term_pointer, _) in object.items_at(&format!("{affinity}/nodeSelectorTerms")) {
         for field in ["matchExpressions", "matchFields"] {
-            conditions.extend(object.items_at(&format!("{term}/{field}")));
+            conditions.extend(object.items_at(&format!("{term_pointer}/{field}")));
         }
     }
 
     let mut pointers = Vec::new();
-    for (at, condition) in conditions {
+    for (condition_pointer, condition) in conditions {
         let is_about_name = matches!(text(condition, "/key"), HOSTNAME | "metadata.name");
         if is_about_name && condition["operator"] == "In" {
-            pointers.extend(object.items_at(&format!("{at}/values")).map(|(item, _)| item));
+            pointers.extend(
+                object.items_at(&format!("{condition_pointer}/values")).map(|(item, _)| item),
+            );
         }
     }
     pointers
@@ -166,10 +177,12 @@ impl<'n> ConditionRelaxer<'n> {
             return;
         }
 
-        let Some(spec) = Workload::of(object).map(|workload| workload.pod_spec()) else { return };
-        let selected_nodes = self.relax_node_selector(object, &spec, usable_nodes);
-        self.relax_affinity(object, &node_affinity_pointer(&spec), &selected_nodes);
-        self.replace_topology_keys(object, &spec);
+        let Some(spec_pointer) = Workload::of(object).map(|workload| workload.pod_spec()) else {
+            return;
+        };
+        let selected_nodes = self.relax_node_selector(object, &spec_pointer, usable_nodes);
+        self.relax_affinity(object, &node_affinity_pointer(&spec_pointer), &selected_nodes);
+        self.replace_topology_keys(object, &spec_pointer);
     }
 
     /// Removes labels from a pod's `nodeSelector` until it selects a node. Returns the nodes that
@@ -177,10 +190,10 @@ impl<'n> ConditionRelaxer<'n> {
     fn relax_node_selector(
         &mut self,
         object: &mut Object,
-        spec: &str,
+        spec_pointer: &str,
         usable_nodes: &[&'n Value],
     ) -> Vec<&'n Value> {
-        let selector_pointer = format!("{spec}/nodeSelector");
+        let selector_pointer = format!("{spec_pointer}/nodeSelector");
         let wanted = map(&object.json, &selector_pointer).clone();
 
         // Tainted nodes count here: a pod that selects one may also tolerate its taint.
@@ -202,10 +215,10 @@ impl<'n> ConditionRelaxer<'n> {
                 continue;
             }
 
-            let at = pointer::join(&selector_pointer, key);
+            let label_pointer = pointer::join(&selector_pointer, key);
             let label = format!("{key}={}", value.as_str().unwrap_or_default());
-            self.removed_labels.entry(label).or_default().push(object.place_of(&at));
-            pointer::remove(&mut object.json, &at);
+            self.removed_labels.entry(label).or_default().push(object.place_of(&label_pointer));
+            pointer::remove(&mut object.json, &label_pointer);
         }
         candidates
     }
@@ -215,7 +228,7 @@ impl<'n> ConditionRelaxer<'n> {
     fn relax_affinity(&mut self, object: &mut Object, affinity: &str, nodes: &[&Value]) {
         let terms: Vec<(String, Value)> = object
             .items_at(&format!("{affinity}/nodeSelectorTerms"))
-            .map(|(at, term)| (at, term.clone()))
+            .map(|(term_pointer, term)| (term_pointer, term.clone()))
             .collect();
         if terms.is_empty() {
             return;
@@ -230,14 +243,14 @@ impl<'n> ConditionRelaxer<'n> {
         }
 
         let mut has_empty_term = false;
-        for (at, mut term) in terms {
-            let kept = self.satisfiable_conditions(object, &at, &term, nodes);
+        for (term_pointer, mut term) in terms {
+            let kept = self.satisfiable_conditions(object, &term_pointer, &term, nodes);
             has_empty_term |= kept.is_empty() && list(&term, "/matchFields").is_empty();
             term["matchExpressions"] = kept.into();
-            pointer::set(&mut object.json, &at, term);
+            pointer::set(&mut object.json, &term_pointer, term);
 
             // The remaining conditions have moved, so their recorded locations no longer apply.
-            let prefix = format!("{at}/matchExpressions/");
+            let prefix = format!("{term_pointer}/matchExpressions/");
             object.places.retain(|field, _| !field.starts_with(&prefix));
         }
 
@@ -248,11 +261,11 @@ impl<'n> ConditionRelaxer<'n> {
     }
 
     /// Returns the `matchExpressions` of a term that one of the nodes meets together, and records
-    /// the others as removed. Earlier conditions take precedence. `at` points to the term.
+    /// the others as removed. Earlier conditions take precedence.
     fn satisfiable_conditions(
         &mut self,
         object: &Object,
-        at: &str,
+        term_pointer: &str,
         term: &Value,
         nodes: &[&Value],
     ) -> Vec<Value> {
@@ -264,7 +277,7 @@ impl<'n> ConditionRelaxer<'n> {
                 candidates.retain(meets_condition);
                 kept.push(condition.clone());
             } else {
-                let place = object.place_of(&format!("{at}/matchExpressions/{index}"));
+                let place = object.place_of(&format!("{term_pointer}/matchExpressions/{index}"));
                 self.removed_labels.entry(format_condition(condition)).or_default().push(place);
             }
         }
@@ -273,10 +286,11 @@ impl<'n> ConditionRelaxer<'n> {
 
     /// Replaces each required topology key that no node has with the host name, so that each node
     /// is a domain. Otherwise pod affinity and spread constraints would leave the pod unscheduled.
-    fn replace_topology_keys(&mut self, object: &mut Object, spec: &str) {
-        let affinity_terms = object.items_at(&format!("{spec}/affinity/podAffinity/{REQUIRED}"));
+    fn replace_topology_keys(&mut self, object: &mut Object, spec_pointer: &str) {
+        let affinity_terms =
+            object.items_at(&format!("{spec_pointer}/affinity/podAffinity/{REQUIRED}"));
         let spread_constraints = object
-            .items_at(&format!("{spec}/topologySpreadConstraints"))
+            .items_at(&format!("{spec_pointer}/topologySpreadConstraints"))
             .filter(|(_, constraint)| constraint["whenUnsatisfiable"] != "ScheduleAnyway");
         let topology_keys: Vec<(String, String)> = affinity_terms
             .chain(spread_constraints)

@@ -1,5 +1,8 @@
 //! Finds the references from a workload to Secrets, ConfigMaps and claims, and checks whether the
 //! manifests satisfy them.
+//!
+//! An entry is one key of a Secret or ConfigMap. An object is "in no file" if the manifests refer
+//! to it and do not define it.
 
 use super::{key, secret_generators::SecretGenerator, words};
 use crate::{
@@ -34,11 +37,11 @@ pub(crate) struct WorkloadReference {
 impl WorkloadReference {
     /// Returns the references to Secrets and ConfigMaps. If a container takes a whole object that
     /// is in no file, the entries that it needs are guessed.
-    pub(crate) fn for_workload(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Self> {
+    pub(crate) fn for_workload(index: &ObjectIndex<'_>, workload: &Workload<'_>) -> Vec<Self> {
         let mut references = Vec::new();
         for container in workload.containers() {
             references.extend(env_references(&container));
-            references.extend(env_from_references(set, &container));
+            references.extend(env_from_references(index, &container));
         }
 
         for MountedSource { whole, volume, items } in mounted_sources(workload) {
@@ -48,8 +51,8 @@ impl WorkloadReference {
             }
 
             references.push(whole.clone());
-            if set.get(&whole.to).is_none() {
-                let files = expected_files(set, workload, text(volume, "/name"));
+            if index.get(&whole.to).is_none() {
+                let files = expected_files(index, workload, text(volume, "/name"));
                 references.extend(files.iter().map(|file| whole.with_entry(file)));
             }
         }
@@ -89,16 +92,16 @@ impl WorkloadReference {
     /// `None` if they say nothing about the object.
     pub(crate) fn is_met(
         &self,
-        set: &ObjectIndex<'_>,
-        makers: &BTreeMap<ObjectKey, SecretGenerator>,
+        index: &ObjectIndex<'_>,
+        generators: &BTreeMap<ObjectKey, SecretGenerator>,
     ) -> Option<bool> {
         let entry = self.entry.as_deref();
-        match (set.get(&self.to), makers.get(&self.to)) {
-            (Some(object), Some(maker)) => {
-                Some(entry.is_none_or(|entry| object.has_entry(entry) || maker.may_write(entry)))
-            }
+        match (index.get(&self.to), generators.get(&self.to)) {
+            (Some(object), Some(generator)) => Some(
+                entry.is_none_or(|entry| object.has_entry(entry) || generator.may_write(entry)),
+            ),
             (Some(object), None) => Some(entry.is_none_or(|entry| object.has_entry(entry))),
-            (None, Some(maker)) => Some(entry.is_none_or(|entry| maker.may_provide(entry))),
+            (None, Some(generator)) => Some(entry.is_none_or(|entry| generator.may_provide(entry))),
             (None, None) => None,
         }
     }
@@ -145,13 +148,13 @@ fn mounted_sources<'s>(workload: &Workload<'s>) -> Vec<MountedSource<'s>> {
     for (at, volume) in volumes(workload) {
         let projected = workload.object.items_at(&format!("{at}/projected/sources"));
         for (at, holder) in std::iter::once((at, volume)).chain(projected) {
-            for (kind, field, name) in VOLUME_SOURCES {
+            for (kind, field, name_field) in VOLUME_SOURCES {
                 let Some(source) = holder.get(field) else { continue };
                 if is_optional(source) {
                     continue;
                 }
 
-                let name_pointer = format!("{at}/{field}/{name}");
+                let name_pointer = format!("{at}/{field}/{name_field}");
                 if let Some(whole) =
                     WorkloadReference::named_at(workload.object, kind, &name_pointer)
                 {
@@ -205,21 +208,25 @@ struct EnvImport {
 
 impl EnvImport {
     /// Whether the imported object is in the set and defines this variable.
-    fn defines(&self, set: &ObjectIndex<'_>, variable: &str) -> bool {
+    fn defines(&self, index: &ObjectIndex<'_>, variable: &str) -> bool {
         let Some(entry) = variable.strip_prefix(self.prefix.as_str()) else { return false };
-        set.get(&self.whole.to).is_some_and(|source| source.has_entry(entry))
+        index.get(&self.whole.to).is_some_and(|source| source.has_entry(entry))
     }
 }
 
 /// Returns the references in a container's `envFrom`. Before them come the guessed entries of the
 /// objects that are in no file.
-fn env_from_references(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<WorkloadReference> {
-    let (missing, present): (Vec<EnvImport>, Vec<EnvImport>) =
-        env_imports(container).into_iter().partition(|import| set.get(&import.whole.to).is_none());
+fn env_from_references(
+    index: &ObjectIndex<'_>,
+    container: &Container<'_>,
+) -> Vec<WorkloadReference> {
+    let (missing, present): (Vec<EnvImport>, Vec<EnvImport>) = env_imports(container)
+        .into_iter()
+        .partition(|import| index.get(&import.whole.to).is_none());
 
     let mut references = Vec::new();
     if !missing.is_empty() {
-        let variables = undefined_variables(set, container, &present);
+        let variables = undefined_variables(index, container, &present);
         references.extend(variables.into_iter().filter_map(|name| guess_source(name, &missing)));
     }
     references.extend(missing.into_iter().chain(present).map(|import| import.whole));
@@ -251,15 +258,15 @@ fn env_imports(container: &Container<'_>) -> Vec<EnvImport> {
 
 /// Returns the variables that a container uses, but that neither `env` nor these imports define.
 fn undefined_variables(
-    set: &ObjectIndex<'_>,
+    index: &ObjectIndex<'_>,
     container: &Container<'_>,
     imports: &[EnvImport],
 ) -> Vec<String> {
     let is_defined = |name: &str| {
         container.items("env").any(|(_, variable)| variable["name"] == name)
-            || imports.iter().any(|import| import.defines(set, name))
+            || imports.iter().any(|import| import.defines(index, name))
     };
-    let mut names = words::variables(&container_texts(set, container));
+    let mut names = words::variables(&container_texts(index, container));
 
     // Bitnami's scripts, which are in the image, refuse to start without a password.
     let image = container.image();
@@ -277,7 +284,8 @@ fn undefined_variables(
 fn guess_source(variable: String, imports: &[EnvImport]) -> Option<WorkloadReference> {
     let candidates: Vec<&EnvImport> =
         imports.iter().filter(|import| variable.starts_with(import.prefix.as_str())).collect();
-    let preferred_kind = if mentions(&variable, ANY) { "Secret" } else { "ConfigMap" };
+    let suggests_secret = mentions(&variable, ANY);
+    let preferred_kind = if suggests_secret { "Secret" } else { "ConfigMap" };
     let preferred = candidates.iter().find(|import| import.whole.to.kind == preferred_kind);
     let import = preferred.or(candidates.first())?;
 
@@ -287,7 +295,7 @@ fn guess_source(variable: String, imports: &[EnvImport]) -> Option<WorkloadRefer
 
 /// Returns the files that the containers expect in a volume: those that they mount with `subPath`,
 /// and those that their command lines and scripts mention.
-fn expected_files(set: &ObjectIndex<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
+fn expected_files(index: &ObjectIndex<'_>, workload: &Workload<'_>, volume: &str) -> Vec<String> {
     let mut files = Vec::new();
     for container in workload.containers() {
         let mounts = container.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
@@ -295,7 +303,7 @@ fn expected_files(set: &ObjectIndex<'_>, workload: &Workload<'_>, volume: &str) 
             if has(mount, "/subPath") {
                 files.push(text(mount, "/subPath").trim_matches('/').to_owned());
             } else {
-                let texts = container_texts(set, &container);
+                let texts = container_texts(index, &container);
                 files.extend(words::files(&texts, text(mount, "/mountPath")));
             }
         }
@@ -305,7 +313,7 @@ fn expected_files(set: &ObjectIndex<'_>, workload: &Workload<'_>, volume: &str) 
 }
 
 /// Returns all strings in a container's fields, and the files of the ConfigMaps that it mounts.
-fn container_texts<'d>(set: &ObjectIndex<'d>, container: &Container<'d>) -> Vec<&'d str> {
+fn container_texts<'d>(index: &ObjectIndex<'d>, container: &Container<'d>) -> Vec<&'d str> {
     let mut texts = Vec::new();
     every_text(container.json, &mut texts);
 
@@ -314,7 +322,7 @@ fn container_texts<'d>(set: &ObjectIndex<'d>, container: &Container<'d>) -> Vec<
         let Some((_, volume)) = container.workload.volume(text(mount, "/name")) else { continue };
         for source in std::iter::once(volume).chain(list(volume, "/projected/sources")) {
             let config_map_key = key("ConfigMap", namespace, text(source, "/configMap/name"));
-            if let Some(config_map) = set.get(&config_map_key) {
+            if let Some(config_map) = index.get(&config_map_key) {
                 texts.extend(map(&config_map.json, "/data").values().filter_map(Value::as_str));
             }
         }

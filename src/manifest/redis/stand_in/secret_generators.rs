@@ -1,5 +1,8 @@
 //! Recognizes the custom resources from which an operator creates a Secret, such as `SealedSecret`,
 //! `ExternalSecret` and `Certificate`.
+//!
+//! Such a Secret is in no file, but it is not missing by mistake. An entry is one key of the
+//! Secret.
 
 use super::key;
 use crate::manifest::{
@@ -56,18 +59,18 @@ impl SecretGenerator {
     fn new(index: usize, resource: &Object) -> Self {
         let policy = text(&resource.json, "/spec/target/creationPolicy");
         let only_adds = matches!(policy, "Merge" | "None");
-        let secret_stays = resource.kind() == "Certificate" || only_adds || policy == "Orphan";
+        let keeps_secret = resource.kind() == "Certificate" || only_adds || policy == "Orphan";
         Self {
             index,
             entries: listed_entries(resource),
             lists_all: lists_all_entries(resource),
             only_adds,
-            keeps_secret: secret_stays,
+            keeps_secret,
         }
     }
 
-    /// Adds an earlier resource that writes to the same Secret. If deleting that resource deletes
-    /// the Secret, it represents both.
+    /// Adds an earlier resource that writes to the same Secret. If deleting the earlier resource
+    /// deletes the Secret, the merged value takes that resource's position.
     fn merge(&mut self, earlier: Self) {
         self.entries.extend(earlier.entries);
         self.lists_all &= earlier.lists_all;

@@ -2,6 +2,9 @@
 //!
 //! It creates the claims and storage classes that are in no file. A class whose provisioner the
 //! cluster lacks gets the one that behaves most like it.
+//!
+//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
+//! note to the user about such an edit.
 
 use super::{
     DISK, LOCAL_PATH, StandInDraft, Surroundings, format_places, key,
@@ -74,9 +77,9 @@ fn is_local_path(class: &Value) -> bool {
 
 /// Creates a class that neither the files nor the cluster have.
 fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) {
-    // No user wrote this name, and its use has been remarked on already.
-    let is_own_stand_in = name == NETWORK;
-    if !is_own_stand_in
+    // This program chose this name, not the user, and a remark about its use exists already.
+    let is_own_class = name == NETWORK;
+    if !is_own_class
         && let Some(place) = demand.places.first()
         && draft.report_typing_error("StorageClass", "", name, place)
     {
@@ -90,7 +93,7 @@ fn create_class(draft: &mut StandInDraft<'_>, name: &str, demand: &ClassDemand) 
     });
     let storage = demand.storage(provisioners::storage_by_class_name(name));
     let behaviour = set_provisioner(&mut class, storage, draft.surroundings);
-    if !is_own_stand_in {
+    if !is_own_class {
         let places = format_places(&demand.places);
         draft.remark(format!("StorageClass {name} is in no file ({places}): {behaviour}"));
     }
@@ -111,10 +114,11 @@ fn adapt_class(draft: &mut StandInDraft<'_>, position: usize, name: &str, demand
     let original = provisioners::storage_by_provisioner(&provisioner);
     let behaviour = set_provisioner(&mut class.json, demand.storage(original), cluster);
 
-    let doubt = if original.is_some() { "this cluster does not have" } else { "is not known" };
-    let at = format_places([&class.place_of("/provisioner")]);
+    let reason = if original.is_some() { "this cluster does not have" } else { "is not known" };
+    let location = format_places([&class.place_of("/provisioner")]);
     draft.remark(format!(
-        "StorageClass {name} has the provisioner {provisioner} ({at}), which {doubt}: {behaviour}"
+        "StorageClass {name} has the provisioner {provisioner} ({location}), which {reason}: \
+         {behaviour}"
     ));
 }
 
@@ -251,11 +255,11 @@ impl ClaimScan {
         }
     }
 
-    /// Adapts the claim spec at the JSON pointer `spec`, and records the class that it needs.
-    fn adapt_claim(&mut self, object: &mut Object, spec: &str, cluster: &Surroundings<'_>) {
-        let class_field = format!("{spec}/storageClassName");
+    /// Adapts the claim spec at `spec_pointer`, and records the class that it needs.
+    fn adapt_claim(&mut self, object: &mut Object, spec_pointer: &str, cluster: &Surroundings<'_>) {
+        let class_field = format!("{spec_pointer}/storageClassName");
         let mut class = object.str_at(&class_field).map(ToOwned::to_owned);
-        let has_static_volume = has(&object.json, &format!("{spec}/volumeName"))
+        let has_static_volume = has(&object.json, &format!("{spec_pointer}/volumeName"))
             || class.as_ref().is_some_and(|class| self.static_classes.contains(class));
         if has_static_volume {
             return;
@@ -271,7 +275,7 @@ impl ClaimScan {
         let mut place = object.place_of(&class_field);
 
         // A directory on one node cannot be mounted on several nodes.
-        let modes_field = format!("{spec}/accessModes");
+        let modes_field = format!("{spec_pointer}/accessModes");
         let is_multi_node = list(&object.json, &modes_field)
             .iter()
             .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
@@ -308,10 +312,10 @@ fn create_missing_claims(draft: &mut StandInDraft<'_>) {
             continue;
         }
 
-        let at = format_places(&places);
+        let location = format_places(&places);
         draft.remark(format!(
-            "PersistentVolumeClaim {namespace}/{name} is in no file ({at}): made for this run \
-             with the cluster's own class"
+            "PersistentVolumeClaim {namespace}/{name} is in no file ({location}): made for this \
+             run with the cluster's own class"
         ));
         let claim = json!({
             "apiVersion": "v1",

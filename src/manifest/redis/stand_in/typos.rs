@@ -1,4 +1,7 @@
 //! Decides whether one name looks like a typing error of another.
+//!
+//! A test run creates the objects that manifests refer to and do not define. It must not create one
+//! whose name is only misspelt, because that would hide the error.
 
 /// Shorter words differ on purpose, as in `cache-eu` and `cache-us`.
 const MIN_WORD_LENGTH: usize = 4;

@@ -1,5 +1,8 @@
 //! Invents the values of stand-in Secrets and ConfigMaps. An entry gets the address of the set's
 //! own Redis if its name asks for one, and otherwise a random word.
+//!
+//! A stand-in is an object that is made for a test run, because the manifests expect it from their
+//! own cluster. An entry is one key of such a Secret or ConfigMap.
 
 use crate::{
     base::{
@@ -127,6 +130,7 @@ impl StandInAddress {
             .into_iter()
             .filter(|redis| !redis.server.services.is_empty())
             .min_by_key(|redis| {
+                // `false` sorts first.
                 (redis.server.id.workload.namespace != namespace, redis.replicates)
             })?;
         let service = ServicePort::of_clients(&redis.server.services)?.clone();

@@ -1,5 +1,8 @@
 //! Replaces the volumes whose data is outside this cluster with empty ones: cloud disks, NFS
 //! exports, and directories that must exist on a node.
+//!
+//! The draft is the copy of the manifests that is being adapted to the test cluster. A remark is a
+//! note to the user about such an edit.
 
 use super::{
     DISK, StandInDraft, format_places, provisioners, provisioners::StorageBehavior,
@@ -36,11 +39,11 @@ pub(super) fn replace(draft: &mut StandInDraft<'_>) {
 fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> Option<Object> {
     let has_disks = draft.surroundings.has_disks;
     let key = volume.key();
-    let at = format_places([&volume.place]);
+    let location = format_places([&volume.place]);
 
     if let Some(path) = volume.str_at("/spec/local/path").map(ToOwned::to_owned) {
         draft.remark(format!(
-            "{key} ({at}) needs the directory {path} on its node: it was made for this run"
+            "{key} ({location}) needs the directory {path} on its node: it was made for this run"
         ));
         if !has_disks {
             let host_path = json!({ "path": path, "type": "DirectoryOrCreate" });
@@ -49,7 +52,8 @@ fn adapt_persistent_volume(draft: &mut StandInDraft<'_>, mut volume: Object) -> 
         }
     } else if let Some(source) = external_source(&volume) {
         draft.remark(format!(
-            "{key} ({at}) lies outside this cluster ({source}): an empty volume stands in for it"
+            "{key} ({location}) lies outside this cluster ({source}): an empty volume stands in \
+             for it"
         ));
         if !has_disks {
             return None;
@@ -75,8 +79,8 @@ fn external_source(volume: &Object) -> Option<String> {
     let (name, source) =
         fields.iter().find(|(name, source)| source.is_object() && is_external_field(name))?;
 
-    let is_stand_in = source["driver"] == DISK;
-    if is_stand_in { None } else { Some(name.clone()) }
+    let is_already_replaced = source["driver"] == DISK;
+    if is_already_replaced { None } else { Some(name.clone()) }
 }
 
 /// Whether a field is a volume source other than `hostPath` and `local`, which are on the cluster's

@@ -1,7 +1,7 @@
 //! Finds the variables and files that a container's command line and scripts mention.
 //!
-//! When a container takes a whole Secret or ConfigMap that is in no file, these show which entries
-//! the stand-in needs.
+//! When a container takes a whole Secret or ConfigMap that is in no file, the test run makes a
+//! substitute for that object. The mentioned names show which entries the substitute needs.
 
 use std::collections::BTreeSet;
 
@@ -65,9 +65,9 @@ fn assigns(text: &str, name: &str) -> bool {
     for (offset, _) in text.match_indices(name) {
         let before = &text[..offset];
         let after = &text[offset + name.len()..];
-        if before
-            .ends_with(|letter: char| letter.is_ascii_alphanumeric() || "_${-".contains(letter))
-        {
+        let is_part_of_other_word = before
+            .ends_with(|letter: char| letter.is_ascii_alphanumeric() || "_${-".contains(letter));
+        if is_part_of_other_word {
             continue;
         }
 

@@ -1,5 +1,8 @@
 //! Models the output of the usual text commands in start scripts, such as `echo`, `cat` and `sed`,
 //! and the files that they write. Scripts often build the Redis configuration with them.
+//!
+//! Scripts are read and not run. A part of a text whose value only the running container knows is
+//! called unresolved, and is enclosed in marker characters.
 
 use super::{CLOSE, OPEN, ScriptReader, ScriptWord, TextParts, mark_unresolved};
 use crate::manifest::{
@@ -38,7 +41,8 @@ impl ScriptReader<'_> {
         match name {
             "echo" => {
                 let mut text = echo_output(&arguments);
-                // Scripts call a function that sets the priority for chosen pods only.
+                // A function that sets the priority is usually called for some pods only, so the
+                // value counts as unknown.
                 if self.function_depth.is_some() && sets_replica_priority(&text) {
                     text = format!("replica-priority {}\n", mark_unresolved("(…)"));
                 }
@@ -53,7 +57,8 @@ impl ScriptReader<'_> {
             "tee" => {
                 for path in paths {
                     if self.try_spend(&input) {
-                        self.disk.write(path, input.clone(), arguments.contains(&"-a"));
+                        let appends = arguments.contains(&"-a");
+                        self.disk.write(path, input.clone(), appends);
                     }
                 }
                 input
@@ -92,7 +97,8 @@ impl ScriptReader<'_> {
             for path in paths {
                 if let Some(parts) = self.open(path) {
                     let edited = edit_parts(parts, &expressions, &self.guard);
-                    self.disk.write(path, edited, false);
+                    let appends = false;
+                    self.disk.write(path, edited, appends);
                 }
             }
             return TextParts::new();
@@ -154,7 +160,8 @@ fn edit_parts(parts: TextParts, expressions: &[&str], guard: &Guard) -> TextPart
     edited_parts
 }
 
-/// Returns `None` if one of the expressions may change the text in any way.
+/// Applies `sed` expressions to a text. Returns `None` if the effect of an expression cannot be
+/// narrowed down to particular lines.
 fn edit_text(text: &str, expressions: &[&str], guard: &Guard) -> Option<String> {
     let mut edited = text.to_owned();
     for expression in expressions {
@@ -171,7 +178,7 @@ struct SedSubstitution {
 }
 
 impl SedSubstitution {
-    /// Returns `None` for any other expression.
+    /// Parses a substitution. Returns `None` for any other expression.
     fn parse(expression: &str) -> Option<Self> {
         let mut letters = expression.strip_prefix('s')?.chars();
         let delimiter = letters.next()?;

@@ -1,4 +1,5 @@
-//! Records the commands that the script reader meets, and leaves out those that only log a message.
+//! Records the commands of a container's shell script while the script is read, so that checks can
+//! look at what the container runs. Commands that only log a message are left out.
 //!
 //! `echo` is a log message if its output goes to the container's log. It has an effect if its
 //! output is captured: by a file, a variable or another command.
@@ -92,9 +93,9 @@ pub(crate) fn has_words(line: &str, wanted: &str) -> bool {
         .map(|word| word.trim_start_matches('-'))
         .filter(|word| !word.is_empty())
         .collect();
-    words
-        .windows(wanted.len())
-        .any(|row| row.iter().zip(&wanted).all(|(word, other)| word.eq_ignore_ascii_case(other)))
+    words.windows(wanted.len()).any(|window| {
+        window.iter().zip(&wanted).all(|(word, wanted_word)| word.eq_ignore_ascii_case(wanted_word))
+    })
 }
 
 /// The command that is being read. Its indices refer to the recorder's list of commands.
@@ -305,8 +306,8 @@ impl CommandRecorder {
         self.commands
     }
 
-    /// Marks each call of a function as followed. If the output of a call is captured, so is that
-    /// of the commands in the function.
+    /// Marks each call of a function whose commands are recorded too. If the output of a call is
+    /// captured, so is that of the commands in the function.
     fn follow_function_calls(&mut self) {
         let mut captured_functions = BTreeSet::new();
         // Backwards, because a function is defined before its callers.

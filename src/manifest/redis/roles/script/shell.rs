@@ -30,7 +30,8 @@ impl ShellBehavior {
     /// Returns how `PROGRAM -c SCRIPT` behaves in an image.
     pub(super) fn for_inline_script(program: &str, script: &str, image: Option<ImageRef>) -> Self {
         let is_single_command = !script.contains([';', '&', '|', '<', '>', '\n']);
-        match (program, image.and_then(is_alpine)) {
+        let is_alpine_image = image.and_then(is_alpine);
+        match (program, is_alpine_image) {
             ("ash" | "busybox", _) | ("sh", Some(true)) => Self::Execs,
             ("sh" | "dash", Some(false)) => Self::Stays,
             ("bash", _) if is_single_command => Self::Execs,

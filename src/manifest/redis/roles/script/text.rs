@@ -206,13 +206,14 @@ impl<'t> ScriptCursor<'t> {
         let delimiter = written_delimiter.replace(['"', '\'', '\\'], "");
 
         // A second here-document of the same line begins below the first.
-        let mut next = self.after_documents.unwrap_or_else(|| self.next_line());
-        let above = Place { line: self.origin.line + next.line - 1, ..self.origin.clone() };
+        let mut next_start = self.after_documents.unwrap_or_else(|| self.next_line());
+        let line_above =
+            Place { line: self.origin.line + next_start.line - 1, ..self.origin.clone() };
 
         let mut content = String::new();
-        for line in self.script[next.offset..].split_inclusive('\n') {
-            next.offset += line.len();
-            next.line += 1;
+        for line in self.script[next_start.offset..].split_inclusive('\n') {
+            next_start.offset += line.len();
+            next_start.line += 1;
             let line = if strips_tabs { line.trim_start_matches('\t') } else { line };
             if line.trim_end_matches(['\r', '\n']) == delimiter {
                 break;
@@ -220,8 +221,8 @@ impl<'t> ScriptCursor<'t> {
             content.push_str(line);
         }
 
-        self.after_documents = Some(next);
-        HereDocument { content, line_above: above, is_quoted: written_delimiter != delimiter }
+        self.after_documents = Some(next_start);
+        HereDocument { content, line_above, is_quoted: written_delimiter != delimiter }
     }
 
     fn next_line(&self) -> LineStart {
