@@ -1,8 +1,11 @@
 //! Collects the variables of a Compose project and of its services, from the process and from env
 //! files.
 //!
-//! Env files are often missing from a checkout. A missing file is replaced by stand-in values,
-//! which come from a sample such as `.env.example` if there is one.
+//! Env files are often missing from a checkout. A missing file is replaced by made-up values
+//! ("stand-ins"), which come from a sample such as `.env.example` if there is one.
+//!
+//! `Trust` limits which files and variables may be read, and `Guard` limits how large the expanded
+//! input may grow. A remark is a message for the user that is no error.
 
 use super::{
     Remarks, STAND_IN_PASSWORD,
@@ -47,7 +50,8 @@ pub(super) struct EnvLoader {
     guard: Guard,
 }
 
-/// Fails if the change is not trusted and the file is outside the repository.
+/// Fails if the manifests are not trusted and the file is outside the repository. The error points
+/// to `place`, the line that names the file.
 pub(super) fn check_path_is_allowed(
     file: &Path,
     place: &Place,
@@ -73,8 +77,9 @@ impl EnvLoader {
 
     /// Reads the variables of this process.
     ///
-    /// Call this after each new Compose file: in `gate`, each file of the base version makes the
-    /// variables that it names visible.
+    /// Call this after each new Compose file. The command `gate` compares a base version with a
+    /// changed one, and shows the manifests only the variables that a file of the base version
+    /// names.
     pub(super) fn read_process(&mut self) {
         let visible = self.trust.compose_environment().unwrap_or_else(|| env::vars_os().collect());
         self.process = visible
@@ -86,8 +91,8 @@ impl EnvLoader {
         self.process.retain(|name, value| name != PROJECT_NAME || !value.is_empty());
     }
 
-    /// Adds the variables of a file to `defined`. Returns whether the file could be read: it may be
-    /// absent or encrypted.
+    /// Adds the variables of a file to `defined`. Its values may refer to the variables in `outer`.
+    /// Returns whether the file could be read: it may be absent or encrypted.
     fn read_file(
         &mut self,
         file: &Path,

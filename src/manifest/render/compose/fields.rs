@@ -2,7 +2,13 @@
 //! verdict, or ignored.
 //!
 //! An ignored field is recorded in the service's object. Reports show it as an [`Assumption`],
-//! whose effect says how the field could change a verdict.
+//! which is a way in which the run differs from production. Its topic says which verdicts it
+//! concerns, and its `VerdictEffect` how ignoring the field could change them:
+//!
+//! - `None`: not at all.
+//! - `Helps`: a pass may depend on it, and the report says so.
+//! - `Hinders`: it can explain a failure.
+//! - `Decides`: neither a pass nor a failure counts.
 
 use super::{
     Project, annotate,
@@ -26,8 +32,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 
-/// The fields that a run enforces. Where it cannot, the Redis gets an obstacle, or the field is
-/// recorded as ignored.
+/// The fields that a run enforces. If it cannot enforce a value, the Redis is reported as
+/// untestable, or the field is recorded as ignored.
 const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy \
                         entrypoint env_file environment expose extends extra_hosts group_add \
                         healthcheck hostname image links mem_limit network_mode networks ports \
@@ -47,8 +53,8 @@ const IGNORED: &str = "ignored.redis-conformance.io/";
 /// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
 /// any service other than a Redis or Sentinel.
 const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
-/// The key for another service that changes the data or the persistence of Redis at each `up`. A
-/// run does not repeat that change.
+/// The key that is recorded when another service changes the data or the persistence of Redis at
+/// each `docker compose up`. A run does not repeat that change.
 const SETUP: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
@@ -183,7 +189,7 @@ const SERVER_FIELDS: &[IgnoredField] = &[
     },
 ];
 
-/// The entries that add to those above, or replace them, for an application.
+/// The entries that add to `SERVER_FIELDS`, or replace them, for an application.
 const APPLICATION_FIELDS: &[IgnoredField] = &[
     always("cap_add", VerdictEffect::Hinders, VerdictTopic::Start),
     IgnoredField {
@@ -402,8 +408,8 @@ fn key_for_dependency(
     dependency: &Value,
 ) -> Option<&'static str> {
     let must_complete = requires_completion(dependency);
-    let shared = shared_folders(service, other);
-    if shared.is_empty() {
+    let writable_folders = shared_folders(service, other);
+    if writable_folders.is_empty() {
         return must_complete.then_some("depends_on-success");
     }
 
@@ -413,8 +419,8 @@ fn key_for_dependency(
         return None;
     }
 
-    let may_write_state =
-        shared.iter().any(|folder| holds_state(folder, server)) && !only_sets_owners(other);
+    let may_write_state = writable_folders.iter().any(|folder| holds_state(folder, server))
+        && !only_sets_owners(other);
     Some(if may_write_state { "depends_on-files" } else { "depends_on-start" })
 }
 

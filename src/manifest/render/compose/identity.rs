@@ -1,8 +1,9 @@
 //! Records the names by which Docker commands refer to a service: its project, its Compose files,
 //! its container name, its bind mounts and its build sources.
 //!
-//! They are kept as keys of `Object::places` and not in the JSON, because a copy of the project in
-//! another folder must give equal objects. Each key is a prefix followed by the recorded value.
+//! `Object::places` normally maps the JSON pointer of each field to its source line. These names
+//! are kept as extra keys of that map and not in the JSON, because a copy of the project in another
+//! folder must give equal objects. Each key is a prefix followed by the recorded value.
 
 use super::dockerfile::digest_of_options;
 use crate::manifest::{
@@ -15,9 +16,10 @@ use crate::manifest::{
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
+// The prefixes of the keys.
 const PROJECT: &str = "/compose-project/";
 const CONTAINER_NAME: &str = "/compose-container/";
-/// Followed by `TARGET:SOURCE`.
+/// The prefix of the key of a bind mount. `TARGET:SOURCE` follows.
 const BINDS: &str = "/compose-binds/";
 const FILES: &str = "/compose-files/";
 const CONTEXT: &str = "/compose-context/";
@@ -70,8 +72,8 @@ fn identity_keys(service: &Value, project: &str, folder: &Path, files: &[PathBuf
 }
 
 impl ManifestSet {
-    /// Returns the folders of this machine in which the user's own Redis keeps its data. A scenario
-    /// mounts a volume instead of them.
+    /// Returns the folders of this machine that the Compose files bind-mount for the data of a
+    /// Redis. A scenario mounts a volume in their place.
     pub(crate) fn bound_data_folders(&self) -> Vec<PathBuf> {
         let mut folders = Vec::new();
         for redis in Roles::of(self).redis {

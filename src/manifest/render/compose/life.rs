@@ -1,7 +1,9 @@
 //! Records how Docker starts, restarts and connects the container of a service.
 //!
-//! No field of a pod can express these settings, so they are stored next to the Deployment. A
-//! target that acts as its own kubelet enforces them.
+//! Each Compose service is converted to a Deployment. No field of a pod can express these settings,
+//! so they are stored next to the Deployment, under an extra key of `Object::places` (its map of
+//! source locations). A target (the environment of a run) that acts as its own kubelet enforces
+//! them.
 
 use super::{
     Project, Restart, VOLUME,
@@ -45,6 +47,7 @@ pub(crate) struct ContainerLifecycle {
     pub(crate) external_volumes: Vec<String>,
     /// Whether the file is for Swarm, which may spread the services over several machines.
     pub(crate) is_for_swarm: bool,
+    /// The addresses at which the service is reached, and the other hosts that it knows.
     pub(crate) wiring: Wiring,
 }
 
@@ -110,7 +113,8 @@ impl Project {
         }
     }
 
-    /// `server` is `None` for a service that is not a Redis or Sentinel.
+    /// Returns the restart policy that a run applies to a service. `server` is `None` for a service
+    /// that is not a Redis or Sentinel.
     fn effective_restart_policy(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
         // A server that daemonizes exits with 0 at its start. It is retried like any other server
@@ -138,8 +142,8 @@ impl Project {
 
     /// Returns the mount points of the bind mounts whose folder is missing from the project.
     fn mounts_of_missing_folders(&self, service: &Value) -> Vec<String> {
-        // The run may start a service that makes such a folder writable before Docker would have
-        // created it.
+        // A service that runs `chmod` may make such a folder writable. The run may start that
+        // service before Docker would have created the folder, so no folder is listed.
         if map(&self.model, "/services").values().any(runs_chmod) {
             return Vec::new();
         }

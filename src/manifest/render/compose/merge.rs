@@ -101,7 +101,7 @@ fn is_replaced_whole(service_field: &[&str]) -> bool {
 /// Removes duplicates from a list: a later entry takes the position of an equal earlier one. Mounts
 /// are equal if their targets are, and env files if their paths are.
 fn deduplicate(service_field: &[&str], entries: impl Iterator<Item = Value>) -> Vec<Value> {
-    let mut kept = Vec::new();
+    let mut unique = Vec::new();
     let mut positions = HashMap::new();
     for entry in entries {
         let identity = match service_field {
@@ -109,13 +109,13 @@ fn deduplicate(service_field: &[&str], entries: impl Iterator<Item = Value>) -> 
             ["env_file"] => &entry["path"],
             _ => &entry,
         };
-        let position = *positions.entry(identity.clone()).or_insert(kept.len());
-        match kept.get_mut(position) {
+        let position = *positions.entry(identity.clone()).or_insert(unique.len());
+        match unique.get_mut(position) {
             Some(earlier) => *earlier = entry,
-            None => kept.push(entry),
+            None => unique.push(entry),
         }
     }
-    kept
+    unique
 }
 
 #[cfg(test)]

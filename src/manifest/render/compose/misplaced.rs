@@ -1,6 +1,7 @@
 //! Finds a misplaced volume: one that a service mounts for its data while Redis writes elsewhere.
 //!
-//! The volume gets a special name in the pod, so that reports and fixes can refer to it.
+//! Each Compose service is converted to a Deployment. The volume gets a special name in its pod, so
+//! that reports and fixes can refer to it.
 
 use super::{
     Project, service::POD, source_map::ComposeFile, storage::MOUNTS, unset::VariableUsage,
@@ -48,8 +49,12 @@ impl Project {
             .filter(|mount| self.is_meant_for_data(name, mount, redis))
             .find_map(|mount| pointers_to_claim(deployment, &mount["target"]));
         let Some(pointers) = misplaced else { return };
-        for at in pointers {
-            pointer::set(&mut deployment.json, &format!("{at}/name"), MISPLACED_VOLUME.into());
+        for pointer_to_entry in pointers {
+            pointer::set(
+                &mut deployment.json,
+                &format!("{pointer_to_entry}/name"),
+                MISPLACED_VOLUME.into(),
+            );
         }
     }
 
@@ -93,12 +98,13 @@ fn may_set_data_dir(usage: &VariableUsage) -> bool {
 /// Returns the JSON pointers to the mount at `target` and to its volume, or `None` if no claim is
 /// mounted there.
 fn pointers_to_claim(deployment: &Object, target: &Value) -> Option<[String; 2]> {
-    let (mount_at, mount) =
+    let (mount_pointer, mount) =
         deployment.items_at(MOUNTS).find(|(_, mount)| mount["mountPath"] == *target)?;
-    let (volume_at, _) = deployment.items_at(&format!("{POD}/volumes")).find(|(_, volume)| {
-        volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
-    })?;
-    Some([mount_at, volume_at])
+    let (volume_pointer, _) =
+        deployment.items_at(&format!("{POD}/volumes")).find(|(_, volume)| {
+            volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
+        })?;
+    Some([mount_pointer, volume_pointer])
 }
 
 /// Whether the settings or the command of Redis refer to the folder `target`.
@@ -138,27 +144,33 @@ impl Object {
     /// Returns the path in the container and the source line of a Compose service's misplaced
     /// volume, if it has one.
     pub(crate) fn misplaced_volume(&self) -> Option<(&str, Place)> {
-        let (at, mount) =
+        let (mount_pointer, mount) =
             self.items_at(MOUNTS).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
-        Some((text(mount, "/mountPath"), self.place_of(&at)))
+        Some((text(mount, "/mountPath"), self.place_of(&mount_pointer)))
     }
 
     /// Returns the edit of the Compose file that mounts the misplaced volume at `path` instead.
     pub(super) fn move_misplaced_volume(&self, path: &str, root: &BaseFolder) -> Option<Edit> {
         let (old_path, place) = self.misplaced_volume()?;
         let file = ComposeFile::read(&place.file, root).ok()?;
-        let mounts_at = pointer::join("/services", self.service_name()) + "/volumes";
+        let mounts_pointer = pointer::join("/services", self.service_name()) + "/volumes";
 
         for document in &file.documents {
-            let mut entries = document.items_at(&mounts_at);
-            let Some((at, entry)) = entries.find(|(at, _)| document.place_of(at) == place) else {
+            let mut entries = document.items_at(&mounts_pointer);
+            let Some((entry_pointer, entry)) =
+                entries.find(|(entry_pointer, _)| document.place_of(entry_pointer) == place)
+            else {
                 continue;
             };
             let Some(short_form) = entry.as_str() else {
-                return Some(Edit::set(document, &format!("{at}/target"), path));
+                return Some(Edit::set(document, &format!("{entry_pointer}/target"), path));
             };
             if let Some((source, options)) = short_form.rsplit_once(&format!(":{old_path}")) {
-                return Some(Edit::set(document, &at, format!("{source}:{path}{options}")));
+                return Some(Edit::set(
+                    document,
+                    &entry_pointer,
+                    format!("{source}:{path}{options}"),
+                ));
             }
         }
         None

@@ -3,7 +3,10 @@
 //!
 //! [`load`] first resolves the files into one model, as `docker compose config` does, and then
 //! converts the services. Facts that no Kubernetes field can express are stored in annotations, or
-//! under special keys of `Object::places`.
+//! under special keys of `Object::places`, the map from JSON pointers to source lines.
+//!
+//! A stand-in is a made-up value for an unset variable or a missing file. An obstacle is a reason
+//! why a Redis cannot be tested here. A remark is a message for the user that is no error.
 
 mod addresses;
 mod application;
@@ -126,7 +129,7 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 /// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of
 /// the Deployment stands for it.
 const NO_RESTART: &str = "/restart";
-/// The key of a Redis whose port other machines can reach.
+/// The key in `Object::places` of a Redis whose port other machines can reach.
 const OPEN_PORT: &str = "/open-port";
 /// The prefix of the key of a Redis, Sentinel or proxy that other machines can reach. The port
 /// follows.
@@ -177,7 +180,7 @@ pub(crate) fn load(
         return Ok(None);
     }
 
-    let unread = project.set_aside_unread(&mut remarks);
+    let unreadable_services = project.set_aside_unread(&mut remarks);
     project.choose_images_by_port(images, &mut remarks);
 
     let services = project.model["services"].clone();
@@ -185,7 +188,7 @@ pub(crate) fn load(
     let (mut set, untested) = project.into_set(remarks)?;
     identity::record(&mut set, &name, &folder, files, &services);
     development::mark(&mut set, files, &services, trust.root());
-    Ok(Some((set, [unread, untested].concat())))
+    Ok(Some((set, [unreadable_services, untested].concat())))
 }
 
 fn annotate(object: &mut Object, key: &str, value: String) {
@@ -251,6 +254,7 @@ impl Project {
         let untested = self.add_services(&mut set);
         set.finalize();
 
+        // Find out which services are a Redis or a Sentinel, and how they are connected.
         let roles = Roles::of(&set);
         let addresses = self.addresses(&set, &roles);
         if let Some(variable) = addresses.host_variable() {
@@ -258,18 +262,21 @@ impl Project {
         }
         self.record_lifecycles(&mut set, &roles, &addresses);
 
+        // Complete the Deployments, whose settings depend on their role.
         for server in roles.servers() {
             self.complete_server(&mut set, server, &roles, &addresses)?;
         }
         self.require_sentinels(&mut set, &roles);
         self.complete_applications(&mut set, &roles);
 
+        // Mark the ports that other machines can reach.
         let servers: Vec<&Server> = roles.servers().collect();
         let listeners = RedisListener::with_gateways(&ObjectIndex::new(&set), &servers);
         for listener in &listeners {
             self.mark_open_listener(&mut set, listener);
         }
 
+        // Apply what the Docker host does to each server, and add the claims for their folders.
         for redis in &roles.redis {
             self.apply_host_behavior(&mut set, redis);
             if let Some(claim) = data_volumes::claim_for_mixed_folder(&mut set, redis) {
@@ -317,12 +324,13 @@ impl Project {
                 service.to_mut()["image"] = json!(image.reference());
             }
             if cannot_run {
-                // Only its connections are read.
+                // It gets no pods. Its Deployment only serves to show its connections to Redis.
                 service.to_mut()["deploy"] = json!({ "replicas": 0 });
             }
 
-            let workload = names::substitute(name, &mut taken_names);
-            let (mut objects, remarks) = ServiceConverter::convert(self, name, &service, &workload);
+            let workload_name = names::substitute(name, &mut taken_names);
+            let (mut objects, remarks) =
+                ServiceConverter::convert(self, name, &service, &workload_name);
             let deployment = &mut objects[0];
             self.describe_application(name, &service, deployment);
             set.objects.extend(objects);
@@ -545,19 +553,19 @@ impl Object {
         let document =
             file.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
         let volume_name = format!("{}-data", self.service_name());
-        let declaration_at = pointer::join("/volumes", &volume_name);
-        if document.places.contains_key(&declaration_at) {
+        let declaration_pointer = pointer::join("/volumes", &volume_name);
+        if document.places.contains_key(&declaration_pointer) {
             return None;
         }
 
-        let mounts_at = pointer::join("/services", self.service_name()) + "/volumes";
+        let mounts_pointer = pointer::join("/services", self.service_name()) + "/volumes";
         let entry = Value::from(format!("{volume_name}:{path}"));
-        let anonymous_mount = document.items_at(&mounts_at).find(|(_, mount)| *mount == path);
+        let anonymous_mount = document.items_at(&mounts_pointer).find(|(_, mount)| *mount == path);
         let mount_edit = match anonymous_mount {
-            Some((at, _)) => Edit::set(document, &at, entry),
-            None => Edit::push(document, &mounts_at, entry),
+            Some((mount_pointer, _)) => Edit::set(document, &mount_pointer, entry),
+            None => Edit::push(document, &mounts_pointer, entry),
         };
-        Some(vec![mount_edit, Edit::set(document, &declaration_at, Value::Null)])
+        Some(vec![mount_edit, Edit::set(document, &declaration_pointer, Value::Null)])
     }
 
     /// Whether this is a Redis of a Compose file that keeps its data in the container itself.

@@ -37,17 +37,17 @@ pub(super) fn to_kubernetes_name(name: &str) -> String {
 /// Returns the name itself if Kubernetes allows it. Otherwise returns a similar name that is not
 /// in `taken`, and adds it there.
 pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
-    let mut base = to_kubernetes_name(name);
-    if base == name && name.len() <= LONGEST_LABEL {
-        return base;
+    let mut valid_name = to_kubernetes_name(name);
+    if valid_name == name && name.len() <= LONGEST_LABEL {
+        return valid_name;
     }
 
-    base.truncate(LONGEST_LABEL - SUFFIX_ROOM);
-    let mut candidate = to_kubernetes_name(&base);
+    valid_name.truncate(LONGEST_LABEL - SUFFIX_ROOM);
+    let mut candidate = to_kubernetes_name(&valid_name);
     let mut number = 1;
     while !taken.insert(candidate.clone()) {
         number += 1;
-        candidate = format!("{base}-{number}");
+        candidate = format!("{valid_name}-{number}");
     }
     candidate
 }
@@ -119,13 +119,14 @@ fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
 }
 
 fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
-    replace_words(text, |before, word| {
-        let is_in_path = before.ends_with('/') && !before.ends_with("://");
+    replace_words(text, |preceding_text, word| {
+        let is_in_path = preceding_text.ends_with('/') && !preceding_text.ends_with("://");
         if is_in_path { None } else { substitutes.get(word).map(String::as_str) }
     })
 }
 
-/// Maps the substitutes of a Compose project back to the names that the user wrote.
+/// Maps the Kubernetes names that were substituted in a Compose project back to the names that the
+/// user wrote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ComposeNames(BTreeMap<String, String>);
 
@@ -146,9 +147,10 @@ impl ComposeNames {
 
     /// Puts the written names back into a message that still uses the terms of Kubernetes.
     pub(crate) fn restore(&self, text: &str) -> String {
-        replace_words(text, |before, word| {
+        replace_words(text, |preceding_text, word| {
             let written_name = self.0.get(word)?;
-            let names_an_object = BEFORE_NAMES.iter().any(|prefix| before.ends_with(prefix));
+            let names_an_object =
+                BEFORE_NAMES.iter().any(|prefix| preceding_text.ends_with(prefix));
             names_an_object.then_some(written_name.as_str())
         })
     }

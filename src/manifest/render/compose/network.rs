@@ -2,6 +2,10 @@
 //!
 //! Each host name gets a headless Service. The first Service of each Compose service also records
 //! the networks on which Docker resolves its names.
+//!
+//! In this file, "Service" is the Kubernetes object and "service" the entry of a Compose file. A
+//! substitute is a valid Kubernetes name for a host name such as `redis_1`. Facts that no
+//! Kubernetes field can hold are extra keys of `Object::places`, the map of source locations.
 
 use super::{
     Project, SERVICE,
@@ -40,30 +44,32 @@ impl Project {
     /// does not resolve has no Service either.
     pub(super) fn connect(&self, objects: &mut Vec<Object>) {
         let services = map(&self.model, "/services");
-        let mut taken = words_with_dash(objects);
-        let hosts_per_service: Vec<Vec<String>> =
-            services.iter().map(|(name, service)| self.host_names(name, service, &taken)).collect();
+        let mut taken_words = words_with_dash(objects);
+        let hosts_per_service: Vec<Vec<String>> = services
+            .iter()
+            .map(|(name, service)| self.host_names(name, service, &taken_words))
+            .collect();
         for (service, hosts) in services.values().zip(&hosts_per_service) {
-            taken.extend(with_aliases(service, hosts).map(str::to_lowercase));
+            taken_words.extend(with_aliases(service, hosts).map(str::to_lowercase));
         }
 
         self.mark_relations(objects);
 
         // A host name belongs to the service of that name, or else to the first one that uses it.
-        let mut assigned: HashSet<String> =
+        let mut assigned_hosts: HashSet<String> =
             services.keys().map(|name| name.to_lowercase()).collect();
         let mut substitutes = HashMap::new();
         for ((name, service), hosts) in services.iter().zip(&hosts_per_service) {
             let mut own_hosts = vec![name.as_str()];
             for host in with_aliases(service, hosts) {
-                if assigned.insert(host.to_lowercase()) {
+                if assigned_hosts.insert(host.to_lowercase()) {
                     own_hosts.push(host);
                 }
             }
 
-            let first_service = objects.len();
+            let first_service_index = objects.len();
             for host in own_hosts {
-                let substitute = substitute_host(&host.to_lowercase(), &mut taken);
+                let substitute = substitute_host(&host.to_lowercase(), &mut taken_words);
                 objects.push(self.headless_service(name, host, &substitute));
 
                 let is_renamed = !substitute.eq_ignore_ascii_case(host);
@@ -74,7 +80,7 @@ impl Project {
             }
 
             let endpoint = self.endpoint(name, service, hosts);
-            annotate(&mut objects[first_service], ENDPOINT, json!(endpoint).to_string());
+            annotate(&mut objects[first_service_index], ENDPOINT, json!(endpoint).to_string());
         }
 
         rename_hosts(objects, &substitutes);
@@ -83,9 +89,9 @@ impl Project {
     /// Returns the names that a service has on all its networks. A container name that Compose
     /// generates is only included if it is among the `used_words` of the project.
     fn host_names(&self, name: &str, service: &Value, used_words: &HashSet<String>) -> Vec<String> {
-        let written = [name, text(service, "/container_name"), text(service, "/hostname")];
+        let explicit_names = [name, text(service, "/container_name"), text(service, "/hostname")];
         let mut hosts: Vec<String> =
-            written.into_iter().filter(|host| !host.is_empty()).map(str::to_owned).collect();
+            explicit_names.into_iter().filter(|host| !host.is_empty()).map(str::to_owned).collect();
 
         if service["container_name"].is_null() {
             let project = text(&self.model, "/name");

@@ -2,6 +2,8 @@
 //!
 //! A service that Docker Compose itself would refuse is an error. A server that would behave
 //! differently here than in Docker gets an obstacle: it is reported as untested, with the reason.
+//! An obstacle is returned as its location and that reason. A service or file is unread if it could
+//! not be read in full, for example because an `include` is missing.
 
 use super::{Project, fields, storage};
 use crate::{
@@ -22,10 +24,11 @@ impl Project {
         service: &Value,
     ) -> Result<(), ManifestError> {
         if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
-            let words = "this key is defined twice, which Docker Compose refuses: merge the two, \
+            let message =
+                "this key is defined twice, which Docker Compose refuses: merge the two, \
                          or remove one"
-                .to_owned();
-            return Err(ManifestError::NotYaml { place, words });
+                    .to_owned();
+            return Err(ManifestError::NotYaml { place, words: message });
         }
 
         // An unread file may define a missing service or volume, and an unset variable may name it.

@@ -137,7 +137,8 @@ fn is_complete_definition(service: &Value) -> bool {
     ["image", "build", "extends", "provider"].iter().any(|field| !service[field].is_null())
 }
 
-/// Whether `file` has only services of `base` and publishes no port, so that it is of no use alone.
+/// Whether `file` only changes services of `base` and publishes no port, so that it is of no use
+/// alone.
 pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &BaseFolder) -> bool {
     let (Ok(file), Ok(base)) = (ComposeFile::read(file, root), ComposeFile::read(base, root))
     else {
@@ -211,7 +212,7 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
         }
     }
 
-    // Of a mounted folder, the files directly inside it count.
+    // A mounted folder contributes the files directly inside it.
     for mounted in mounted_sources(&project) {
         let mut candidates = trust.root().entries(&mounted).unwrap_or_default();
         candidates.push(mounted);
@@ -226,17 +227,19 @@ pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet
 
 /// Returns the relative paths that the Redis services mount, and those of all configs and secrets.
 fn mounted_sources(project: &Project) -> Vec<PathBuf> {
-    let mut written = Vec::new();
+    let mut sources_as_written = Vec::new();
     for (name, service) in map(&project.model, "/services") {
         if is_redis_service(name, service) || project.redis_build(service).is_some() {
-            written.extend(list(service, "/volumes").iter().map(|mount| text(mount, "/source")));
+            sources_as_written
+                .extend(list(service, "/volumes").iter().map(|mount| text(mount, "/source")));
         }
     }
     for section in ["/configs", "/secrets"] {
-        written.extend(map(&project.model, section).values().map(|entry| text(entry, "/file")));
+        sources_as_written
+            .extend(map(&project.model, section).values().map(|entry| text(entry, "/file")));
     }
 
-    written
+    sources_as_written
         .into_iter()
         .filter(|path| path.starts_with('.'))
         .map(|path| project.path(path))

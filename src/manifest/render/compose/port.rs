@@ -1,4 +1,4 @@
-//! Parses the entries of a service's `ports` and `expose`, in their short and long forms.
+//! Parses the entries of a Compose service's `ports` and `expose`, in their short and long forms.
 
 use crate::manifest::object::{json::list, workload::number};
 use serde_json::Value;

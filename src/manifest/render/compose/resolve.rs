@@ -3,6 +3,10 @@
 //!
 //! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`,
 //! `extends`, merging.
+//!
+//! A stand-in is a made-up value, and a sample is a file such as `.env.example`. A part is the
+//! top-level project or one that it includes. The `Guard` refuses cycles of `include` and
+//! `extends`, and input that expands beyond a size budget. `Trust` limits which files may be read.
 
 use super::{
     Project, Remarks, canonical,
@@ -142,6 +146,7 @@ pub(super) fn resolve(
 }
 
 fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
+    // Untrusted manifests do not see the whole environment of this process.
     let remedy = if trust.is_confined() {
         "pass them with --env"
     } else {
@@ -195,10 +200,12 @@ impl Resolver {
         let parsed = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
 
         self.project.env_files.push(folder.join(".env"));
+        // The default `.env` is optional, because no line names it.
+        let named_at = None;
         self.variables = self.environment.project_variables(
             &self.project.env_files,
             &ComposeVariables::new(),
-            None,
+            named_at,
         )?;
 
         let last_named_document = parsed
@@ -495,9 +502,9 @@ impl Resolver {
         for (name, service) in entries_mut(&mut content, "services") {
             let has_extends = service.get("extends").is_some_and(Value::is_object);
             if has_extends {
-                let at = format!("{}/extends", pointer::join("/services", name));
-                let origin = ExtendingService { name, place: source.place_of(&at) };
-                *service = self.resolve_service(name, document, &origin, bases, guard)?;
+                let extends_pointer = format!("{}/extends", pointer::join("/services", name));
+                let extending = ExtendingService { name, place: source.place_of(&extends_pointer) };
+                *service = self.resolve_service(name, document, &extending, bases, guard)?;
             }
         }
         Ok(content)
@@ -508,14 +515,14 @@ impl Resolver {
         &mut self,
         name: &str,
         document: &ExpandedDocument,
-        origin: &ExtendingService<'_>,
+        extending: &ExtendingService<'_>,
         bases: &mut BaseFiles<'_>,
         guard: &Guard,
     ) -> Result<Value, ManifestError> {
         let Some(service) = document.content["services"].get(name) else {
-            return self.missing_base_service(name, document, origin);
+            return self.missing_base_service(name, document, extending);
         };
-        let mut service = clone_within_budget(service, &origin.place, guard)?;
+        let mut service = clone_within_budget(service, &extending.place, guard)?;
         let extends = pointer::remove(&mut service, "/extends").unwrap_or_default();
         if !extends.is_object() {
             return Ok(service);
@@ -523,12 +530,12 @@ impl Resolver {
 
         let mut other_document = None;
         if let Some(reference) = extends["file"].as_str() {
-            match self.locate(reference, &origin.place)? {
+            match self.locate(reference, &extending.place)? {
                 ReferencedFile::Found(file) => {
                     other_document = Some(self.expand_base_file(file, bases)?);
                 }
                 ReferencedFile::Unavailable(reason) => {
-                    self.mark_unread(Some(origin.name), &origin.place, &reason);
+                    self.mark_unread(Some(extending.name), &extending.place, &reason);
                     service["extends"] = extends;
                     return Ok(service);
                 }
@@ -539,11 +546,11 @@ impl Resolver {
 
         let inner_guard = guard
             .follow((self.project.trust.root().real(&base_document.file), base_name))
-            .map_err(|refused| refused.at(origin.place.clone()))?;
+            .map_err(|refused| refused.at(extending.place.clone()))?;
         let mut base =
-            self.resolve_service(base_name, base_document, origin, bases, &inner_guard)?;
+            self.resolve_service(base_name, base_document, extending, bases, &inner_guard)?;
         let base_file = &self.parsed_files[&base_document.file];
-        self.project.written.inherit(origin.name, base_file, base_name);
+        self.project.written.inherit(extending.name, base_file, base_name);
 
         reset(&mut base, &document.tags["services"][name]);
         merge(&["services", name], &mut base, service);
@@ -556,16 +563,16 @@ impl Resolver {
         &mut self,
         name: &str,
         document: &ExpandedDocument,
-        origin: &ExtendingService<'_>,
+        extending: &ExtendingService<'_>,
     ) -> Result<Value, ManifestError> {
         let reason = format!("{} has no service {name}: correct the name", document.file.display());
         let may_be_included = self.project.unread.iter().any(|unread| unread.service.is_none());
-        self.mark_unread(Some(origin.name), &origin.place, &reason);
+        self.mark_unread(Some(extending.name), &extending.place, &reason);
 
         if may_be_included {
             Ok(json!({}))
         } else {
-            Err(ManifestError::Compose { place: origin.place.clone(), words: reason })
+            Err(ManifestError::Compose { place: extending.place.clone(), words: reason })
         }
     }
 
@@ -632,13 +639,13 @@ impl ExpandedDocument {
     /// earlier includes, override them.
     fn import(&mut self, mut included: Value) {
         for section in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES] {
-            for (name, lower) in entries_mut(&mut included, section) {
-                let at = pointer::join(&format!("/{section}"), name);
-                if let Some(upper) = self.content.pointer_mut(&at) {
-                    reset(lower, &self.tags[section][name]);
-                    merge(&[section, name], lower, upper.take());
+            for (name, included_resource) in entries_mut(&mut included, section) {
+                let resource_pointer = pointer::join(&format!("/{section}"), name);
+                if let Some(own_resource) = self.content.pointer_mut(&resource_pointer) {
+                    reset(included_resource, &self.tags[section][name]);
+                    merge(&[section, name], included_resource, own_resource.take());
                 }
-                pointer::set(&mut self.content, &at, lower.take());
+                pointer::set(&mut self.content, &resource_pointer, included_resource.take());
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Gives a container the capabilities, groups and read-only root file system of its service.
+//! Gives the Deployment that was made from a Compose service the capabilities, groups and read-only
+//! root file system of that service.
 
 use super::{
     Project,
@@ -35,9 +36,9 @@ impl Project {
 
         let dropped = capabilities(service, "cap_drop");
         if !dropped.is_empty() && service["privileged"] != true {
-            let at = format!("{CONTAINER}/securityContext/capabilities");
+            let pointer = format!("{CONTAINER}/securityContext/capabilities");
             let changes = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
-            set_with_source(object, &at, changes, &self.place(name, "cap_drop", ""));
+            set_with_source(object, &pointer, changes, &self.place(name, "cap_drop", ""));
         }
 
         let groups: Vec<u32> = list(service, "/group_add")
@@ -45,8 +46,8 @@ impl Project {
             .filter_map(|group| user_id(&scalar(group)))
             .collect();
         if !groups.is_empty() {
-            let at = format!("{POD}/securityContext/supplementalGroups");
-            set_with_source(object, &at, json!(groups), &self.place(name, "group_add", ""));
+            let pointer = format!("{POD}/securityContext/supplementalGroups");
+            set_with_source(object, &pointer, json!(groups), &self.place(name, "group_add", ""));
         }
 
         if is_read_only(service) {
@@ -57,8 +58,8 @@ impl Project {
     fn make_root_read_only(&self, object: &mut Object, name: &str, redis: Option<&Redis>) {
         let service = &self.model["services"][name];
 
-        // Data on a tmpfs must be lost at each restart. In a pod, only the container's own files
-        // are, so they have to stay writable.
+        // Data on a tmpfs must be lost at each restart. A pod loses only the container's own files
+        // at a restart, so the data must be among those, and the root must stay writable.
         let has_data_in_memory =
             redis.is_some_and(|redis| storage::is_in_memory(&self.model, service, &redis.data.dir));
         if has_data_in_memory {
@@ -67,8 +68,8 @@ impl Project {
         }
 
         let place = self.place(name, "read_only", "");
-        let at = format!("{CONTAINER}/securityContext/readOnlyRootFilesystem");
-        set_with_source(object, &at, json!(true), &place);
+        let pointer = format!("{CONTAINER}/securityContext/readOnlyRootFilesystem");
+        set_with_source(object, &pointer, json!(true), &place);
         storage::mount_memory(object, &self.model, service, &place);
     }
 }

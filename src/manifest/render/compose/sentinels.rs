@@ -1,7 +1,8 @@
-//! Marks a Redis as untestable if its Sentinels were left out of the manifest set.
+//! Marks a Redis of a Compose project as untestable if its Sentinels were left out when the project
+//! was converted to Kubernetes objects.
 //!
 //! A Sentinel is left out if only its image shows how it starts. Without it, the Redis would
-//! wrongly seem to have no failover.
+//! wrongly seem to have no failover. The mark is called an obstacle, and holds the reason.
 
 use super::{
     Project,

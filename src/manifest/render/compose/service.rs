@@ -1,7 +1,8 @@
 //! Converts a Compose service into a Deployment.
 //!
 //! Each value that is written into the Deployment keeps the location of the Compose field that it
-//! comes from, so that findings point to the user's file.
+//! comes from, so that findings point to the user's file. A remark is a message for the user about
+//! a field that does not work as written.
 
 use super::{
     Project, Remarks, SERVICE,
@@ -61,29 +62,35 @@ pub(super) struct ServiceConverter<'p> {
 }
 
 /// Appends an entry to the list at a JSON pointer, and records `place` as its source.
-pub(super) fn append(object: &mut Object, list_at: &str, entry: Value, place: &Place) {
-    let at = format!("{list_at}/{}", list(&object.json, list_at).len());
-    set_with_source(object, &at, entry, place);
+pub(super) fn append(object: &mut Object, list_pointer: &str, entry: Value, place: &Place) {
+    let json_pointer = format!("{list_pointer}/{}", list(&object.json, list_pointer).len());
+    set_with_source(object, &json_pointer, entry, place);
 }
 
 /// Sets the value at a JSON pointer, and records `place` as its source.
-pub(super) fn set_with_source(object: &mut Object, at: &str, value: Value, place: &Place) {
-    pointer::set(&mut object.json, at, value);
-    object.places.insert(at.to_owned(), place.clone());
+pub(super) fn set_with_source(
+    object: &mut Object,
+    json_pointer: &str,
+    value: Value,
+    place: &Place,
+) {
+    pointer::set(&mut object.json, json_pointer, value);
+    object.places.insert(json_pointer.to_owned(), place.clone());
 }
 
 impl<'p> ServiceConverter<'p> {
     /// Converts a service that has an image. Returns its objects and the remarks about it.
     ///
-    /// The first object is the Deployment, which is named `workload`.
+    /// The first object is the Deployment, which is named `deployment_name`.
     pub(super) fn convert(
         project: &'p Project,
         name: &'p str,
         service: &'p Value,
-        workload: &str,
+        deployment_name: &str,
     ) -> (Vec<Object>, Remarks) {
         let place = project.place(name, "", "");
-        let mut deployment = Object::made(empty_deployment(name, service, workload), place.clone());
+        let mut deployment =
+            Object::made(empty_deployment(name, service, deployment_name), place.clone());
         deployment.places.insert(CONTAINER.to_owned(), place);
         let mut converter = Self {
             project,
@@ -117,9 +124,9 @@ impl<'p> ServiceConverter<'p> {
     }
 
     /// Sets a value of the Deployment, and records this field of the service as its source.
-    fn set_from_field(&mut self, at: &str, value: Value, field: &str) {
+    fn set_from_field(&mut self, json_pointer: &str, value: Value, field: &str) {
         let place = self.place(field, "");
-        set_with_source(&mut self.deployment, at, value, &place);
+        set_with_source(&mut self.deployment, json_pointer, value, &place);
     }
 
     pub(super) fn remark(&mut self, field: &str, entry: &str, message: String) {
@@ -172,8 +179,8 @@ impl<'p> ServiceConverter<'p> {
         }
 
         let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(DEFAULT_GRACE_SECONDS);
-        let at = format!("{POD}/terminationGracePeriodSeconds");
-        self.set_from_field(&at, json!(grace), "stop_grace_period");
+        let json_pointer = format!("{POD}/terminationGracePeriodSeconds");
+        self.set_from_field(&json_pointer, json!(grace), "stop_grace_period");
     }
 
     /// Converts `user`, which has the form `USER[:GROUP]`.
@@ -202,6 +209,7 @@ impl<'p> ServiceConverter<'p> {
     }
 
     fn set_memory_limit(&mut self) {
+        // An invalid size is skipped here.
         if let Some((field, Some(limit))) = memory_limit(self.service) {
             let resources = json!({ "limits": { "memory": limit } });
             self.set_from_field(&format!("{CONTAINER}/resources"), resources, field);
@@ -255,13 +263,13 @@ impl<'p> ServiceConverter<'p> {
 }
 
 /// Returns the JSON of a Deployment with one container that has no image or settings yet.
-fn empty_deployment(name: &str, service: &Value, workload: &str) -> Value {
+fn empty_deployment(name: &str, service: &Value, deployment_name: &str) -> Value {
     let labels = json!({ SERVICE: name });
-    let container = json!({ "name": workload, "env": [], "ports": [], "volumeMounts": [] });
+    let container = json!({ "name": deployment_name, "env": [], "ports": [], "volumeMounts": [] });
     json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": { "name": workload, "labels": labels },
+        "metadata": { "name": deployment_name, "labels": labels },
         "spec": {
             "replicas": replicas(service),
             "strategy": { "type": "Recreate" },

@@ -68,36 +68,41 @@ impl ComposeSourceMap {
     pub(super) fn add(&mut self, document: &Arc<Object>) {
         for kind in ["/services", "/volumes", "/networks", "/configs", "/secrets"] {
             for name in map(&document.json, kind).keys() {
-                let at = pointer::join(kind, name);
-                let definitions = self.definitions.entry(at.clone()).or_default();
-                definitions.push(ResourceDefinition { document: Arc::clone(document), at });
+                let resource_pointer = pointer::join(kind, name);
+                let definitions = self.definitions.entry(resource_pointer.clone()).or_default();
+                definitions.push(ResourceDefinition {
+                    document: Arc::clone(document),
+                    at: resource_pointer,
+                });
             }
         }
     }
 
-    /// Records that the service `heir` extends the service `base` of `file`.
-    pub(super) fn inherit(&mut self, heir: &str, file: &ComposeFile, base: &str) {
-        let base_at = pointer::join("/services", base);
-        let definitions = self.definitions.entry(pointer::join("/services", heir)).or_default();
+    /// Records that the service `extending` extends the service `base` of `file`.
+    pub(super) fn inherit(&mut self, extending: &str, file: &ComposeFile, base: &str) {
+        let base_pointer = pointer::join("/services", base);
+        let definitions =
+            self.definitions.entry(pointer::join("/services", extending)).or_default();
         for document in &file.documents {
-            if document.places.contains_key(&base_at) {
+            if document.places.contains_key(&base_pointer) {
                 let document = Arc::clone(document);
-                definitions.push(ResourceDefinition { document, at: base_at.clone() });
+                definitions.push(ResourceDefinition { document, at: base_pointer.clone() });
             }
         }
     }
 
     /// Returns the location of the field at a pointer, or that of its nearest parent if no file has
-    /// the field. Unless `holding` is empty, the field's entry with that key or text is preferred.
-    pub(super) fn place(&self, at: &str, holding: &str) -> Place {
+    /// the field. Unless `entry` is empty, the field's entry with that key or text is preferred.
+    pub(super) fn place(&self, json_pointer: &str, entry: &str) -> Place {
         // `/services/redis/ports` is the resource `/services/redis` and the field `/ports`.
-        let third_slash = at.match_indices('/').nth(2).map_or(at.len(), |(index, _)| index);
-        let (resource, field) = at.split_at(third_slash);
+        let third_slash =
+            json_pointer.match_indices('/').nth(2).map_or(json_pointer.len(), |(index, _)| index);
+        let (resource, field) = json_pointer.split_at(third_slash);
         let Some(definitions) = self.definitions.get(resource) else { return Place::default() };
 
-        if !holding.is_empty() {
+        if !entry.is_empty() {
             for definition in definitions.iter().rev() {
-                if let Some(place) = definition.place_of_entry(field, holding) {
+                if let Some(place) = definition.place_of_entry(field, entry) {
                     return place;
                 }
             }
@@ -141,9 +146,9 @@ impl ResourceDefinition {
     /// Returns the location of an entry of a field, which may have the tag `!override`.
     fn place_of_entry(&self, field: &str, wanted: &str) -> Option<Place> {
         for tag in ["", "/!override"] {
-            let field_at = format!("{}{field}{tag}", self.at);
-            let entry_at = pointer_to_entry(&self.document, &field_at, wanted);
-            if let Some(place) = self.document.places.get(&entry_at) {
+            let field_pointer = format!("{}{field}{tag}", self.at);
+            let entry_pointer = pointer_to_entry(&self.document, &field_pointer, wanted);
+            if let Some(place) = self.document.places.get(&entry_pointer) {
                 return Some(place.clone());
             }
         }
@@ -151,17 +156,19 @@ impl ResourceDefinition {
     }
 }
 
-/// Returns the pointer to an entry of the list or map at `at`.
+/// Returns the pointer to an entry of the list or map at `field_pointer`.
 ///
 /// In a list, that is the last entry with exactly the name or path `wanted`, or else the first that
 /// contains it. In a map, it is the entry with the key `wanted`.
-fn pointer_to_entry(document: &Object, at: &str, wanted: &str) -> String {
-    let exact = document.items_at(at).filter(|(_, entry)| has_exact_part(entry, wanted)).last();
-    let item = exact
-        .or_else(|| document.items_at(at).find(|(_, entry)| entry.to_string().contains(wanted)));
+fn pointer_to_entry(document: &Object, field_pointer: &str, wanted: &str) -> String {
+    let exact =
+        document.items_at(field_pointer).filter(|(_, entry)| has_exact_part(entry, wanted)).last();
+    let item = exact.or_else(|| {
+        document.items_at(field_pointer).find(|(_, entry)| entry.to_string().contains(wanted))
+    });
     match item {
-        Some((item_at, _)) => item_at,
-        None => pointer::join(at, wanted),
+        Some((item_pointer, _)) => item_pointer,
+        None => pointer::join(field_pointer, wanted),
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Named volumes and host folders for data become claims. Anonymous volumes become `emptyDir`
 //! volumes. Other files of the host are copied into ConfigMaps or Secrets.
+//!
+//! A `model` is the merged Compose project as JSON. A remark is a message for the user about a
+//! mount that does not work as written.
 
 use super::{
     BOUND_PATH, STAND_IN_PASSWORD, VOLUME, annotate,
@@ -209,14 +212,14 @@ pub(super) fn add_volume(
     mut mount: Value,
     place: &Place,
 ) {
-    let volumes_at = format!("{POD}/volumes");
+    let volumes_pointer = format!("{POD}/volumes");
     if volume["name"].is_null() {
-        let index = list(&deployment.json, &volumes_at).len();
+        let index = list(&deployment.json, &volumes_pointer).len();
         volume["name"] = json!(format!("volume-{index}"));
     }
     mount["name"] = volume["name"].clone();
 
-    append(deployment, &volumes_at, volume, place);
+    append(deployment, &volumes_pointer, volume, place);
     append(deployment, MOUNTS, mount, place);
 }
 
@@ -276,7 +279,7 @@ impl ServiceConverter<'_> {
     /// Mounts one entry of `volumes`.
     fn mount_volume(&mut self, entry: &Value) {
         let source = MountSource::from_entry(entry);
-        // The lifecycle settings of the service empty these folders at each start.
+        // These folders need no volume: `life.rs` records that they are emptied at each start.
         if source.is_in_memory(&self.project.model) {
             return;
         }
@@ -309,8 +312,8 @@ impl ServiceConverter<'_> {
 
         if let Some(subpath) = entry.pointer("/volume/subpath") {
             let last = list(&self.deployment.json, MOUNTS).len() - 1;
-            let at = format!("{MOUNTS}/{last}/subPath");
-            pointer::set(&mut self.deployment.json, &at, subpath.clone());
+            let json_pointer = format!("{MOUNTS}/{last}/subPath");
+            pointer::set(&mut self.deployment.json, &json_pointer, subpath.clone());
         }
     }
 
@@ -319,7 +322,8 @@ impl ServiceConverter<'_> {
         let project = self.project;
         let path = project.path(host_path);
         // The name must be the same in every copy of the project.
-        let in_project = path.strip_prefix(&project.folder).unwrap_or(&path).display().to_string();
+        let path_in_project =
+            path.strip_prefix(&project.folder).unwrap_or(&path).display().to_string();
 
         let is_refused = !project.trust.admits_path(&path);
         if is_refused {
@@ -329,7 +333,7 @@ impl ServiceConverter<'_> {
         }
 
         if is_refused || needs_claim(&path, project.trust.root()) {
-            let claim_name = format!("folder-{in_project}");
+            let claim_name = format!("folder-{path_in_project}");
             self.mount_claim(&claim_name, &format!("folder {}", path.display()), target);
             return;
         }
@@ -338,7 +342,7 @@ impl ServiceConverter<'_> {
         let config_map_index = self.mounted_objects.len();
         self.mount_files(FileStore::ConfigMap, &path, target);
         if let Some(config_map) = self.mounted_objects.get_mut(config_map_index) {
-            annotate(config_map, BOUND_PATH, in_project);
+            annotate(config_map, BOUND_PATH, path_in_project);
         }
     }
 
@@ -428,14 +432,14 @@ impl ServiceConverter<'_> {
     /// Mounts a writable copy of the file `key` of a volume. An init container makes the copy.
     fn mount_writable_copy(&mut self, mut volume: Value, key: &str, target: &MountTarget<'_>) {
         let place = &target.place;
-        let volumes_at = format!("{POD}/volumes");
-        let index = list(&self.deployment.json, &volumes_at).len();
+        let volumes_pointer = format!("{POD}/volumes");
+        let index = list(&self.deployment.json, &volumes_pointer).len();
         let original_name = format!("volume-{index}");
         // `add_volume` gives this name to the `emptyDir` below.
         let copy_name = format!("volume-{}", index + 1);
 
         volume["name"] = json!(original_name);
-        append(&mut self.deployment, &volumes_at, volume, place);
+        append(&mut self.deployment, &volumes_pointer, volume, place);
 
         let init_container = json!({
             "name": format!("copy-{index}"),
@@ -475,9 +479,9 @@ impl FileStore {
 
         for (source, text) in content.texts {
             let key = content.single_key.clone().unwrap_or_else(|| config_map_key(&source.file));
-            let at = pointer::join(&format!("/{field}"), &key);
-            pointer::set(&mut object.json, &at, json!(text));
-            object.places.insert(at, source);
+            let json_pointer = pointer::join(&format!("/{field}"), &key);
+            pointer::set(&mut object.json, &json_pointer, json!(text));
+            object.places.insert(json_pointer, source);
         }
         object
     }

@@ -1,5 +1,8 @@
-//! Removes the Compose services that cannot be read in full, so that no rule judges an incomplete
-//! service.
+//! Removes the Compose services that cannot be read in full, so that no diagnostic rule judges an
+//! incomplete service.
+//!
+//! A removed service that may be a Redis is reported as untested. Any other gets a remark, which is
+//! a message for the user.
 
 use super::{Project, Remarks, command::SplitCommand, service::memory_limit, unset::VariableUsage};
 use crate::{
@@ -22,7 +25,9 @@ pub(super) struct UnreadService {
 
 /// Describes a service or an included project that is left out.
 struct LeftOutPart {
+    /// Its name in reports, such as `service redis`.
     subject: String,
+    /// A text that changes when the part does, so that two versions can be compared.
     fingerprint: String,
     may_be_redis: bool,
 }
@@ -98,6 +103,7 @@ impl Project {
             }
         }
 
+        // An invalid size is the user's mistake only if no unset variable is part of it.
         if let Some((field, None)) = memory_limit(service)
             && !self.unset_variables_in(name).any(|(_, usage)| field.starts_with(&usage.field))
         {
