@@ -338,6 +338,70 @@ fn the_sentinels_are_blamed_for_a_redis_that_follows_itself_if_they_listed_it_tw
 }
 
 #[rstest]
+#[case::listed_twice(json!(["b", "b"]), "b", "sentinel-knows-redis-twice")]
+#[case::listed_once(json!(["b"]), "b", "cause-unknown")]
+#[case::the_master_is_gone(json!(["b"]), "a", "no-promotable-replica")]
+fn sentinels_that_chose_a_replica_did_not_lack_one(
+    #[case] listed: Value,
+    #[case] master: &str,
+    #[case] id: &str,
+) {
+    let earlier = sentinel("s", &json!({"host": "a", "reachable_replicas": listed}));
+    let changes = json!({
+        "/views": [{"at_ms": 1, "members": [earlier]}],
+        "REDIS/state/redis/follows": master,
+        "MONITOR/host": master,
+        "MONITOR/run_id": master,
+        "MONITOR/reachable_replicas": [],
+    });
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[NOT_PROMOTED])), [id]);
+}
+
+#[rstest]
+#[case::in_a_new_pod(json!({}), "data-on-temporary-volume")]
+#[case::the_old_pod_is_ending(json!({"REDIS/uid": "a", "REDIS/terminating": true}), "data-on-temporary-volume")]
+#[case::in_the_same_pod(json!({"REDIS/uid": "a"}), "cause-unknown")]
+fn a_temporary_volume_explains_a_loss_only_if_its_pod_went(
+    #[case] mut changes: Value,
+    #[case] id: &str,
+) {
+    changes["/event"] = json!("failover");
+    changes["/shards/0/persistence"] = json!({"storage": "empty-dir", "append_only": true});
+    assert_eq!(ids(&findings(PASSWORD, &changes, &[LOST])), [id]);
+}
+
+#[rstest]
+#[case::wiped(PASSWORD, 0, "b", "empty-master-wipes-replicas")]
+#[case::it_kept_data(PASSWORD, 5, "b", "cause-unknown")]
+#[case::in_a_new_pod(PASSWORD, 0, "gone", "cause-unknown")]
+#[case::with_an_append_only_file(
+    "args: [--requirepass, example, --appendonly, 'yes']",
+    0,
+    "b",
+    "cause-unknown"
+)]
+fn a_replica_that_is_promoted_empty_wipes_the_old_master(
+    #[case] fields: &str,
+    #[case] keys: u64,
+    #[case] old_uid: &str,
+    #[case] id: &str,
+) {
+    let replica = json!({"pod": "b", "uid": old_uid, "run_id": "first", "state": {"redis": {"follows": "a"}}});
+    let restarted =
+        json!({"pod": "b", "run_id": "b", "state": {"redis": {"follows": "a", "keys": keys}}});
+    let old_master =
+        |redis: Value| json!({"pod": "a", "run_id": "returned", "state": {"redis": redis}});
+    let changes = json!({
+        "/event": "failover",
+        "/shards/0/persistence/append_only": true,
+        "/before/view/members/2": replica,
+        "/views": [{"at_ms": 1, "members": [old_master(json!({"follows": "a", "keys": 300})), restarted]}],
+        "/after/view/members/2": old_master(json!({"follows": "b", "link_up": true})),
+    });
+    assert_eq!(ids(&findings(fields, &changes, &[LOST])), [id]);
+}
+
+#[rstest]
 #[case::a_stand_in("sh: 1: nc: not found", &[], Severity::Untested)]
 #[case::without_a_shell("exec: \"nc\": executable file not found in $PATH", &[], Severity::Untested)]
 #[case::the_image_itself("sh: 1: nc: not found", &["redis"], Severity::Error)]

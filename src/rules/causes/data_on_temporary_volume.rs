@@ -48,8 +48,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         return Some(explain_left_on_node(context, directory, volume_name));
     }
 
-    let is_pod_replaced =
-        destroys == Destroys::Pod || view.members.iter().all(|member| member.uid != old_master.uid);
+    let is_pod_replaced = is_pod_replaced(view, old_master, destroys);
     let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
     let is_ephemeral = volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object());
     let storage = match persistence.storage {
@@ -74,6 +73,20 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     }
     let place = volume.map(|(pointer, _)| workload.object.place_of(&pointer));
     Some(context.explain(why).at(place).endangers_data())
+}
+
+/// Whether the old master's pod, and with it the pod's volumes, no longer serves the data.
+///
+/// The event alone does not decide that: a failover only stops and starts a Compose container.
+fn is_pod_replaced(view: &HealthView, old_master: &Member, destroys: Destroys) -> bool {
+    let mut in_old_pod = view.members.iter().filter(|member| member.uid == old_master.uid);
+    let Some(member) = in_old_pod.find(|member| member.container == old_master.container) else {
+        return true;
+    };
+
+    // An old pod may still be listed: on a lost node, or beside a renamed workload.
+    let has_restarted_in_place = !member.terminating && member.run_id != old_master.run_id;
+    destroys == Destroys::Pod && !has_restarted_in_place
 }
 
 /// Whether the Redis that was read after the event runs on another node than the old master did.

@@ -4,7 +4,7 @@ use crate::{
     manifest::{
         Edit,
         applications::Use,
-        roles::{ScriptCommand, Volume},
+        roles::{ScriptCommand, Server, Volume},
     },
     rules::{
         Category, CauseRule, ManifestFacts, context::SymptomContext, explanation::Explanation,
@@ -41,7 +41,7 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
     let master = context.member()?;
     let resync = find_resync_line(context, master);
     if resync.is_none() && !replica_follows_restarted_master(context, master) {
-        return None;
+        return explain_promoted_empty_replica(context);
     }
 
     let why = "the master restarted without its data, and the replicas that had it were wiped by \
@@ -61,6 +61,64 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         None => context.explain(why),
     };
     Some(explanation.quote(resync).endangers_data())
+}
+
+/// Explains a loss by another Redis than the old master: it has no append-only file, restarted
+/// empty in its pod, and was promoted before it had synced.
+fn explain_promoted_empty_replica(context: &SymptomContext<'_>) -> Option<Explanation> {
+    let shard = context.shard()?;
+    let pod = &shard.read_back.as_ref()?.pod;
+    let (promoted, _) = context.view().masters().find(|(master, _)| master.pod == *pod)?;
+    let before = &context.observation.before.view;
+    let has_kept_pod = before.replicas().any(|(replica, _)| replica.uid == promoted.uid);
+    if !has_kept_pod || !has_started_as_master(context, promoted) {
+        return None;
+    }
+
+    let server = context.facts.server_of(promoted);
+    if may_have_append_only_file(context, server) {
+        return None;
+    }
+
+    let view = context.later_views().find(|view| is_empty(view, promoted))?;
+    let wiped = find_wiped_replica(view, context.view(), promoted)?;
+    let why = format!(
+        "{pod} restarted empty, with appendonly off, and became master before it had synced; {} \
+         had the data and was wiped by a full resync",
+        wiped.pod
+    );
+    let explanation = Explanation::new(server, why).at(server.config.place_of("appendonly"));
+    Some(explanation.fix(super::persistence_off::RULE.fix).with_roles(view).endangers_data())
+}
+
+/// Whether the manifests turn the append-only file on, or do not show that it is off.
+fn may_have_append_only_file(context: &SymptomContext<'_>, server: &Server) -> bool {
+    let mut all_redis = context.facts.roles.redis.iter();
+    let has_hidden_start =
+        all_redis.any(|redis| redis.server.id == server.id && redis.hidden_start.is_some());
+    let is_unknown = has_hidden_start || server.config.unknown("appendonly").is_some();
+    is_unknown || server.config.is_on("appendonly", false)
+}
+
+/// Whether the member's process has no keys in this view.
+fn is_empty(view: &HealthView, member: &Member) -> bool {
+    view.redis().any(|(other, redis)| other.run_id == member.run_id && redis.keys == 0)
+}
+
+/// Returns a Redis that had keys in the view `earlier`, and is in sync with `master` in `later`.
+fn find_wiped_replica<'v>(
+    earlier: &'v HealthView,
+    later: &HealthView,
+    master: &Member,
+) -> Option<&'v Member> {
+    for (member, redis) in earlier.redis() {
+        let has_synced =
+            later.replicas_of(master).any(|(replica, _)| replica.run_id == member.run_id);
+        if redis.keys > 0 && has_synced {
+            return Some(member);
+        }
+    }
+    None
 }
 
 /// Returns the first other rule that explains why the master lost its data, with its explanation.

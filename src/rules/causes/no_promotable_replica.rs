@@ -41,6 +41,9 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         Explanation::new(server, "every replica has replica-priority 0")
             .at(place)
             .fix("Set `replica-priority` above 0.")
+    } else if view.monitors().any(|(_, monitor)| view.names_a_replica(monitor)) {
+        // They chose a Redis that has not stayed master, so the cause is not a lack of replicas.
+        return None;
     } else if view.monitors().all(|(_, monitor)| monitor.reachable_replicas.is_empty()) {
         context.explain("the Sentinels reach no replica").at(context.setting("replica-announce-ip"))
     } else if log_line.is_some() {

@@ -38,9 +38,10 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
-/// Explains a missing master, if a Redis that a Sentinel listed twice now follows itself.
+/// Explains a missing master or a failed election, if a Redis that a Sentinel listed twice now
+/// follows itself.
 fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
-    if !context.has_problem(&[ProblemKind::NoMaster]) {
+    if !context.has_problem(&[ProblemKind::NoMaster]) && !context.is_not_promoted() {
         return None;
     }
 
@@ -51,11 +52,15 @@ fn confirm(context: &SymptomContext<'_>) -> Option<Explanation> {
         .flat_map(HealthView::monitors)
         .find(|(_, monitor)| is_listed_twice(replica, &monitor.reachable_replicas))?;
 
-    let why = format!(
-        "no Redis is master: the Sentinels listed {} twice, promoted it, and then made it follow \
-         itself",
-        replica.pod
-    );
+    let pod = &replica.pod;
+    let why = if context.is_not_promoted() {
+        format!("the Sentinels listed {pod} twice, and their failover made it follow itself")
+    } else {
+        format!(
+            "no Redis is master: the Sentinels listed {pod} twice, promoted it, and then made it \
+             follow itself"
+        )
+    };
     let place = context.facts.monitor_line(context.facts.server_of(sentinel));
     Some(Explanation::new(context.facts.server_of(replica), why).at(place).with_roles(view))
 }
