@@ -224,11 +224,11 @@ impl SurvivalRun {
     /// Kubernetes cluster all addresses change, whereas Docker may keep them.
     pub(crate) fn down_address_assumption(&self) -> Option<Assumption> {
         let are_kept = self.tracker.borrow().kept_addresses?;
-        let text = self.address_change_warning("`down` and `up`")?;
-        let (effect, subject) = if are_kept {
-            (VerdictEffect::Helps, "the same addresses")
+        let warning = self.address_change_warning("`down` and `up`");
+        let (effect, subject, text) = if are_kept {
+            (VerdictEffect::Helps, "the same addresses", warning?)
         } else {
-            (VerdictEffect::Hinders, "new addresses")
+            (VerdictEffect::Hinders, "new addresses", warning.or_else(|| self.host_address_note())?)
         };
         Some(Assumption::new(
             AssumptionKind::Interpreted,
@@ -241,6 +241,26 @@ impl SurvivalRun {
     /// Warns that a Redis may have another address after the event. Returns `None` unless Sentinels
     /// or Cluster nodes have stored an address that Docker chose.
     fn address_change_warning(&self, event: &str) -> Option<String> {
+        let service = self.find_service_with_stored_address(has_dynamic_address)?;
+        Some(format!(
+            "after {event} Docker may give {} another address, while its peers have stored the \
+             old one; set its `ipv4_address`",
+            service.subject()
+        ))
+    }
+
+    /// Says that the run changed a stored address that Docker keeps, because it is the host's.
+    fn host_address_note(&self) -> Option<String> {
+        let service = self.find_service_with_stored_address(Object::is_on_host)?;
+        Some(format!(
+            "{} got a new address here, whereas in Docker it keeps the address of the host",
+            service.subject()
+        ))
+    }
+
+    /// Returns the first wanted Compose service of a Redis, if Sentinels or Cluster nodes store its
+    /// address.
+    fn find_service_with_stored_address(&self, is_wanted: fn(&Object) -> bool) -> Option<&Object> {
         let servers = &self.deployment.servers;
         let stores_addresses = servers
             .iter()
@@ -249,16 +269,11 @@ impl SurvivalRun {
             return None;
         }
 
-        let service = servers
+        servers
             .iter()
             .filter(|server| !server.is_sentinel)
             .filter_map(|server| self.compose_service_of_role(&server.role))
-            .find(|service| has_dynamic_address(service))?;
-        Some(format!(
-            "after {event} Docker may give {} another address, while its peers have stored the \
-             old one; set its `ipv4_address`",
-            service.subject()
-        ))
+            .find(|service| is_wanted(service))
     }
 
     /// Returns the host name of a Redis that this Sentinel looks up again at each connection.
@@ -425,12 +440,40 @@ fn has_liveness_probe(pod: &Value) -> bool {
         .any(|container| !container["livenessProbe"].is_null())
 }
 
-/// Whether Docker chooses the address of this Compose service.
+/// Whether Docker chooses the address of this Compose service. On the host's network, a service has
+/// the address of the host.
 fn has_dynamic_address(service: &Object) -> bool {
+    if service.is_on_host() {
+        return false;
+    }
     service.compose_lifecycle().is_some_and(|life| life.wiring.address.is_none())
 }
 
 /// Whether the fault keeps this Compose container stopped.
 fn keeps_stopped(fault: &LastingFault, container: &ContainerRef) -> bool {
     matches!(fault, LastingFault::Away(RestartBarrier::Container(stopped)) if stopped == container)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_dynamic_address;
+    use crate::manifest::ManifestSet;
+
+    #[rstest::rstest]
+    #[case::on_a_bridge("restart: always", true)]
+    #[case::on_the_host("network_mode: host", false)]
+    #[tokio::test]
+    async fn docker_chooses_no_address_on_the_network_of_the_host(
+        #[case] field: &str,
+        #[case] expected: bool,
+    ) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("compose.yaml");
+        let text = format!("services:\n  redis:\n    image: redis:7\n    {field}\n");
+        std::fs::write(&file, text).expect("a Compose file");
+
+        let set = ManifestSet::load(&file).await.expect("a set");
+        let service = set.of_kind("Deployment").next().expect("a service");
+        assert_eq!(has_dynamic_address(service), expected);
+    }
 }
