@@ -413,6 +413,7 @@ fn member_from_status(server: &DeployedServer, pod: &LivePod) -> Member {
         is_sentinel: server.is_sentinel,
         node: node.unwrap_or_default(),
         ip: ip.unwrap_or_default(),
+        services: server.role.services.iter().map(|service| service.key.name.clone()).collect(),
         ready: is_pod_ready || only_sidecars_are_unready || is_unhealthy,
         is_unhealthy,
         blocked_sidecar: blocked_sidecar.map(str::to_owned),

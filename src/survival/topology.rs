@@ -29,8 +29,7 @@ impl HealthExpectations {
     /// still exists. Sentinels discover only the master's direct replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
         let host = replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
-        let is_service_of_master = master.workload.rsplit('/').next() == Some(host);
-        if master.is_at(host) || is_service_of_master {
+        if master.is_reached_by(host) {
             return false;
         }
 
@@ -478,6 +477,9 @@ mod tests {
     #[case::the_chain_of_another(Some(("d", "b")), "b", 1)]
     #[case::the_followed_replica_was_promoted(Some(("c", "a")), "b", 1)]
     #[case::it_follows_the_master_by_now(Some(("c", "b")), "a", 1)]
+    #[case::by_its_container_name(Some(("c", "b")), "Primary", 1)]
+    #[case::by_an_alias_on_a_network(Some(("c", "b")), "cache.shop_default", 1)]
+    #[case::another_name_is_no_alias(Some(("c", "b")), "cache-2", 0)]
     fn a_sentinel_may_miss_only_a_replica_that_the_manifests_chain(
         #[case] chain: Option<(&str, &str)>,
         #[case] followed: &str,
@@ -485,7 +487,7 @@ mod tests {
     ) {
         let monitor = json!({"run_id": "a", "flags": "master", "reachable_replicas": ["b"]});
         let members = json!([
-            {"pod": "a", "workload": "a", "run_id": "a", "state": {"redis": {}}},
+            {"pod": "a", "workload": "a", "services": ["primary", "cache"], "run_id": "a", "state": {"redis": {}}},
             {"pod": "b", "workload": "b", "run_id": "b", "state": {"redis": {"follows": "a", "link_up": true}}},
             {"pod": "c", "workload": "c", "run_id": "c", "state": {"redis": {"follows": followed, "link_up": true}}},
             {"pod": "s", "is_sentinel": true, "state": {"sentinel": {"monitors": [monitor]}}},

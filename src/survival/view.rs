@@ -40,6 +40,10 @@ pub(crate) struct Member {
     pub(crate) is_sentinel: bool,
     pub(crate) node: String,
     pub(crate) ip: String,
+    /// The Services that lead to it. Each host name of a Compose service is one: its name, its
+    /// `container_name` and its aliases.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) services: Vec<String>,
     /// The pod is ready, or would be without its blocked sidecar.
     pub(crate) ready: bool,
     /// The container's healthcheck fails. It still counts as ready, because Docker keeps sending
@@ -303,6 +307,13 @@ impl Member {
     /// Whether the host is this pod's address or DNS name.
     pub(crate) fn is_at(&self, host: &str) -> bool {
         !host.is_empty() && (host == self.ip || host.split('.').next() == Some(&self.pod))
+    }
+
+    /// Whether the host is any of this member's names: its address, its DNS name, or one of its
+    /// Services. A Service may lead to other pods too.
+    pub(super) fn is_reached_by(&self, host: &str) -> bool {
+        let first_label = host.split('.').next().unwrap_or_default();
+        self.is_at(host) || self.services.iter().any(|name| name.eq_ignore_ascii_case(first_label))
     }
 }
 
