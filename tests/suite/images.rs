@@ -256,13 +256,13 @@ const TWO_USERS: &str = r#"services:
       - |
         # The directory has the image's owner at the first start, and keeps its new one.
         if test -e /started; then test -O /database; else test ! -O /database; chown 0 /database; : >/started; fi
-        exec docker-entrypoint.sh redis-server --appendonly yes
+        exec docker-entrypoint.sh redis-server --appendonly yes --appendfsync always
     volumes: ["root:/data"]
   user:
     image: redis:7-alpine
     restart: always
     user: "999"
-    command: redis-server --appendonly yes
+    command: redis-server --appendonly yes --appendfsync always
     volumes: ["user:/data"]
 volumes: {root: {}, user: {}}
 "#;

@@ -2,12 +2,10 @@
 
 use super::scene::{Scene, claim, key, name, of, pod, service, workload};
 use anyhow::{Result, ensure};
-use redis_conformance::{
-    target::{Kill, TargetError},
-    wait::{Look, Until},
-};
+use redis_conformance::target::Kill;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::io::AsyncReadExt as _;
 
 crate::tests![
     redis_of_a_deployment_answers_through_its_service_and_keeps_its_claim,
@@ -30,11 +28,12 @@ crate::tests![
 
 async fn redis_of_a_deployment_answers_through_its_service_and_keeps_its_claim() -> Result<()> {
     let scene = Scene::new().await?;
+    // Without `-e`, the readiness probe would pass while Redis still loads its files.
     let mut deployment = workload(
         "Deployment",
         "redis",
         json!({ "args": ["--appendonly", "yes", "--appendfsync", "always"], "ports": [{ "name": "redis", "containerPort": 6379 }],
-            "readinessProbe": { "exec": { "command": ["redis-cli", "ping"] }, "periodSeconds": 1 },
+            "readinessProbe": { "exec": { "command": ["redis-cli", "-e", "ping"] }, "periodSeconds": 1 },
             "livenessProbe": { "exec": { "command": ["redis-cli", "ping"] } },
             "volumeMounts": [{ "name": "data", "mountPath": "/data" }, { "name": "scratch", "mountPath": "/scratch" }] }),
     );
@@ -126,9 +125,10 @@ async fn a_recreated_pod_starts_only_when_the_old_one_is_gone() -> Result<()> {
 async fn a_rollout_that_never_gets_ready_keeps_the_old_pod() -> Result<()> {
     let scene = Scene::new().await?;
     let mut deployment = slow("redis");
-    deployment["spec"]["progressDeadlineSeconds"] = json!(3);
     scene.put(&[deployment.clone()]).await?;
     let old = scene.ready_pod("redis").await?;
+    // Only the second rollout has the deadline, which a slow first start could exceed.
+    deployment["spec"]["progressDeadlineSeconds"] = json!(3);
     deployment["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["exec"]["command"] =
         json!(["false"]);
     scene.put(&[deployment]).await?;
@@ -328,27 +328,27 @@ async fn a_deleted_pod_gets_its_grace_and_a_forced_one_does_not() -> Result<()> 
     let scene = Scene::new().await?;
     // A shell as first process notices no SIGTERM without a trap. The grace is above the kubelet's
     // minimum of 2 s.
-    let spec = json!({ "terminationGracePeriodSeconds": 3, "containers": [{ "name": "redis", "image": "redis:7", "command": ["sh", "-c", "while true; do sleep 0.1; done"] }] });
+    let spec = json!({ "terminationGracePeriodSeconds": 3, "containers": [{ "name": "redis", "image": "redis:7", "command": ["sh", "-c", "while true; do date +%s%3N; sleep 0.1; done"] }] });
     scene.put(&[pod("slow", spec.clone()), pod("forced", spec)]).await?;
     scene.ready_pod("slow").await?;
     scene.ready_pod("forced").await?;
     scene.delete(&key("Pod", "forced"), Some(Duration::ZERO)).await?;
     ensure!(scene.get(&key("Pod", "forced")).await?.is_none());
-    let begun = std::time::Instant::now();
+
+    let mut stream = scene.follow_logs(&of("slow", "redis")).await?;
+    let begun = Instant::now();
     scene.delete(&key("Pod", "slow"), None).await?;
-    // The grace ends with the process. Removing its files and its network comes later, and waits
-    // for the disk and for other tests.
-    let wait = Until::within(Duration::from_secs(10)).every(Duration::from_millis(20));
-    wait.met("the process to end", || async {
-        match scene.process(&of("slow", "redis")).await {
-            Ok(process) => Ok(Look::NotYet(format!("{process:?}"))),
-            Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
-            Err(error) => Err(anyhow::Error::from(error)),
-        }
-    })
-    .await?;
-    ensure!((3000..5000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
-    scene.until_gone("Pod", "slow", 10).await?;
+    let deleted_at = SystemTime::now();
+    let mut log = String::new();
+    tokio::time::timeout(Duration::from_secs(60), stream.read_to_string(&mut log)).await??;
+    ensure!(begun.elapsed() >= Duration::from_secs(3), "{:?}", begun.elapsed());
+
+    // The process's own clock shows when it was killed. Its exit may then wait for a busy disk.
+    let last_line = log.lines().last().unwrap_or_default();
+    let last_alive = UNIX_EPOCH + Duration::from_millis(last_line.parse()?);
+    let lifetime = last_alive.duration_since(deleted_at)?;
+    ensure!(lifetime < Duration::from_secs(5), "{lifetime:?}");
+    scene.until_gone("Pod", "slow", 60).await?;
     scene.end().await
 }
 
