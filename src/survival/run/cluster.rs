@@ -10,9 +10,9 @@ use super::{
 };
 use crate::{
     base::wait::Poll,
-    manifest::{Object, ObjectKey, roles::Volume},
+    manifest::{Object, ObjectKey},
     survival::{
-        Result, SurvivalError,
+        Result, SurvivalError, fault,
         observation::{ContainerLog, EarlyStart, SettledState},
         topology::SLOTS,
         traffic::Answer,
@@ -88,8 +88,9 @@ impl SurvivalRun {
         };
         interventions.clusters.insert(cluster_id, forming.clone());
         // The latest view decides which workloads belong to this cluster.
-        self.poll().await?;
+        let view = self.poll().await?;
 
+        self.cluster_formed_at_ms.set(view.at_ms);
         self.record_origin(forming);
         Ok(true)
     }
@@ -108,28 +109,60 @@ impl SurvivalRun {
         }
     }
 
-    /// If `docker compose down` has removed the data of a cluster's nodes, runs the set-up again,
-    /// as `docker compose up` does. `before` is the view from before `down`.
+    /// Runs the set-up of a cluster again after `docker compose down`, as `docker compose up` does.
+    /// `before` is the view from before `down`.
     pub(in crate::survival) async fn form_again_after_down(&self, before: &HealthView) -> Result {
         let old_nodes = self.cluster_nodes(before);
-        let keeps_data = matches!(self.plan.redis.data.volume, Volume::Claim { .. });
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
         setups.retain(|setup| setup.is_of_compose());
-        if old_nodes.is_empty() || keeps_data || setups.is_empty() {
+        if old_nodes.is_empty() || setups.is_empty() {
             return Ok(());
         }
 
         let nodes = self.await_replacements(&old_nodes).await?;
-        if nodes.len() < old_nodes.len() || has_slots(&nodes) {
+        if nodes.len() < old_nodes.len() {
             return Ok(());
         }
 
         self.await_dns().await?;
-        for setup in setups.into_iter().filter(|setup| self.plan.can_run(setup)) {
+        setups.retain(|setup| self.plan.can_run(setup));
+        for setup in &setups {
             self.run_again(setup).await?;
         }
+        // The nodes of a formed cluster do not show whether a set-up is yet to reset them.
+        if has_slots(&nodes) {
+            self.await_first_attempts(&setups).await?;
+        }
+
         let origin = self.await_or_form().await?;
         self.record_origin(origin);
+        Ok(())
+    }
+
+    /// Waits until each set-up has exited once. One that keeps running gets the time that the first
+    /// forming took, and a margin.
+    async fn await_first_attempts(&self, setups: &[&Object]) -> Result {
+        let forming_ms = self.cluster_formed_at_ms.get().min(FORMING_TIMEOUT_MS);
+        let until = self.deployment.now_ms() + forming_ms + self.timeouts.slack;
+
+        for setup in setups {
+            let attempts = self
+                .watch(async |view| {
+                    let attempts = SetupAttempts::fetch(self.target(), setup).await?;
+                    let is_in_first_attempt =
+                        attempts.as_ref().is_some_and(|so_far| so_far.ended == 0);
+                    if is_in_first_attempt && view.at_ms < until {
+                        return Ok(self.awaiting("the set-up of the cluster to end", until));
+                    }
+                    Ok(Poll::Ready(attempts))
+                })
+                .await?;
+
+            // Most set-ups fail on a formed cluster. The run would retry what Docker does not.
+            if let Some(container) = attempts.and_then(|attempts| attempts.left_failed(setup)) {
+                self.during(fault::stop_container(self.target(), &container, None)).await?;
+            }
+        }
         Ok(())
     }
 

@@ -156,6 +156,8 @@ pub(crate) struct SurvivalRun {
     batches: Cell<u64>,
     /// This run's share of the data budget.
     budget_share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
+    /// When the run first saw its Redis Cluster formed.
+    cluster_formed_at_ms: Cell<u64>,
     logs: FollowedLogs,
     sightings: RefCell<grace::PodSightings>,
     heartbeat: Heartbeat,
@@ -188,6 +190,7 @@ impl SurvivalRun {
             writers: Cell::default(),
             batches: Cell::default(),
             budget_share: RefCell::default(),
+            cluster_formed_at_ms: Cell::default(),
             logs: FollowedLogs::default(),
             sightings: RefCell::default(),
             heartbeat: Heartbeat::start(),

@@ -199,6 +199,15 @@ impl SetupAttempts {
         failure.log.last_error().is_none_or(|error| error.contains("Could not connect"))
     }
 
+    /// Returns the container if its last attempt failed and its restart policy allows no other.
+    pub(super) fn left_failed(self, setup: &Object) -> Option<ContainerRef> {
+        let exit_code = self.exit_code?;
+        if exit_code == 0 || setup.restart().restarts_after(exit_code) {
+            return None;
+        }
+        self.log.map(|log| log.container)
+    }
+
     /// Reads the log of the last attempt, and returns it with the exit code.
     pub(super) async fn failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
         let log = match &self.log {

@@ -223,9 +223,21 @@ fn only_the_line_for_the_whole_project_names_no_service() {
 #[test]
 #[ignore = "slow: runs a Redis Cluster"]
 fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
-    cluster(Some(CREATE))
-        .run("verify . --event all-pods-deleted --format json")
-        .is(0, &["after `down` and `up` Docker may give"]);
+    let answer = cluster(Some(CREATE)).run("verify . --event all-pods-deleted --format json");
+    answer.is(0, &["after `down` and `up` Docker may give"]);
+    assert!(!answer.output.contains("the run started it again"), "{}", answer.output);
+}
+
+#[rstest]
+#[case::and_ends("")]
+#[case::and_keeps_running("; exec sleep 600")]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_resets_the_nodes_loses_the_data_at_up(#[case] ending: &str) {
+    let reset = "for node in a b c; do redis-cli -h $$node flushall; redis-cli -h $$node cluster reset hard; done";
+    let script = format!("sleep 3; {reset}; {CREATE}{ending}");
+    let answer =
+        cluster(Some(&script)).run("verify . --event all-pods-deleted --require all-pods-deleted");
+    answer.is(1, &["LOSES all 900 writes"]);
 }
 
 #[test]
