@@ -9,9 +9,9 @@ use std::fmt;
 
 /// The exit message of a container that the restart policy of its Compose service leaves stopped.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
-/// The exit message of a failed container that Docker would leave stopped, but that this run
-/// restarts.
-pub(crate) const RETRIED: &str = "it is retried against its restart policy";
+/// The reason of the event that the kubelet records when a container crashes that Docker would
+/// leave stopped, but that this run restarts. The event's field path names the container.
+pub(crate) const RETRIED_CRASH: &str = "RetriedCrash";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -32,9 +32,6 @@ pub(crate) struct ContainerExit<'p> {
     pub(crate) code: i32,
     pub(crate) message: &'p str,
     pub(crate) finished_at: &'p str,
-    /// Whether the status had the message [`RETRIED`]. In that case `message` is empty.
-    #[serde(skip)]
-    pub(crate) is_retried: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -194,15 +191,12 @@ impl<'p> ContainerExit<'p> {
     fn parse(state: &'p Value) -> Option<Self> {
         let terminated = state.get("terminated").filter(|value| value.is_object())?;
         let code = terminated["exitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
-        let is_retried = terminated["message"] == RETRIED;
-        let message = if is_retried { "" } else { text(terminated, "/message") };
 
         Some(Self {
             reason: text(terminated, "/reason"),
             code: code.unwrap_or(0),
-            message,
+            message: text(terminated, "/message"),
             finished_at: text(terminated, "/finishedAt"),
-            is_retried,
         })
     }
 }

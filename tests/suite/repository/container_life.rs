@@ -237,22 +237,45 @@ fn an_application_that_ends_follows_its_policy(
 }
 
 #[rstest]
-#[case::no_policy("", "When Redis is killed", 4)]
-#[case::on_failure("restart: on-failure", "When Redis is killed", 0)]
-#[case::killed_by_a_step("", "When the workload \"app\" is killed", 0)]
+#[case::no_policy("", 3, "When Redis is killed", "", 4)]
+#[case::on_failure("restart: on-failure", 3, "When Redis is killed", "", 0)]
+#[case::killed_by_a_step("", 3, "When the workload \"app\" is killed", "", 0)]
+#[case::with_the_code_of_a_kill("", 137, "When Redis is killed", "", 4)]
+#[case::and_is_killed_later(
+    "",
+    3,
+    "When Redis is killed",
+    "When the workload \"app\" is killed\nThen Redis is ready within 30 seconds",
+    4
+)]
+#[case::and_is_stopped_later(
+    "",
+    3,
+    "When Redis is killed",
+    "When the workload \"app\" is stopped\nThen Redis is ready within 30 seconds",
+    4
+)]
 fn an_application_that_crashes_after_a_fault_needs_a_policy(
     #[case] policy: &str,
+    #[case] code: i32,
     #[case] fault: &str,
+    #[case] later_steps: &str,
     #[case] exit: i32,
 ) {
-    let script = "until redis-cli -h redis ping; do sleep 0.1; done; mkdir /tmp/a || echo again; redis-cli -h redis blpop jobs 0; exit 3";
+    let script = format!(
+        "until redis-cli -h redis ping; do sleep 0.1; done; mkdir /tmp/a || echo again; redis-cli -h redis blpop jobs 0; exit {code}"
+    );
     let compose = with_application(&format!("entrypoint: [sh, -c, '{script}'], {policy}"));
     let log = |word: &str| {
         format!("the log of the workload \"app\" contains \"{word}\" within 60 seconds")
     };
     let answer = verify(
         &compose,
-        &format!("Given Redis runs\nThen {}\n{fault}\nThen {}", log("PONG"), log("again")),
+        &format!(
+            "Given Redis runs\nThen {}\n{fault}\nThen {}\n{later_steps}",
+            log("PONG"),
+            log("again")
+        ),
     );
     answer.is(exit, &[]);
     assert_eq!(answer.output.contains("Docker would not"), exit == 4, "{}", answer.output);

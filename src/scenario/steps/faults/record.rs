@@ -107,9 +107,9 @@ pub(crate) struct FaultTimeline {
     pub(in crate::scenario::steps) has_read_stale_replica: bool,
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
-    /// The restart counts of the Compose applications without a restart policy that ran before the
-    /// first fault, by the uid of the pod.
-    pub(super) restarts_before: BTreeMap<String, u64>,
+    /// How often each Compose application without a restart policy had crashed before the first
+    /// fault, by the uid of its pod. Only applications that ran at that time have an entry.
+    pub(super) crashes_before: BTreeMap<String, i64>,
 }
 
 impl FaultTimeline {

@@ -51,7 +51,7 @@ pub(in crate::scenario::steps) async fn run_step(
         record::current(world).started = Some(Instant::now());
     }
 
-    Box::pin(super::retried::record_restart_counts(world)).await;
+    Box::pin(super::retried::record_crash_counts(world)).await;
     let result = watch_step(world, step, call).await;
     if result.is_err() {
         world.fault.records.entry(index).or_default().has_failed = true;

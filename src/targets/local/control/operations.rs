@@ -248,8 +248,15 @@ impl Target for LocalTarget {
             Kill::Term => Signal::SIGTERM,
             Kill::Kill => Signal::SIGKILL,
         };
-        let sent = self.running(container)?.signal(signal);
-        sent.map_err(|error| {
+        let (pod, instance) = self.instance(container)?;
+        let running = running_process(instance, container)?;
+        if signal == Signal::SIGKILL
+            && let Some(runtime) = self.kubelets.pod(text(&pod, "/metadata/uid"))
+        {
+            runtime.record_kill(&container.container);
+        }
+
+        running.signal(signal).map_err(|error| {
             TargetError::broken(format!("sending {signal} to {}", container.pod), error)
         })
     }

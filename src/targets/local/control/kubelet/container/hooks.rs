@@ -3,6 +3,7 @@
 use super::super::{
     super::{
         super::runtime::Running,
+        events::EventType,
         json::{number, strings},
     },
     pod::PodWorker,
@@ -35,7 +36,7 @@ impl PodWorker {
         let Some(hook) = spec.pointer("/lifecycle/preStop") else { return };
         if let Err(error) = run_hook(hook, running, Some(remaining)).await {
             let message = format!("PreStopHook failed: {error}");
-            self.record_container_warning(spec, "FailedPreStopHook", &message);
+            self.record_container_event(spec, EventType::Warning, "FailedPreStopHook", &message);
         }
     }
 }

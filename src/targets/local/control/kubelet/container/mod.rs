@@ -24,7 +24,7 @@ use crate::{
     base::wait::pause,
     targets::{
         ContainerRef, Order, Unsupported,
-        status::{LEFT_STOPPED, RETRIED},
+        status::{LEFT_STOPPED, RETRIED_CRASH},
     },
 };
 use nix::sys::signal::Signal;
@@ -100,7 +100,7 @@ impl PodWorker {
             };
             last_exit_time = Some(Instant::now());
             let exit_code = termination.code;
-            is_left_stopped = self.report_exit(name, role, termination, &stop);
+            is_left_stopped = self.report_exit(spec, role, termination, &stop);
             if !self.should_restart(role, exit_code) {
                 return;
             }
@@ -123,23 +123,23 @@ impl PodWorker {
     /// stopped.
     fn report_exit(
         &self,
-        name: &str,
+        spec: &Value,
         role: RoleInPod,
         mut termination: ReportedTermination,
         stop: &StopReceiver,
     ) -> bool {
+        let name = text(spec, "/name");
         let exit_code = termination.code;
         let exited_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
         let policy_applies = role == RoleInPod::Main && exited_by_itself;
         let is_left_stopped = policy_applies && self.policy_leaves_stopped(exit_code);
+        let was_killed = self.runtime.container(name).is_some_and(|instance| instance.was_killed);
 
         if is_left_stopped {
             termination.message = LEFT_STOPPED.to_owned();
-        } else if policy_applies
-            && termination.message.is_empty()
-            && self.docker_leaves_stopped(exit_code)
-        {
-            termination.message = RETRIED.to_owned();
+        } else if policy_applies && !was_killed && self.docker_leaves_stopped(exit_code) {
+            let message = format!("exited with code {exit_code}");
+            self.record_container_event(spec, EventType::Normal, RETRIED_CRASH, &message);
         }
 
         self.update_status(name, |status| {
@@ -494,7 +494,7 @@ impl PodWorker {
         let name = text(spec, "/name");
         let started = Instant::now();
         if let Some(error) = self.post_start(spec, running).await {
-            self.record_container_warning(spec, "FailedPostStartHook", &error);
+            self.record_container_event(spec, EventType::Warning, "FailedPostStartHook", &error);
             self.update_status(name, mark_running);
             self.record_event(EventType::Normal, "Killing", "FailedPostStartHook");
             let deadline = Instant::now() + self.grace_period().max(MIN_GRACE_PERIOD);

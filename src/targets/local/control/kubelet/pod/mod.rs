@@ -482,15 +482,21 @@ impl PodWorker {
         events::record_event(&self.cluster.store, &self.pod, level, reason, message, "kubelet");
     }
 
-    /// Records a warning with the container's field path, for messages that do not name their
+    /// Records an event with the container's field path, for messages that do not name their
     /// container.
-    pub(super) fn record_container_warning(&self, spec: &Value, reason: &str, message: &str) {
+    pub(super) fn record_container_event(
+        &self,
+        spec: &Value,
+        level: EventType,
+        reason: &str,
+        message: &str,
+    ) {
         let section = if status::is_sidecar(spec) { "initContainers" } else { "containers" };
         let field_path = format!("spec.{section}{{{}}}", text(spec, "/name"));
         events::record_event_at(
             &self.cluster.store,
             (&self.pod, Some(&field_path)),
-            EventType::Warning,
+            level,
             reason,
             message,
             "kubelet",

@@ -28,6 +28,8 @@ pub(in crate::targets::local::control) struct ContainerInstance {
     pub(in crate::targets::local::control) log: PathBuf,
     /// The log file of the previous run.
     pub(in crate::targets::local::control) previous: Option<PathBuf>,
+    /// Whether a fault has sent SIGKILL to this run, so that its exit is no crash.
+    pub(in crate::targets::local::control) was_killed: bool,
 }
 
 /// The sandbox and the container processes of a pod.
@@ -125,7 +127,8 @@ impl PodRuntime {
             tracing::warn!(%error, container = name, "not killed");
         }
 
-        parts.containers.insert(name, ContainerInstance { running, restarts, log, previous });
+        let instance = ContainerInstance { running, restarts, log, previous, was_killed: false };
+        parts.containers.insert(name, instance);
     }
 
     /// Creates the pod's sandbox. The sandbox is tracked even if the caller is cancelled.
@@ -151,6 +154,13 @@ impl PodRuntime {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         self.tasks.spawn_blocking(work).await.map_err(io::Error::other)?
+    }
+
+    /// Notes that a fault is about to send SIGKILL to the current run of a container.
+    pub(in crate::targets::local::control) fn record_kill(&self, name: &str) {
+        if let Some(instance) = self.parts().containers.get_mut(name) {
+            instance.was_killed = true;
+        }
     }
 
     /// Forgets the process of a container that has exited.
