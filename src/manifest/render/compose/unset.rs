@@ -1,5 +1,9 @@
 //! Chooses stand-in values for the Compose variables that a checkout does not set, and records
-//! where they are used. A stand-in never decides which data a Redis keeps.
+//! where they are used.
+//!
+//! A stand-in is a made-up value with which the deployment can start, such as `6379` for `${PORT}`.
+//! It never decides which data a Redis keeps. The model is the Compose files merged into one JSON
+//! value.
 
 use super::{
     Project,
@@ -23,7 +27,8 @@ use crate::{
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashSet};
 
-/// Redis options that affect the result of no event, each with Redis' own default.
+/// Redis options that do not affect the result of any disruption that is tested, each with Redis'
+/// own default.
 const HARMLESS_OPTIONS: [(&str, &str); 9] = [
     ("port", "6379"),
     ("bind", "0.0.0.0"),
@@ -91,6 +96,7 @@ impl VariableUsage {
         let start_of_word = self.before.rsplit(' ').next().unwrap_or_default();
         let name = name.to_lowercase();
         match self.field.as_str() {
+            // The variable is the image's tag, so choose Redis 7.
             "image" if start_of_word.ends_with(':') => Some("7"),
             "image" if name.contains("registry") => Some("docker.io"),
             "ports" | "expose" if name.contains("port") => Some("6379"),
@@ -119,7 +125,8 @@ impl Project {
     }
 }
 
-/// Chooses the value for an unset variable. `example` is its value in a sample of the env file.
+/// Chooses the value for an unset variable. `example` is its value in a sample of the env file,
+/// such as `.env.example`.
 pub(super) fn stand_in(name: &str, usages: &[VariableUsage], example: Option<&String>) -> String {
     if is_password(name) || usages.iter().filter_map(VariableUsage::option).any(is_password) {
         return STAND_IN_PASSWORD.into();
@@ -135,10 +142,11 @@ pub(super) fn stand_in(name: &str, usages: &[VariableUsage], example: Option<&St
 
 /// Interpolates the variables in Compose documents, and records the unset ones under [`USAGES`].
 ///
-/// Its methods return no error when a size limit is exceeded. The guard remembers that, and the
-/// caller must check it.
+/// Its methods return no error when a size limit is exceeded. `guard`, which holds the size budget,
+/// remembers that, and the caller must check it.
 pub(super) struct VariableFiller<'f> {
-    /// The first layer that has a variable gives its value.
+    /// The sets of variables, in order of precedence. The first that has a variable gives its
+    /// value.
     pub(super) variables: [&'f ComposeVariables; 2],
     pub(super) stand_ins: &'f ComposeVariables,
     pub(super) guard: &'f Guard,
@@ -194,6 +202,8 @@ impl VariableFiller<'_> {
         let filled =
             interpolate(template, &self.variables, &mut on_unset, self.guard).unwrap_or_default();
 
+        // The first new record without a stand-in also gets the value, at
+        // `RECORD_INCOMPLETE_VALUE`.
         let incomplete = records[first_new..].iter_mut().find(|record| self.lacks_stand_in(record));
         if let Some(Value::Array(record)) = incomplete {
             record.push(filled.as_str().into());
@@ -256,7 +266,8 @@ fn text_before_variable<'t>(field: &str, before: &'t str, previous: &'t str) -> 
     &before[start..]
 }
 
-/// Returns, by service, the names in `environment` whose values lack an unset variable.
+/// Returns, by service, the names in `environment` whose values are incomplete, because they use an
+/// unset variable that got no stand-in.
 pub(super) fn incomplete_environments(model: &Value) -> BTreeMap<String, Vec<String>> {
     map(model, "/services")
         .iter()
@@ -294,7 +305,8 @@ pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<VariableUsa
     by_variable
 }
 
-/// `owner` is the service with the name `service`, or the whole model if that name is empty.
+/// Moves the records of `owner` into `by_variable`. `owner` is the service with the name `service`,
+/// or the whole model if that name is empty.
 fn take_usages_from(
     service: &str,
     owner: &mut Value,

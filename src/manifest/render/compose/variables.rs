@@ -1,4 +1,7 @@
 //! Interpolates variables in the syntax of Docker Compose, such as `${NAME:-default}`.
+//!
+//! Variables come in layers, of which earlier ones take precedence. A [`Guard`] limits the size of
+//! the output and the nesting of defaults.
 
 use crate::manifest::object::guard::{Cost, Guard, GuardError};
 use serde_json::Value;

@@ -1,5 +1,8 @@
 //! Works out the names that Docker gives to the volumes of a Compose project, and the names of the
 //! PersistentVolumeClaims that stand for them.
+//!
+//! A Compose project is translated into Kubernetes objects, and each of its volumes becomes a
+//! claim. `key` is a volume's key under the top-level `volumes` of the Compose file.
 
 use super::{Project, VOLUME};
 use crate::manifest::{
@@ -21,6 +24,7 @@ impl Project {
         explicit_name
     }
 
+    /// Returns the name that Docker gives to the volume: its fixed name, or else `PROJECT_KEY`.
     fn name_on_host(&self, key: &str) -> String {
         match self.fixed_volume_name(key) {
             Some(name) => name.to_owned(),
@@ -43,6 +47,7 @@ impl Project {
     pub(super) fn volume_identity(&self, key: &str) -> String {
         let mut identity = format!("volume {}", self.name_on_host(key));
         for (option, value) in map(&self.model["volumes"][key], "/driver_opts") {
+            // `o` holds the mount options.
             if option != "o" {
                 identity.push_str(&format!(", {option} {value}"));
             }
@@ -51,8 +56,8 @@ impl Project {
     }
 }
 
-/// Renames each claim of `old` to the name that the same volume's claim has in `new`. The names
-/// differ if only one of the versions names its project.
+/// Renames each claim in the `old` version of a project to the name that the same volume's claim
+/// has in the `new` version. The names differ if only one of the versions names its project.
 pub(crate) fn with_claim_names_of(new: &ManifestSet, mut old: ManifestSet) -> ManifestSet {
     let claim_names_by_volume: HashMap<&str, &str> = new
         .objects

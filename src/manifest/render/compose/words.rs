@@ -1,7 +1,10 @@
-//! Translates the Kubernetes terms in the messages of rules and targets into those of Docker
-//! Compose.
+//! Translates the Kubernetes terms in a message into those of Docker Compose.
+//!
+//! Compose files are checked and run as Kubernetes objects, so the messages about them are first
+//! written in the terms of Kubernetes.
 
-/// Replaced wherever they occur, in this order.
+/// Pairs of a Kubernetes text and its Compose text. They are replaced wherever they occur, in this
+/// order.
 const SUBSTRINGS: [(&str, &str); 17] = [
     ("Deployment default/", "service "),
     ("Service default/", "service "),
@@ -22,7 +25,7 @@ const SUBSTRINGS: [(&str, &str); 17] = [
     ("an emptyDir", "an anonymous volume"),
 ];
 
-/// Replaced only as whole words.
+/// Pairs of a Kubernetes word and its Compose word. They are replaced only as whole words.
 const WORDS: [(&str, &str); 8] = [
     ("pod", "container"),
     ("pods", "containers"),

@@ -1,5 +1,9 @@
 //! Copies the files of a kustomize build into a temporary folder, and edits the kustomizations
-//! there. This serves builds that kustomize cannot run on the user's files as they are.
+//! there.
+//!
+//! This serves builds that kustomize cannot run on the user's files as they are: those with
+//! `helmCharts`, with missing secret files, or with changes or wider file access from Flux or Argo
+//! CD. A [`Trust`] says which files the run may read.
 
 use super::{KustomizeBuild, RENDERED_CHARTS, secrets};
 use crate::{
@@ -32,15 +36,15 @@ pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
         .any(|path| path.under(&kustomization.root).is_file() && !path.starts_with(&folder))
 }
 
-/// Copies the files that the kustomization in `target` needs to their absolute paths below `root`.
-/// `helmCharts` are replaced with the rendered `charts`. Returns the copy of `target`.
+/// Copies the files that the kustomization in `target` needs to their absolute paths below
+/// `copy_root`. `helmCharts` are replaced with the rendered `charts`. Returns the copy of `target`.
 pub(super) fn write(
-    root: &Path,
+    copy_root: &Path,
     target: &Path,
     build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
 ) -> io::Result<PathBuf> {
-    let mirror = Mirror { root };
+    let mirror = Mirror { root: copy_root };
     let kustomizations =
         Kustomization::read_all_from(target, build.edited.as_ref(), BaseFolder::CURRENT)
             .map_err(io::Error::other)?;
@@ -78,10 +82,10 @@ pub(super) fn write(
 }
 
 /// Appends an entry to the list at a pointer, which is created if it is missing.
-fn append(kustomization: &mut Value, at: &str, entry: &str) {
-    let mut entries = list(kustomization, at).to_vec();
+fn append(kustomization: &mut Value, list_pointer: &str, entry: &str) {
+    let mut entries = list(kustomization, list_pointer).to_vec();
     entries.push(json!(entry));
-    pointer::set(kustomization, at, Value::Array(entries));
+    pointer::set(kustomization, list_pointer, Value::Array(entries));
 }
 
 /// Returns the existing files that kustomize may read for a kustomization.
@@ -89,12 +93,13 @@ fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec
     let Kustomization { folder, object, .. } = kustomization;
     let mut paths = kustomization.references();
 
-    let plugins = PLUGIN_FIELDS.iter().flat_map(|at| list(&object.json, at));
+    let plugins = PLUGIN_FIELDS.iter().flat_map(|field| list(&object.json, field));
     for plugin in plugins.filter_map(Value::as_str) {
         let plugin_path = files::normalize_path(&folder.join(plugin));
-        let searched = if plugin_path.is_dir() { &plugin_path } else { folder };
-        let tree = files::walk(searched, BaseFolder::CURRENT).map_err(io::Error::other)?;
-        paths.extend(tree.files);
+        let searched_folder = if plugin_path.is_dir() { &plugin_path } else { folder };
+        let listing =
+            files::walk(searched_folder, BaseFolder::CURRENT).map_err(io::Error::other)?;
+        paths.extend(listing.files);
     }
 
     Ok(paths
@@ -105,8 +110,9 @@ fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec
 
 /// Whether kustomize may read a file for the kustomization in `folder`.
 ///
-/// Outside the folder only manifests count. Kustomize reads no other file there unless it is moved
-/// in, and any word of a kustomization may happen to be a path.
+/// Outside the folder only manifests count. Kustomize reads no other file there, unless
+/// `move_outside_files_in` copies it into the folder. And any word of a kustomization may happen to
+/// be the path of an unrelated file.
 fn may_be_read(file: &Path, folder: &Path, trust: &Trust) -> bool {
     if file.starts_with(folder) {
         trust.admits_path(file)
@@ -117,7 +123,7 @@ fn may_be_read(file: &Path, folder: &Path, trust: &Trust) -> bool {
 
 /// A folder that holds copies of files under their absolute paths.
 struct Mirror<'r> {
-    /// Stands for `/`.
+    /// The folder that stands for `/`.
     root: &'r Path,
 }
 

@@ -2,6 +2,9 @@
 //!
 //! This module does not interpret the kustomization. It builds a temporary wrapper or a copy that
 //! asks for origin annotations, so that each object can be traced to its source file.
+//!
+//! A [`Trust`] says which files the run may read, and holds the folder to which paths are relative.
+//! A remark is a note for the user with a location.
 
 mod copy;
 pub(super) mod secrets;
@@ -49,7 +52,8 @@ const OPTION_ERRORS: [&str; 3] = ["external plugin", "plugin root", "security;"]
 #[derive(Debug)]
 pub(in crate::manifest) struct KustomizeBuild {
     pub(in crate::manifest) folder: PathBuf,
-    /// Replaces the folder's own kustomization.
+    /// A changed kustomization to build instead of the folder's own, such as one with the patches
+    /// that Flux or Argo CD adds.
     pub(in crate::manifest) edited: Option<Kustomization>,
     /// Whether a kustomization may read files outside its folder, as it may with Flux.
     pub(in crate::manifest) is_unrestricted: bool,
@@ -75,44 +79,48 @@ impl KustomizeBuild {
     }
 
     /// Parses kustomize's output, and gives each object its location in the source files.
+    ///
+    /// `given_path` is the path that is being loaded. `rendered_in` is the folder to which the
+    /// origins in the output are relative.
     pub(in crate::manifest) fn objects(
         &self,
-        given: &Path,
+        given_path: &Path,
         output: &RendererOutput,
         rendered_in: &Path,
         charts: BTreeMap<PathBuf, ManifestSet>,
     ) -> Result<ManifestSet, ManifestError> {
         let root = self.trust.root();
         let file = kustomization_file(&self.folder, root);
-        let mut set = ManifestSet::default();
+        let mut manifest_set = ManifestSet::default();
         for warning in &output.warnings {
-            set.remark(Place::of_file(files::normalize_path(&file)), warning.clone());
+            manifest_set.remark(Place::of_file(files::normalize_path(&file)), warning.clone());
         }
 
         // Lines of kustomize's output mean nothing to the user. The kustomization file stands for
         // them until the origin is found.
-        set.read_in(&output.text, &file).map_err(|error| match error {
-            ManifestError::NotYaml { words, .. } | ManifestError::NotAnObject { words, .. } => {
-                ManifestError::Kustomize { path: file.clone(), words }
+        manifest_set.read_in(&output.text, &file).map_err(|error| match error {
+            ManifestError::NotYaml { words: message, .. }
+            | ManifestError::NotAnObject { words: message, .. } => {
+                ManifestError::Kustomize { path: file.clone(), words: message }
             }
             other => other,
         })?;
-        for (place, _) in &mut set.remarks {
+        for (place, _) in &mut manifest_set.remarks {
             *place = Place::of_file(&*place.file);
         }
         if self.lacks_secrets {
-            set.objects.retain(|object| !secrets::is_incomplete(object));
+            manifest_set.objects.retain(|object| !secrets::is_incomplete(object));
         }
 
-        let naming = FileNamer::new(given, root)?;
-        let mut origins = Origins::new(naming, self.kustomizations()?, rendered_in);
+        let file_namer = FileNamer::new(given_path, root)?;
+        let mut origins = Origins::new(file_namer, self.kustomizations()?, rendered_in);
         for (folder, rendered) in charts {
             origins.add_source(folder.join(RENDERED_CHARTS), rendered.objects);
         }
-        for object in &mut set.objects {
+        for object in &mut manifest_set.objects {
             origins.relocate(object);
         }
-        Ok(set)
+        Ok(manifest_set)
     }
 }
 
@@ -183,30 +191,31 @@ fn kustomization_file(folder: &Path, root: &BaseFolder) -> PathBuf {
 /// and hides the secrets in the patches of the edited kustomization.
 fn copy_build_error(build: &KustomizeBuild, copy_root: &Path, message: &str) -> ManifestError {
     let patches = build.edited.as_ref().map(Kustomization::patches).unwrap_or_default();
-    let quoted = ErrorRedactor::for_documents(patches.iter().map(|patch| &patch.object.json));
+    let redactor = ErrorRedactor::for_documents(patches.iter().map(|patch| &patch.object.json));
     let message = message.replace(&*copy_root.to_string_lossy(), "");
-    build_error(&build.folder, &quoted.redacted(&message), build.trust.root())
+    build_error(&build.folder, &redactor.redacted(&message), build.trust.root())
 }
 
 /// Turns kustomize's message into an error. That is [`ManifestError::Kustomize`] for a mistake in
-/// the manifests, and [`ManifestError::Release`] if they may build where they are deployed.
+/// the manifests, and [`ManifestError::Release`] if they only fail on this machine and may build
+/// where they are deployed.
 fn build_error(folder: &Path, message: &str, root: &BaseFolder) -> ManifestError {
     let path = kustomization_file(folder, root);
     let place = Place::of_file(files::normalize_path(&path));
-    let quoted = ErrorRedactor::for_kustomization(folder, root);
+    let redactor = ErrorRedactor::for_kustomization(folder, root);
 
     if let Some(remedy) = remedy_outside_manifests(message) {
         let words =
-            format!("kustomize cannot build it here: {}; {remedy}", quoted.redacted(message));
+            format!("kustomize cannot build it here: {}; {remedy}", redactor.redacted(message));
         return ManifestError::Release { place, words };
     }
 
     let Some(file) = missing_file(message) else {
-        return ManifestError::Kustomize { path, words: quoted.redacted(message) };
+        return ManifestError::Kustomize { path, words: redactor.redacted(message) };
     };
     let relative = files::relative(&root.real(folder), file);
     let problem =
-        quoted.redacted(&format!("it needs {}: no such file or directory", relative.display()));
+        redactor.redacted(&format!("it needs {}: no such file or directory", relative.display()));
     if is_left_out(folder, file, root) {
         let words = format!("{problem}; git ignores that file, so create it first");
         ManifestError::Release { place, words }
@@ -325,8 +334,8 @@ impl Drop for WrapperKustomization {
     }
 }
 
-/// Returns the `kubectl` on the PATH, if there is one. This program itself is skipped: it stands in
-/// for `kubectl` within runbooks.
+/// Returns the `kubectl` on the PATH, if there is one. This program itself is skipped, because it
+/// appears under that name to the shell commands of a runbook.
 #[must_use]
 pub fn kubectl() -> Option<PathBuf> {
     let this_program = std::env::current_exe().and_then(|path| path.canonicalize()).ok();

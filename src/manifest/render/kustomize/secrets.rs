@@ -1,5 +1,7 @@
-//! Lets a kustomization build without the secret files that git ignores and a checkout lacks. The
-//! objects that they would define are then in no file, and get the usual stand-ins.
+//! Lets a kustomization build without the secret files that git ignores and a checkout lacks.
+//!
+//! The objects that these files would define are then missing from the build. They later get
+//! made-up values, like any Secret that the manifests refer to but do not define.
 
 use crate::manifest::{
     Object, Place,
@@ -11,7 +13,8 @@ use crate::manifest::{
 };
 use std::path::PathBuf;
 
-/// The annotation of a generated object that lacks some of its entries, as a part of a pointer.
+/// The annotation that marks a generated object which lacks some of its entries. It is written as a
+/// JSON pointer below `metadata`, without the leading slash.
 const INCOMPLETE: &str = "annotations/redis-conformance.io~1incomplete";
 
 /// An entry of a kustomization that names a missing secret file.
@@ -41,14 +44,20 @@ pub(in crate::manifest) fn missing_files(kustomization: &Kustomization) -> Vec<M
     entries.extend(secret_generator_inputs(object));
 
     let mut missing = Vec::new();
-    for SecretEntry { name, at, generator } in entries {
+    for SecretEntry { name, at: entry_pointer, generator } in entries {
         if !is_local_path(name) {
             continue;
         }
         let file = files::normalize_path(&folder.join(name));
         if is_left_out(folder, &file, root) {
-            let place = object.place_of(&at);
-            missing.push(MissingSecretFile { name: name.to_owned(), file, place, at, generator });
+            let place = object.place_of(&entry_pointer);
+            missing.push(MissingSecretFile {
+                name: name.to_owned(),
+                file,
+                place,
+                at: entry_pointer,
+                generator,
+            });
         }
     }
     missing
@@ -60,10 +69,10 @@ fn secret_resources_and_patches(kustomization: &Object) -> Vec<SecretEntry<'_>> 
 
     let mut entries = Vec::new();
     for (field, path_in_entry) in fields {
-        for (at, entry) in kustomization.items_at(field) {
+        for (entry_pointer, entry) in kustomization.items_at(field) {
             let name = text(entry, path_in_entry);
             if names_secrets(name) {
-                entries.push(SecretEntry { name, at, generator: None });
+                entries.push(SecretEntry { name, at: entry_pointer, generator: None });
             }
         }
     }
@@ -75,10 +84,14 @@ fn secret_resources_and_patches(kustomization: &Object) -> Vec<SecretEntry<'_>> 
 fn secret_generator_inputs(kustomization: &Object) -> Vec<SecretEntry<'_>> {
     let mut entries = Vec::new();
     for field in ["/secretGenerator", "/configMapGenerator"] {
-        for (generator, _) in kustomization.items_at(field) {
-            for (at, name) in generator_inputs(kustomization, &generator) {
+        for (generator_pointer, _) in kustomization.items_at(field) {
+            for (entry_pointer, name) in generator_inputs(kustomization, &generator_pointer) {
                 if field == "/secretGenerator" || names_secrets(name) {
-                    entries.push(SecretEntry { name, at, generator: Some(generator.clone()) });
+                    entries.push(SecretEntry {
+                        name,
+                        at: entry_pointer,
+                        generator: Some(generator_pointer.clone()),
+                    });
                 }
             }
         }
@@ -87,20 +100,23 @@ fn secret_generator_inputs(kustomization: &Object) -> Vec<SecretEntry<'_>> {
 }
 
 /// Returns the pointer to each entry of a generator that names a file, with the path in it.
-fn generator_inputs<'k>(kustomization: &'k Object, generator: &str) -> Vec<(String, &'k str)> {
+fn generator_inputs<'k>(
+    kustomization: &'k Object,
+    generator_pointer: &str,
+) -> Vec<(String, &'k str)> {
     let mut inputs = Vec::new();
     for field in ["envs", "files", "env"] {
-        let field_at = format!("{generator}/{field}");
-        let mut entries: Vec<_> = kustomization.items_at(&field_at).collect();
+        let field_pointer = format!("{generator_pointer}/{field}");
+        let mut entries: Vec<_> = kustomization.items_at(&field_pointer).collect();
         // The field may hold one path instead of a list.
-        if let Some(value) = kustomization.at(&field_at) {
-            entries.push((field_at, value));
+        if let Some(value) = kustomization.at(&field_pointer) {
+            entries.push((field_pointer, value));
         }
 
-        for (at, entry) in entries {
+        for (entry_pointer, entry) in entries {
             // The entry is `PATH` or `KEY=PATH`.
             let path = text(entry, "").rsplit('=').next().unwrap_or_default();
-            inputs.push((at, path));
+            inputs.push((entry_pointer, path));
         }
     }
     inputs
@@ -115,9 +131,11 @@ fn is_local_path(entry: &str) -> bool {
 /// name the generated objects.
 pub(super) fn remove_missing_files(kustomization: &mut Kustomization) {
     // In reverse, so that a removal does not shift the entries that are still to be removed.
-    for MissingSecretFile { at, generator, .. } in missing_files(kustomization).into_iter().rev() {
+    for MissingSecretFile { at: entry_pointer, generator, .. } in
+        missing_files(kustomization).into_iter().rev()
+    {
         let json = &mut kustomization.object.json;
-        pointer::remove(json, &at);
+        pointer::remove(json, &entry_pointer);
         if let Some(generator) = generator {
             pointer::set(json, &format!("{generator}/options/{INCOMPLETE}"), "true".into());
             pointer::set(json, &format!("{generator}/options/disableNameSuffixHash"), true.into());

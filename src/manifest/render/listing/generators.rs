@@ -1,6 +1,7 @@
 //! Makes the ConfigMaps that a kustomization generates from files, if their names get no hash.
 //!
-//! A result of `None` always means that kustomize is needed.
+//! This is part of the fast path that reads a simple kustomization without starting kustomize. A
+//! result of `None` always means that the case is not simple, so kustomize is needed.
 
 use super::{has_only, metadata};
 use crate::{
@@ -17,11 +18,19 @@ use std::{fs, path::Path};
 /// Returns a ConfigMap for each entry of `configMapGenerator`.
 pub(super) fn config_maps(kustomization: &Kustomization) -> Option<Vec<Object>> {
     let generators = kustomization.object.items_at("/configMapGenerator");
-    generators.map(|(at, generator)| generate(kustomization, &at, generator)).collect()
+    generators
+        .map(|(generator_pointer, generator)| {
+            generate(kustomization, &generator_pointer, generator)
+        })
+        .collect()
 }
 
-/// Makes the ConfigMap of one generator, to which `at` points.
-fn generate(kustomization: &Kustomization, at: &str, generator: &Value) -> Option<Object> {
+/// Makes the ConfigMap of one generator, which is at `generator_pointer` in the kustomization.
+fn generate(
+    kustomization: &Kustomization,
+    generator_pointer: &str,
+    generator: &Value,
+) -> Option<Object> {
     let name = generator["name"].as_str()?;
     if name.is_empty() || !has_only(generator, &["name", "files", "options"]) {
         return None;
@@ -29,10 +38,10 @@ fn generate(kustomization: &Kustomization, at: &str, generator: &Value) -> Optio
 
     let document = &kustomization.object;
     let json = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-    let mut config_map = Object::made(json, document.place_of(at));
-    let name_place = document.place_of(&format!("{at}/name"));
+    let mut config_map = Object::made(json, document.place_of(generator_pointer));
+    let name_place = document.place_of(&format!("{generator_pointer}/name"));
     config_map.places.insert("/metadata/name".to_owned(), name_place);
-    apply_options(document, at, &mut config_map)?;
+    apply_options(document, generator_pointer, &mut config_map)?;
 
     let entries = generator["files"].as_array()?;
     if entries.is_empty() {
@@ -46,15 +55,25 @@ fn generate(kustomization: &Kustomization, at: &str, generator: &Value) -> Optio
 
 /// Applies `generatorOptions`, and then the generator's own options. These override the former, but
 /// cannot turn the hash suffix on again.
-fn apply_options(document: &Object, generator_at: &str, config_map: &mut Object) -> Option<()> {
+fn apply_options(
+    document: &Object,
+    generator_pointer: &str,
+    config_map: &mut Object,
+) -> Option<()> {
     let mut is_hash_disabled = false;
-    for at in ["/generatorOptions".to_owned(), format!("{generator_at}/options")] {
-        let Some(options) = document.at(&at) else { continue };
+    for options_pointer in ["/generatorOptions".to_owned(), format!("{generator_pointer}/options")]
+    {
+        let Some(options) = document.at(&options_pointer) else { continue };
         for (field, value) in options.as_object()? {
             match field.as_str() {
                 "disableNameSuffixHash" => is_hash_disabled |= value.as_bool()?,
                 "labels" | "annotations" => {
-                    metadata::add(document, &format!("{at}/{field}"), field, config_map)?;
+                    metadata::add(
+                        document,
+                        &format!("{options_pointer}/{field}"),
+                        field,
+                        config_map,
+                    )?;
                 }
                 _ => return None,
             }
@@ -68,8 +87,8 @@ fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &BaseFold
     let file_name = entry.rsplit('/').next()?;
     let (key, relative_path) = entry.split_once('=').unwrap_or((file_name, entry));
 
-    let at = pointer::join("/data", key);
-    let is_duplicate = config_map.at(&at).is_some();
+    let data_pointer = pointer::join("/data", key);
+    let is_duplicate = config_map.at(&data_pointer).is_some();
     if !is_plain_key(key) || is_duplicate {
         return None;
     }
@@ -87,8 +106,8 @@ fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &BaseFold
         return None;
     }
 
-    pointer::set(&mut config_map.json, &at, text.into());
-    config_map.places.insert(at, Place::of_file(path));
+    pointer::set(&mut config_map.json, &data_pointer, text.into());
+    config_map.places.insert(data_pointer, Place::of_file(path));
     Some(())
 }
 

@@ -1,8 +1,11 @@
 //! Reads a kustomization that only lists releases and other objects without pods.
 //!
-//! A GitOps repository has hundreds of them, and starting kustomize for each takes most of a run.
-//! In any doubt the functions here return `None`. Kustomize then builds the kustomization, and
-//! reports its mistakes.
+//! This is a fast path that does not start kustomize. A release is an object that installs a chart
+//! or a folder, such as a Flux HelmRelease or an Argo CD Application.
+//!
+//! A GitOps repository has hundreds of such kustomizations, and starting kustomize for each takes
+//! most of a run. In any doubt the functions here return `None`. Kustomize then builds the
+//! kustomization, and reports its mistakes.
 
 mod generators;
 mod metadata;
@@ -90,6 +93,7 @@ pub(in crate::manifest) fn read(build: &KustomizeBuild) -> Option<ManifestSet> {
     for object in &mut objects {
         object.json.sort_all_objects();
     }
+    // Namespaces come first.
     objects.sort_by_cached_key(|object| {
         (object.kind() != "Namespace", object.group().to_owned(), object.key())
     });
@@ -105,6 +109,7 @@ fn read_folder(
     root: &BaseFolder,
 ) -> Option<Vec<Object>> {
     let real_folder = root.real(folder);
+    // The guard refuses folders that include each other, or that are nested too deeply.
     let guard = parent_guard.follow(&real_folder).ok()?;
     let kustomization = Kustomization::edited_or_read(folder, edited, root).ok().flatten()?;
     let document = &kustomization.object;
@@ -211,7 +216,8 @@ fn read_file(file: &Path, root: &BaseFolder) -> Option<Vec<Object>> {
 
     let mut set = ManifestSet::default();
     set.read_in(&text, file).ok()?;
-    // A remark is about YAML that kustomize reads in another way, such as `yes` or a duplicate key.
+    // The parser leaves a remark on YAML that kustomize reads in another way, such as `yes` or a
+    // duplicate key.
     (set.remarks.is_empty() && set.objects.iter().all(is_plain_object)).then_some(set.objects)
 }
 

@@ -1,5 +1,8 @@
-//! Applies the patches that merge fields into the `spec` of custom resources. GitOps repositories
-//! set defaults for all releases with them.
+//! Applies the kustomize patches that merge fields into the `spec` of custom resources. GitOps
+//! repositories use such patches to set defaults for all their Helm releases.
+//!
+//! This is part of the fast path that reads a simple kustomization without starting kustomize. In
+//! `map(value, "")`, the empty JSON pointer means the value itself.
 
 use crate::manifest::{
     Object, is_built_in,

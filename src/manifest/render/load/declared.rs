@@ -1,7 +1,11 @@
-//! Follows the releases that a set declares, into their folders and charts.
+//! Follows the releases that a manifest set declares, into their folders and charts.
 //!
-//! A Flux Kustomization or an Argo CD Application may name a folder whose objects declare further
+//! A release is something that a GitOps tool installs: a Helm chart or a folder of manifests. A
+//! Flux Kustomization or an Argo CD Application may name a folder whose objects declare further
 //! releases, and a chart may render such declarations too. A nested loader reads each level.
+//!
+//! A [`Guard`] stops cycles and limits the size of what is read. A remark is a note for the user
+//! with a location.
 
 use super::{Loader, PlanObjects};
 use crate::{
@@ -41,6 +45,7 @@ struct FolderDeclaration<'d> {
 }
 
 impl Loader {
+    /// Returns a loader for the next level, which shares this loader's options and outer objects.
     fn nested(&self, guard: Guard) -> Self {
         Self {
             guard,
@@ -113,8 +118,8 @@ impl Loader {
         self.outer_objects = self.outer_objects.iter().cloned().chain(sources).collect();
         let mut declarations =
             find_releases_below(&self.outer_objects, objects, helmfiles, &self.options);
-        for declared in &mut declarations {
-            if let Ok(Installs::Manifests(folder)) = &mut declared.installs {
+        for declaration in &mut declarations {
+            if let Ok(Installs::Manifests(folder)) = &mut declaration.installs {
                 folder.variables.supplied.clone_from(&hashes);
             }
         }
@@ -124,7 +129,8 @@ impl Loader {
     /// Builds the folders that hold a source of Flux variables, and returns the objects from the
     /// files of those sources. `folders` must not be empty.
     async fn build_variable_sources(&mut self, folders: &[&AppliedFolder]) -> Vec<Object> {
-        let declaring_file = &folders[0].overlay.0.place.file;
+        let first_overlay = &folders[0].overlay.0;
+        let declaring_file = &first_overlay.place.file;
         let source_files = files_with_variables(declaring_file, &self.options.trust);
         if source_files.is_empty() {
             return Vec::new();
@@ -172,14 +178,14 @@ impl Loader {
         declarations: &[ReleaseDeclaration],
         set: &mut ManifestSet,
     ) -> Result<ManifestSet, ManifestError> {
-        for declared in declarations {
-            self.releases.declared.insert(declared.summary(&set.objects));
-            self.releases.referred.extend(declared.sources());
+        for declaration in declarations {
+            self.releases.declared.insert(declaration.summary(&set.objects));
+            self.releases.referred.extend(declaration.sources());
         }
 
         let mut used_paths: BTreeSet<PathBuf> = declarations
             .iter()
-            .filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))))
+            .filter(|declaration| matches!(declaration.installs, Ok(Installs::Chart(_))))
             .flat_map(ReleaseDeclaration::paths)
             .collect();
         self.releases.used.extend(used_paths.iter().cloned());
@@ -187,7 +193,7 @@ impl Loader {
 
         let mut pending: Vec<&ReleaseDeclaration> = declarations
             .iter()
-            .filter(|declared| declared.is_selected(self.is_selected, &self.options.charts))
+            .filter(|declaration| declaration.is_selected(self.is_selected, &self.options.charts))
             .collect();
         let mut installed =
             self.follow_folders(&mut pending, &set.objects, &mut used_paths).await?;
@@ -209,7 +215,7 @@ impl Loader {
         used_paths: &BTreeSet<PathBuf>,
     ) {
         let declaring_files: BTreeSet<&Path> =
-            declarations.iter().map(|declared| declared.place.file.as_path()).collect();
+            declarations.iter().map(|declaration| declaration.place.file.as_path()).collect();
         let is_read_again = |file: &Path| {
             let is_used = file.ancestors().any(|ancestor| used_paths.contains(ancestor));
             is_used && (!declaring_files.contains(file) || self.releases.followed.contains(file))
@@ -229,28 +235,30 @@ impl Loader {
     /// objects. The paths that were read are added to `used_paths`.
     ///
     /// Their declarations are removed from `pending`. So are the declarations within such a folder,
-    /// because they count as Flux or Argo CD has changed them.
+    /// because they must be read with the changes that Flux or Argo CD makes to that folder.
     async fn follow_folders(
         &mut self,
         pending: &mut Vec<&ReleaseDeclaration>,
         siblings: &[Object],
         used_paths: &mut BTreeSet<PathBuf>,
     ) -> Result<ManifestSet, ManifestError> {
-        if pending.iter().any(|declared| declared.folder().is_some()) {
+        if pending.iter().any(|declaration| declaration.folder().is_some()) {
             self.remember_config_maps_and_secrets(siblings);
         }
 
         let mut installed = ManifestSet::default();
         while let Some(outermost) = take_outermost(pending) {
             let results = self.read_folders(outermost, used_paths).await?;
-            for (FolderDeclaration { declared, folder }, result) in results {
+            for (FolderDeclaration { declared: declaration, folder }, result) in results {
                 if let Ok((set, nested)) = &result {
-                    self.releases.owned.extend(declared.owned_objects(&set.objects, &nested.owned));
+                    self.releases
+                        .owned
+                        .extend(declaration.owned_objects(&set.objects, &nested.owned));
                 }
                 match self.merge_nested(result, &mut installed)? {
-                    Ok(()) => mark_folder_as_read(declared, folder, pending, used_paths),
+                    Ok(()) => mark_folder_as_read(declaration, folder, pending, used_paths),
                     Err(reason) => self.releases.leave_out_folder(
-                        declared,
+                        declaration,
                         folder,
                         siblings,
                         &reason,
@@ -259,11 +267,12 @@ impl Loader {
                 }
             }
 
-            // The first set may be a whole tree, with the plain files of folders at any depth.
+            // The outermost set may be a whole tree that includes the plain files of declared
+            // folders at any depth. Those files have now been read through their declarations.
             if !self.is_selected {
                 let followed = &self.releases.followed;
                 let root = self.options.root();
-                pending.retain(|declared| !followed.contains(&*declared.place.file));
+                pending.retain(|declaration| !followed.contains(&*declaration.place.file));
                 used_paths
                     .extend(followed.iter().filter(|path| path.under(root).is_file()).cloned());
             }
@@ -288,10 +297,10 @@ impl Loader {
     ) -> Result<Vec<(FolderDeclaration<'d>, NestedResult)>, ManifestError> {
         let mut entered = Vec::new();
         let mut reads = Vec::new();
-        for FolderDeclaration { declared, folder } in declarations {
-            let Some(guard) = self.enter_folder(declared, folder)? else { continue };
-            if guard.is_first_visit((&declared.place, folder.identity())) {
-                entered.push(FolderDeclaration { declared, folder });
+        for FolderDeclaration { declared: declaration, folder } in declarations {
+            let Some(guard) = self.enter_folder(declaration, folder)? else { continue };
+            if guard.is_first_visit((&declaration.place, folder.identity())) {
+                entered.push(FolderDeclaration { declared: declaration, folder });
                 reads.push(self.nested(guard).read_folder(folder));
             } else {
                 used_paths.insert(folder.path.clone());
@@ -305,10 +314,10 @@ impl Loader {
     /// Returns the guard for reading a folder. `None` if reading the folder would add nothing.
     fn enter_folder(
         &mut self,
-        declared: &ReleaseDeclaration,
+        declaration: &ReleaseDeclaration,
         folder: &AppliedFolder,
     ) -> Result<Option<Guard>, ManifestError> {
-        if !folder.changes_objects() && declared.place.file.starts_with(&folder.path) {
+        if !folder.changes_objects() && declaration.place.file.starts_with(&folder.path) {
             return Ok(None);
         }
         if !folder.may_lead_to_redis() {
@@ -327,7 +336,7 @@ impl Loader {
         match followed {
             Ok(guard) => Ok(Some(guard)),
             Err(GuardError::Cycle) => Ok(None),
-            Err(refused) => Err(refused.at(declared.place.clone())),
+            Err(guard_error) => Err(guard_error.at(declaration.place.clone())),
         }
     }
 
@@ -369,12 +378,13 @@ impl Loader {
             for objects in rendered_charts {
                 let mut declarations = find_releases(&objects, &[], &self.options);
                 // A chart may render the Application that installs it.
-                declarations.retain(|declared| {
-                    self.guard.is_first_visit((declared.subject(), declared.fingerprint(&[])))
+                declarations.retain(|declaration| {
+                    self.guard.is_first_visit((declaration.subject(), declaration.fingerprint(&[])))
                 });
                 let Some(first) = declarations.first() else { continue };
 
-                let guard = self.guard.nest().map_err(|refused| refused.at(first.place.clone()))?;
+                let guard =
+                    self.guard.nest().map_err(|guard_error| guard_error.at(first.place.clone()))?;
                 let mut loader = self.nested(guard);
                 let mut siblings = ManifestSet { objects, remarks: Vec::new() };
                 let result = loader.install(&declarations, &mut siblings).await;
@@ -395,7 +405,7 @@ impl Loader {
             return;
         }
         let Some(needed) = needed_by_redis(set) else {
-            // Without a Redis no folder is read, and the last one leaves the list of skipped ones.
+            // Without a Redis, no folder is read. The last folder is still removed from the list.
             self.releases.skipped.pop();
             return;
         };
@@ -425,14 +435,14 @@ impl Loader {
 /// Adds a folder that was read to `used_paths`. If the folder holds declarations, its files are
 /// added too, and the declarations in these files are removed from `pending`.
 fn mark_folder_as_read(
-    declared: &ReleaseDeclaration,
+    declaration: &ReleaseDeclaration,
     folder: &AppliedFolder,
     pending: &mut Vec<&ReleaseDeclaration>,
     used_paths: &mut BTreeSet<PathBuf>,
 ) {
     used_paths.insert(folder.path.clone());
 
-    let holds_declarations = declared.place.file.starts_with(&folder.path)
+    let holds_declarations = declaration.place.file.starts_with(&folder.path)
         || pending.iter().any(|other| other.place.file.starts_with(&folder.path));
     if holds_declarations {
         let files = folder.files();
@@ -446,25 +456,29 @@ fn mark_folder_as_read(
 fn take_outermost<'d>(
     pending: &mut Vec<&'d ReleaseDeclaration>,
 ) -> Option<Vec<FolderDeclaration<'d>>> {
-    let first = pending.iter().position(|declared| declared.folder().is_some())?;
-    let folders: BTreeSet<&Path> =
-        pending.iter().filter_map(|declared| Some(declared.folder()?.path.as_path())).collect();
+    let first = pending.iter().position(|declaration| declaration.folder().is_some())?;
+    let folders: BTreeSet<&Path> = pending
+        .iter()
+        .filter_map(|declaration| Some(declaration.folder()?.path.as_path()))
+        .collect();
 
     let mut outermost: Vec<&ReleaseDeclaration> =
-        pending.extract_if(.., |declared| is_outermost(declared, &folders)).collect();
+        pending.extract_if(.., |declaration| is_outermost(declaration, &folders)).collect();
     if outermost.is_empty() {
         outermost.push(pending.remove(first));
     }
     outermost
         .into_iter()
-        .map(|declared| Some(FolderDeclaration { declared, folder: declared.folder()? }))
+        .map(|declaration| {
+            Some(FolderDeclaration { declared: declaration, folder: declaration.folder()? })
+        })
         .collect()
 }
 
 /// Whether a declaration applies a folder, and its file lies in none of `folders` but that one.
-fn is_outermost(declared: &ReleaseDeclaration, folders: &BTreeSet<&Path>) -> bool {
-    let Some(folder) = declared.folder() else { return false };
-    let mut ancestors = declared.place.file.ancestors();
+fn is_outermost(declaration: &ReleaseDeclaration, folders: &BTreeSet<&Path>) -> bool {
+    let Some(folder) = declaration.folder() else { return false };
+    let mut ancestors = declaration.place.file.ancestors();
     ancestors.all(|ancestor| ancestor == folder.path || !folders.contains(ancestor))
 }
 
@@ -500,10 +514,11 @@ fn may_affect_redis(text: &str, needed: &BTreeSet<NeededObject>) -> bool {
 /// their namespaces that the set lacks. `None` if the set has no Redis.
 fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<NeededObject>> {
     let objects = set.objects.iter().map(without_field_places).collect();
-    let mut settled = ManifestSet { objects, remarks: Vec::new() };
-    settled.finalize();
-    let index = ObjectIndex::new(&settled);
+    let mut finalized = ManifestSet { objects, remarks: Vec::new() };
+    finalized.finalize();
+    let index = ObjectIndex::new(&finalized);
     let roles = Roles::from_index(&index);
+    // Return `None` if there is no Redis or Sentinel.
     roles.servers().next()?;
 
     let mut needed = BTreeSet::new();

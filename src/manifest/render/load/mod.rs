@@ -2,6 +2,10 @@
 //!
 //! The objects that are read may declare Helm releases or further folders, as those of Flux and
 //! Argo CD do. The submodule `declared` follows these declarations.
+//!
+//! A plan lists the kustomizations, charts and plain files to read below a path. A remark is a note
+//! for the user with a location. The roles of a set say which of its containers are Redis servers,
+//! Sentinels and so on.
 
 mod declared;
 
@@ -99,11 +103,15 @@ impl ManifestSet {
         path: &Path,
         options: &LoadOptions,
     ) -> Result<(Self, Releases), ManifestError> {
-        let given = path.to_owned();
+        let given_path = path.to_owned();
         if compose::is_compose_file(path, options.root()) {
             let trust = options.trust.clone();
             return blocking(path, move || {
-                Self::load_compose(&compose::files_of(&given, trust.root()), String::new(), &trust)
+                Self::load_compose(
+                    &compose::files_of(&given_path, trust.root()),
+                    String::new(),
+                    &trust,
+                )
             })
             .await;
         }
@@ -113,7 +121,7 @@ impl ManifestSet {
             Some(release) => loader.read_release(&release).await?,
             None => {
                 let root = options.root().clone();
-                let plan = blocking(path, move || plan(&given, &root)).await?;
+                let plan = blocking(path, move || plan(&given_path, &root)).await?;
                 loader.read(path, plan, None).await?
             }
         };
@@ -157,10 +165,11 @@ struct Loader {
     releases: Releases,
     /// The error of the first chart that was left out because it cannot be rendered.
     first_chart_error: Option<ManifestError>,
+    /// Stops cycles between folders, and limits the size of what is read.
     guard: Guard,
     /// Whether `--release` has selected the release that leads here, and so all releases within it.
     is_selected: bool,
-    /// The ConfigMaps and Secrets of the sets that lead here.
+    /// The ConfigMaps and Secrets of the outer sets whose declarations lead to this folder.
     outer_objects: Arc<[Object]>,
 }
 
@@ -208,6 +217,7 @@ impl Loader {
         } else {
             set.finalize();
         }
+        // Mark each server that depends on a Flux variable which could not be substituted.
         self.releases.unresolved.add_obstacles(&mut set);
 
         if !set.objects.is_empty() || declares_releases {
@@ -232,7 +242,8 @@ impl Loader {
             place: release.place(self.options.root()),
             words,
         })?;
-        self.follow_charts(0, &mut set).await?;
+        let earlier_releases = 0;
+        self.follow_charts(earlier_releases, &mut set).await?;
         Ok(set)
     }
 
@@ -248,7 +259,7 @@ impl Loader {
             self.record_followed(&plan, folder);
         } else {
             let followed = self.guard.follow(self.options.root().real(path));
-            self.guard = followed.map_err(|refused| refused.at(Place::of_file(path)))?;
+            self.guard = followed.map_err(|guard_error| guard_error.at(Place::of_file(path)))?;
         }
 
         let helmfiles = helmfiles_in(path, &plan.files, self.options.root());
@@ -307,9 +318,10 @@ impl Loader {
         }
 
         let RenderPlan { mut kustomizations, files: plain_files, parsed, .. } = plan;
-        let given = path.to_owned();
+        let given_path = path.to_owned();
         let root = self.options.root().clone();
-        let plain = blocking(path, move || read_files(&given, &plain_files, parsed, &root)).await?;
+        let plain =
+            blocking(path, move || read_files(&given_path, &plain_files, parsed, &root)).await?;
         if folder.is_none() && !kustomizations.is_empty() {
             self.remove_declared_kustomizations(&mut kustomizations, &plain.objects)?;
         }
@@ -401,13 +413,14 @@ impl Loader {
         Ok(set)
     }
 
-    /// Builds one kustomization. `given` is the path that is being loaded.
+    /// Builds one kustomization. `given_path` is the path that is being loaded.
     async fn kustomize(
         &mut self,
-        given: &Path,
+        given_path: &Path,
         mut build: KustomizeBuild,
     ) -> Result<ManifestSet, ManifestError> {
         Kustomization::check_references(&build.folder, build.edited.as_ref(), &build.trust)?;
+        // A simple kustomization can be read without starting kustomize.
         if let Some(set) = listing::read(&build) {
             return Ok(set);
         }
@@ -430,6 +443,7 @@ impl Loader {
             }
         };
 
+        // Record that the secrets of each missing file get made-up values (stand-ins).
         for secret in &missing_secrets {
             remarks.push((secret.place.clone(), format!("{} {}", secret.name, ignore::LEFT_OUT)));
             self.releases.referred.extend(ignore::gitignores(&secret.file, self.options.root()));
@@ -440,9 +454,10 @@ impl Loader {
             self.first_chart_error = first_failure;
         }
 
-        let path = given.to_owned();
+        let path = given_path.to_owned();
         let mut set =
-            blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;
+            blocking(given_path, move || build.objects(&path, &output, &rendered_in, charts))
+                .await?;
         check_redis_is_not_missing(&set, &missing_secrets)?;
         set.remarks.append(&mut remarks);
         Ok(set)
@@ -488,7 +503,8 @@ impl Loader {
     }
 }
 
-/// Runs kustomize. If that fails for an unedited example, its prerendered output is used.
+/// Runs kustomize. If that fails for one of this program's own examples, and the example is
+/// unedited, returns the prerendered output that comes with it.
 async fn render_or_use_prerendered(
     build: &KustomizeBuild,
     charts: &BTreeMap<PathBuf, ManifestSet>,
@@ -544,7 +560,7 @@ fn quote_first_remarks(set: &ManifestSet) -> String {
 
 /// Reads plain manifest files in parallel. `parsed` has those that were read already.
 fn read_files(
-    given: &Path,
+    given_path: &Path,
     paths: &[PathBuf],
     mut parsed: BTreeMap<PathBuf, ManifestSet>,
     root: &BaseFolder,
@@ -561,13 +577,13 @@ fn read_files(
             Some(file_set) => file_set,
             None => result?,
         };
-        if !file_set.objects.is_empty() && is_in_subfolder(file, given, root) {
+        if !file_set.objects.is_empty() && is_in_subfolder(file, given_path, root) {
             in_subfolders.push(file.as_path());
         }
         set.append(file_set);
     }
 
-    remark_on_subfolders(&mut set, given, &in_subfolders);
+    remark_on_subfolders(&mut set, given_path, &in_subfolders);
     Ok(set)
 }
 
@@ -577,23 +593,23 @@ fn read_file(file: &Path, root: &BaseFolder) -> Result<ManifestSet, ManifestErro
     Ok(set)
 }
 
-/// Whether a file is below the folder `given`, but not directly in it.
-fn is_in_subfolder(file: &Path, given: &Path, root: &BaseFolder) -> bool {
-    let folder = files::normalize_path(given);
-    given.under(root).is_dir()
+/// Whether a file is below the folder `given_path`, but not directly in it.
+fn is_in_subfolder(file: &Path, given_path: &Path, root: &BaseFolder) -> bool {
+    let folder = files::normalize_path(given_path);
+    given_path.under(root).is_dir()
         && files::normalize_path(file).starts_with(&folder)
         && file.parent().map(files::normalize_path) != Some(folder)
 }
 
 /// Warns that `kubectl apply` needs `-R` for the manifests in subfolders, if there are any.
-fn remark_on_subfolders(set: &mut ManifestSet, given: &Path, in_subfolders: &[&Path]) {
+fn remark_on_subfolders(set: &mut ManifestSet, given_path: &Path, in_subfolders: &[&Path]) {
     let [first, others @ ..] = in_subfolders else { return };
-    let first = first.strip_prefix(given).unwrap_or(first).display();
+    let first = first.strip_prefix(given_path).unwrap_or(first).display();
     let more =
         if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
 
-    let normalized = files::normalize_path(given);
-    let folder = if normalized == Path::new("") { given } else { normalized.as_path() };
+    let normalized = files::normalize_path(given_path);
+    let folder = if normalized == Path::new("") { given_path } else { normalized.as_path() };
     set.remark(
         Place::of_file(folder),
         format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"),

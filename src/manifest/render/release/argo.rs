@@ -1,5 +1,8 @@
 //! Reads an Argo CD `Application`, and works out the chart or the folder that each of its sources
 //! installs.
+//!
+//! Each source becomes a [`ReleaseDeclaration`], which is rendered later. A [`Trust`] says which
+//! files the run may read, and holds the folder to which paths are relative.
 
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
@@ -50,34 +53,34 @@ pub(super) fn read(application: &Object, trust: &Trust) -> Vec<ReleaseDeclaratio
     sources
         .into_iter()
         .filter(|(_, source)| has(source, "/chart") || has(source, "/path"))
-        .map(|(at, source)| read_source(application, &at, source, trust))
+        .map(|(source_pointer, source)| read_source(application, &source_pointer, source, trust))
         .collect()
 }
 
-/// Reads the source to which `at` points, with the options of its override files.
+/// Reads the source at `source_pointer`, with the options of its override files.
 fn read_source(
     application: &Object,
-    at: &str,
+    source_pointer: &str,
     source: &Value,
     trust: &Trust,
 ) -> ReleaseDeclaration {
     let overrides = override_files(application, source, trust.root());
     let mut merged = application.clone();
-    let installs = merge_overrides(&mut merged, at, &overrides, trust).and_then(|()| {
-        let source = merged.at(at).unwrap_or(source);
-        ApplicationSource { application: &merged, at, source, trust }.installs()
+    let installs = merge_overrides(&mut merged, source_pointer, &overrides, trust).and_then(|()| {
+        let source = merged.at(source_pointer).unwrap_or(source);
+        ApplicationSource { application: &merged, at: source_pointer, source, trust }.installs()
     });
 
-    let mut declared = ReleaseDeclaration::new(
+    let mut declaration = ReleaseDeclaration::new(
         application.kind(),
         application.name(),
         &merged,
-        at,
+        source_pointer,
         installs,
         trust,
     );
-    declared.referred.extend(overrides);
-    declared
+    declaration.referred.extend(overrides);
+    declaration
 }
 
 /// Returns the files in a source's folder that override its options.
@@ -92,10 +95,10 @@ fn override_files(application: &Object, source: &Value, root: &BaseFolder) -> Ve
     names.iter().map(|name| folder.join(name)).filter(|file| file.under(root).is_file()).collect()
 }
 
-/// Merges the options in the override files into the source to which `at` points.
+/// Merges the options in the override files into the source at `source_pointer`.
 fn merge_overrides(
     application: &mut Object,
-    at: &str,
+    source_pointer: &str,
     overrides: &[PathBuf],
     trust: &Trust,
 ) -> Result<(), String> {
@@ -103,7 +106,7 @@ fn merge_overrides(
         let file = values::checked_path(file.clone(), trust)?;
         let options = values::read(&file, trust.root())?;
         for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
-            application.merge_field(&format!("{at}{field}"), &options, field);
+            application.merge_field(&format!("{source_pointer}{field}"), &options, field);
         }
     }
     Ok(())
@@ -169,8 +172,8 @@ impl ApplicationSource<'_> {
     }
 
     fn namespace(&self) -> Option<String> {
-        let of_helm = self.source["helm"]["namespace"].as_str();
-        of_helm.or(self.application.str_at("/spec/destination/namespace")).map(str::to_owned)
+        let helm_namespace = self.source["helm"]["namespace"].as_str();
+        helm_namespace.or(self.application.str_at("/spec/destination/namespace")).map(str::to_owned)
     }
 
     /// Finds a path that is relative to the root of the repository.
@@ -183,23 +186,29 @@ impl ApplicationSource<'_> {
     /// Returns the release of a chart with the source's `helm` options.
     fn release(&self, chart: ChartSource) -> Result<Release, String> {
         let helm = &self.source["helm"];
-        let at = self.at;
+        let source_pointer = self.at;
 
         let mut values = Vec::new();
         for name in list(helm, "/valueFiles").iter().filter_map(Value::as_str) {
             values.extend(self.values_file(name, &chart)?);
         }
         let inline_field = if has(helm, "/valuesObject") { "valuesObject" } else { "values" };
-        values.extend(values::inline(self.application, &format!("{at}/helm/{inline_field}"))?);
+        values.extend(values::inline(
+            self.application,
+            &format!("{source_pointer}/helm/{inline_field}"),
+        )?);
 
-        let parameters = self.application.items_at(&format!("{at}/helm/parameters"));
-        let set = parameters.map(|(at, _)| SetValue::from_entry(self.application, &at)).collect();
+        let parameters = self.application.items_at(&format!("{source_pointer}/helm/parameters"));
+        let set = parameters
+            .map(|(pointer, _)| SetValue::from_entry(self.application, &pointer))
+            .collect();
         let name = helm["releaseName"].as_str().unwrap_or(self.application.name());
         Ok(Release {
             name: Some(name.to_owned()),
             namespace: self.namespace(),
             values,
             set,
+            // Argo CD applies the output of `helm template`.
             is_templated: true,
             keeps_secrets: keeps_secrets(self.application),
             ..Release::new(chart)
@@ -268,9 +277,9 @@ impl ApplicationSource<'_> {
 
     /// Translates the source's `kustomize` options into the fields of a kustomization.
     fn overlay(&self, folder: &Path) -> Result<KustomizeOverlay, String> {
-        let options_at = format!("{}/kustomize", self.at);
+        let options_pointer = format!("{}/kustomize", self.at);
         let mut overlay =
-            KustomizeOverlay::from_fields(self.application, &options_at, &OVERLAY_FIELDS);
+            KustomizeOverlay::from_fields(self.application, &options_pointer, &OVERLAY_FIELDS);
         if overlay.is_empty() {
             return Ok(overlay);
         }
@@ -339,8 +348,10 @@ fn repository_name(source: &Value) -> &str {
     url.rsplit('/').next().unwrap_or_default()
 }
 
-/// Whether a source names the root of another repository. `path: .` exists in every tree, so it
-/// only means `folder` if that has the kustomization or the chart which the source renders.
+/// Whether a source names the root of another repository.
+///
+/// `path: .` exists in every repository. So it refers to our `folder` only if that folder has the
+/// kustomization or the chart which the source's options are for.
 pub(super) fn means_another_root(source: &Value, folder: &Path, root: &BaseFolder) -> bool {
     let is_root =
         source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());

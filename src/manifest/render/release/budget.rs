@@ -1,5 +1,7 @@
-//! Limits the time that is spent on advice about a Helm release. Waiting for a processor does not
-//! count, so a busy machine gives the same advice.
+//! Limits the time that is spent on advice about a Helm release: the search for chart values that
+//! fix a finding. Each step of that search renders the chart.
+//!
+//! Time spent waiting for a processor does not count, so a busy machine gives the same advice.
 
 use nix::sys::{
     resource::{UsageWho, getrusage},
@@ -38,11 +40,11 @@ impl AdviceBudget {
     /// Counts the time of the current step, and starts to time the next.
     pub(crate) fn end_step(&mut self) {
         let Some(start) = self.step_start else { return };
-        let on_processor = match (processor_time(), start.processor_time) {
+        let processor_elapsed = match (processor_time(), start.processor_time) {
             (Some(now), Some(at_start)) => now.saturating_sub(at_start),
             _ => Duration::MAX,
         };
-        let used = on_processor.min(start.clock.elapsed());
+        let used = processor_elapsed.min(start.clock.elapsed());
 
         self.spent += used;
         self.longest = self.longest.max(used);

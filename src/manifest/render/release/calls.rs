@@ -1,5 +1,7 @@
-//! Rewrites the calls of `now`, `randInt` and `lookup` in a Go template. No flag of `helm template`
-//! sets what they return.
+//! Rewrites the calls of `now`, `randInt` and `lookup` in the Go templates of a Helm chart, so that
+//! the caller controls what they return. No flag of `helm template` does that.
+//!
+//! An action is the part of a template between `{{` and `}}`.
 
 /// The replacements for the calls.
 ///

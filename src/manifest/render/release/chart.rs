@@ -2,6 +2,10 @@
 //!
 //! If Helm must see the chart in a changed form, a copy is written to a scratch folder. The user's
 //! own folder is never changed.
+//!
+//! A [`Guard`] stops cycles between charts and limits the size of what is unpacked. A
+//! [`ReleaseRevision`] says whether the chart is rendered as an installation or as an upgrade, for
+//! which its templates may have to be rewritten.
 
 use super::{ChartSource, Remote, revision::ReleaseRevision, values};
 use crate::{
@@ -33,6 +37,7 @@ const TAR_HEADER_BYTES: u64 = 512;
 /// The contents of files, by their path within a chart.
 type ChartFiles = BTreeMap<PathBuf, Vec<u8>>;
 
+/// A Helm chart in memory, with its subcharts.
 #[derive(Debug)]
 pub(super) struct Chart {
     /// The chart's path in reports. The files of an archive are named as if it were a folder.
@@ -162,7 +167,7 @@ impl Chart {
         display_path: &Path,
         parent_guard: &Guard,
     ) -> io::Result<Self> {
-        let guard = parent_guard.nest().map_err(|refused| guard_error(display_path, refused))?;
+        let guard = parent_guard.nest().map_err(|error| guard_error(display_path, error))?;
 
         let mut files = ChartFiles::new();
         let mut files_by_subchart = BTreeMap::<PathBuf, ChartFiles>::new();
@@ -204,15 +209,16 @@ impl Chart {
         })
     }
 
-    /// Pulls the dependencies that the values do not disable. `given` has the user's values.
+    /// Pulls the dependencies that the values do not disable.
     pub(super) async fn pull_dependencies(
         &mut self,
-        given: &Value,
+        user_values: &Value,
         options: &LoadOptions,
     ) -> Result<(), String> {
         if !self.pending().is_empty() {
-            let values = self.with_defaults(given);
-            self.pull_enabled(vec![String::new()], &values, &Guard::default(), options).await?;
+            let values = self.with_defaults(user_values);
+            let root_prefix = String::new();
+            self.pull_enabled(vec![root_prefix], &values, &Guard::default(), options).await?;
             self.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -247,7 +253,7 @@ impl Chart {
     fn check_aliases(&self, parent_guard: &Guard) -> io::Result<()> {
         let guard = parent_guard
             .follow(std::ptr::from_ref(self))
-            .map_err(|refused| guard_error(&self.display_path.join("Chart.yaml"), refused))?;
+            .map_err(|error| guard_error(&self.display_path.join("Chart.yaml"), error))?;
         for (_, subchart) in self.named_subcharts() {
             subchart.check_aliases(&guard)?;
         }
@@ -393,15 +399,15 @@ impl Chart {
         values::documents(&text, &place).unwrap_or_default()
     }
 
-    /// Returns the default values with `given` merged over them.
-    pub(super) fn with_defaults(&self, given: &Value) -> Value {
+    /// Returns the default values with the user's values merged over them.
+    pub(super) fn with_defaults(&self, user_values: &Value) -> Value {
         let mut merged = json!({});
         for (prefix, defaults) in self.defaults() {
             if defaults.json.is_object() {
                 values::merge(&mut merged, &values::overlay(&[(prefix, defaults.json)]));
             }
         }
-        values::merge(&mut merged, given);
+        values::merge(&mut merged, user_values);
         merged
     }
 
@@ -419,11 +425,12 @@ impl Chart {
         places
     }
 
-    /// Whether the default of the value at a pointer is a boolean. Templates take any text for
-    /// true.
-    pub(super) fn has_boolean_default(&self, at: &str) -> bool {
+    /// Whether the default of the value at a JSON pointer is a boolean. That matters because
+    /// templates take any text, even "false", for true.
+    pub(super) fn has_boolean_default(&self, value_pointer: &str) -> bool {
         self.defaults().iter().any(|(prefix, values)| {
-            let default = at.strip_prefix(prefix).and_then(|in_chart| values.at(in_chart));
+            let default =
+                value_pointer.strip_prefix(prefix).and_then(|in_chart| values.at(in_chart));
             default.is_some_and(Value::is_boolean)
         })
     }
@@ -575,7 +582,7 @@ fn remote_dependency(dependency: &Value, lock: &Value) -> Remote {
         ..Remote::default()
     };
 
-    // An exact version wins, because the lock may be older.
+    // An exact version in `Chart.yaml` wins, because the lock file may be older.
     if !remote.is_pinned()
         && let Some(locked) = list(lock, "/dependencies").iter().find(|entry| entry["name"] == name)
     {
@@ -613,9 +620,10 @@ fn is_disabled(dependency: &Value, prefix: &str, values: &Value) -> bool {
     let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
     let conditions = text(dependency, "/condition").split(',').map(str::trim);
     for key in conditions.filter(|key| !key.is_empty()) {
-        let at = values::key_to_pointer(key);
-        let global = if key.starts_with("global.") { pointer::get(values, &at) } else { None };
-        let value = global.or_else(|| pointer::get(values, &format!("{prefix}{at}")));
+        let key_pointer = values::key_to_pointer(key);
+        let global =
+            if key.starts_with("global.") { pointer::get(values, &key_pointer) } else { None };
+        let value = global.or_else(|| pointer::get(values, &format!("{prefix}{key_pointer}")));
         match value.and_then(Value::as_bool) {
             Some(is_enabled) => return !is_enabled,
             // The dependency's own defaults may have this key.
@@ -666,7 +674,7 @@ fn read_folder(chart: &Path, guard: &Guard, root: &BaseFolder) -> io::Result<Cha
 
             if on_disk.is_dir() && is_in_needed_folder {
                 let followed = guard.follow(root.real(&path));
-                to_visit.push((name, followed.map_err(|refused| guard_error(&path, refused))?));
+                to_visit.push((name, followed.map_err(|error| guard_error(&path, error))?));
             } else if on_disk.is_file() && is_needed {
                 spend_file_size(&guard, &path, on_disk.metadata()?.len())?;
                 files.insert(name, fs::read(on_disk)?);
@@ -680,11 +688,11 @@ fn read_folder(chart: &Path, guard: &Guard, root: &BaseFolder) -> io::Result<Cha
 /// counts as much as its header in an archive.
 fn spend_file_size(guard: &Guard, file: &Path, size: u64) -> io::Result<()> {
     let bytes = usize::try_from(size.max(TAR_HEADER_BYTES)).unwrap_or(usize::MAX);
-    guard.spend(Cost::Content, bytes).map_err(|refused| guard_error(file, refused))
+    guard.spend(Cost::Content, bytes).map_err(|error| guard_error(file, error))
 }
 
-fn guard_error(path: &Path, refused: GuardError) -> io::Error {
-    io::Error::other(refused.at(Place::of_file(path)))
+fn guard_error(path: &Path, error: GuardError) -> io::Error {
+    io::Error::other(error.at(Place::of_file(path)))
 }
 
 /// Returns the text that Helm must see instead of a file's content, or `None` if the file can stay.

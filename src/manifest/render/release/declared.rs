@@ -2,6 +2,8 @@
 //!
 //! A declaration is a Flux HelmRelease or Kustomization, a source of an Argo CD Application, or a
 //! release of a helmfile or a kustomization. It installs a chart or a folder of manifests.
+//!
+//! A [`Trust`] says which files the run may read, and holds the folder to which paths are relative.
 
 use super::{
     AppliedFolder, ChartSource, OwningRelease, Release, SOURCE_IGNORE, argo, flux, helmfile,
@@ -66,6 +68,7 @@ pub(in crate::manifest) struct ReleaseDeclaration {
     pub(in crate::manifest) place: Place,
     /// Whether its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
+    /// The release with the settings that decide whether its tool deletes its objects.
     pub(super) owner: OwningRelease,
     /// The folders of the repository that it names.
     pub(super) folders: Vec<PathBuf>,
@@ -79,6 +82,7 @@ pub(in crate::manifest) struct ReleaseDeclaration {
     pub(super) root: BaseFolder,
 }
 
+/// The thing that a declaration installs.
 #[derive(Debug)]
 pub(in crate::manifest) enum Installs {
     Chart(Release),
@@ -111,7 +115,8 @@ pub(in crate::manifest) type LeadsToRedis = fn(&Path, &LoadOptions) -> bool;
 
 /// Returns the releases that `objects` and `helmfiles` declare.
 ///
-/// `outer_objects` are those of the sets that lead here, to which a Flux Kustomization may refer.
+/// `outer_objects` come from the outer manifest sets whose declarations led to these objects. A
+/// Flux Kustomization may refer to them.
 /// `leads_to_redis` is asked about the folders of a release that cannot be rendered.
 pub(in crate::manifest) fn declarations(
     outer_objects: &[Object],
@@ -128,10 +133,10 @@ pub(in crate::manifest) fn declarations(
         releases.extend(helmfile::read(file, &options.trust));
     }
 
-    for declared in &mut releases {
-        if declared.installs.is_err() && !declared.suggests_redis {
-            declared.suggests_redis =
-                declared.folders.iter().any(|folder| leads_to_redis(folder, options));
+    for declaration in &mut releases {
+        if declaration.installs.is_err() && !declaration.suggests_redis {
+            declaration.suggests_redis =
+                declaration.folders.iter().any(|folder| leads_to_redis(folder, options));
         }
     }
     releases
@@ -166,28 +171,28 @@ fn declared_by(
 }
 
 impl ReleaseDeclaration {
-    /// `at` points to the part of `object` that declares the release.
+    /// Describes the release that `object` declares in its part at `declaration_pointer`.
     pub(super) fn new(
         kind: &str,
         name: &str,
         object: &Object,
-        at: &str,
+        declaration_pointer: &str,
         installs: Result<Installs, String>,
         trust: &Trust,
     ) -> Self {
-        let mut spec = object.at(at).cloned().unwrap_or_default();
+        let mut spec = object.at(declaration_pointer).cloned().unwrap_or_default();
         if let Some(fields) = spec.as_object_mut() {
             fields.retain(|field, _| !SCHEDULING.contains(&field.as_str()));
         }
         spec.sort_all_objects();
 
-        let chart_at = CHART_FIELDS
+        let chart_pointer = CHART_FIELDS
             .iter()
-            .map(|field| format!("{at}{field}"))
+            .map(|field| format!("{declaration_pointer}{field}"))
             .find(|field| object.str_at(field).is_some());
-        let chart_at = chart_at.as_deref();
+        let chart_pointer = chart_pointer.as_deref();
         let chart_mentions_redis =
-            chart_at.is_some_and(|field| mentions_redis(json::text(&object.json, field)));
+            chart_pointer.is_some_and(|field| mentions_redis(json::text(&object.json, field)));
         let suggests_redis = mentions_redis(name)
             || chart_mentions_redis
             || installs.as_ref().is_ok_and(is_remote_redis_chart)
@@ -200,7 +205,7 @@ impl ReleaseDeclaration {
             installs.as_ref().ok(),
             trust.root(),
         );
-        let folders = named_folders(object, at, chart_at, &spec, trust);
+        let folders = named_folders(object, declaration_pointer, chart_pointer, &spec, trust);
         let referred = if installs.is_ok() {
             Vec::new()
         } else {
@@ -209,7 +214,7 @@ impl ReleaseDeclaration {
         Self {
             kind: kind.into(),
             name: name.into(),
-            place: object.place_of(chart_at.unwrap_or(at)),
+            place: object.place_of(chart_pointer.unwrap_or(declaration_pointer)),
             suggests_redis,
             owner,
             folders,
@@ -324,10 +329,10 @@ impl ReleaseDeclaration {
 
         let mut hash = Sha256::new();
         for object in set {
-            let is_named = ["Secret", "ConfigMap", "PersistentVolumeClaim"]
+            let is_referred_to = ["Secret", "ConfigMap", "PersistentVolumeClaim"]
                 .contains(&object.kind())
                 && text.contains(object.name());
-            if is_named || (self.suggests_redis && is_policy(object)) {
+            if is_referred_to || (self.suggests_redis && is_policy(object)) {
                 hash.update(object.hash());
             }
         }
@@ -371,24 +376,24 @@ fn is_remote_redis_chart(installs: &Installs) -> bool {
 
 /// Returns the folders of the repository that a declaration names.
 ///
-/// `at` points to the declaration, `spec` is its content, and `chart_at` points to the field that
-/// names its chart or folder.
+/// `spec` is the content at `declaration_pointer`. `chart_pointer` points to the field that names
+/// its chart or folder.
 fn named_folders(
     object: &Object,
-    at: &str,
-    chart_at: Option<&str>,
+    declaration_pointer: &str,
+    chart_pointer: Option<&str>,
     spec: &Value,
     trust: &Trust,
 ) -> Vec<PathBuf> {
     let mut path_fields = Vec::new();
-    if let Some(field) = chart_at
+    if let Some(field) = chart_pointer
         && !field.ends_with("/name")
         && !has_chart_in_helm_repository(spec)
     {
         path_fields.push(field.to_owned());
     }
     // An ApplicationSet has its path here.
-    path_fields.push(format!("{at}/template/spec/source/path"));
+    path_fields.push(format!("{declaration_pointer}/template/spec/source/path"));
 
     let root = trust.root();
     path_fields

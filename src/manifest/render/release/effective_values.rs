@@ -1,6 +1,9 @@
-//! The effective values of a release: what they are, where they are written, and where new ones go.
+//! The effective values of a Helm release: what they are, where they are written, and where new
+//! ones go.
 //!
-//! A finding in an object that a chart renders is fixed by changing the chart's values. This file
+//! Values are addressed by JSON pointers. A [`Place`] is a file with a line and column.
+//!
+//! A problem in an object that a chart renders is fixed by changing the chart's values. This file
 //! turns such changes into edits of the user's files, or into YAML that the user can paste.
 
 use super::{
@@ -27,7 +30,7 @@ pub(crate) struct EffectiveValues<'r> {
     pub(super) installed: &'r InstalledRelease,
     /// The objects of the release, before kustomize changes them.
     pub(crate) objects: ManifestSet,
-    /// The key of that one object in `set`.
+    /// The key, among `objects`, of the object for which the values were looked up.
     pub(crate) key: ObjectKey,
     /// Each value and each map, by its JSON pointer. A map is stored without its content.
     pub(crate) entries: BTreeMap<String, ValueEntry>,
@@ -70,7 +73,8 @@ impl Releases {
 
         let mut set = ManifestSet { objects: installed.objects.clone(), remarks: Vec::new() };
         set.finalize();
-        let key = set.of_kind(origin.kind()).find(|settled| settled.name() == origin.name())?.key();
+        let key =
+            set.of_kind(origin.kind()).find(|finalized| finalized.name() == origin.name())?.key();
         Some(EffectiveValues { installed, objects: set, key, entries: installed.entries() })
     }
 }
@@ -88,16 +92,16 @@ impl InstalledRelease {
     fn entries(&self) -> BTreeMap<String, ValueEntry> {
         let mut entries = BTreeMap::new();
         for (prefix, defaults) in self.prepared.chart.defaults() {
-            for (at, entry) in entries_in(&defaults) {
-                entries.insert(format!("{prefix}{at}"), entry);
+            for (value_pointer, entry) in entries_in(&defaults) {
+                entries.insert(format!("{prefix}{value_pointer}"), entry);
             }
         }
 
         let set_documents: Vec<Object> =
             self.prepared.set.iter().map(SetValue::to_document).collect();
         for document in self.prepared.values.iter().chain(&set_documents) {
-            for (at, entry) in entries_in(document) {
-                entries.insert(at, ValueEntry { is_set_by_user: true, ..entry });
+            for (value_pointer, entry) in entries_in(document) {
+                entries.insert(value_pointer, ValueEntry { is_set_by_user: true, ..entry });
             }
         }
         entries
@@ -108,17 +112,19 @@ impl InstalledRelease {
 fn entries_in(document: &Object) -> Vec<(String, ValueEntry)> {
     let mut entries = Vec::new();
     let mut pending = vec![(String::new(), &document.json)];
-    while let Some((at, value)) = pending.pop() {
+    while let Some((value_pointer, value)) = pending.pop() {
         if let Value::Object(fields) = value {
-            pending.extend(fields.iter().map(|(key, field)| (pointer::join(&at, key), field)));
+            pending.extend(
+                fields.iter().map(|(key, field)| (pointer::join(&value_pointer, key), field)),
+            );
         }
-        if at.is_empty() {
+        if value_pointer.is_empty() {
             continue;
         }
 
         let value = if value.is_object() { json!({}) } else { value.clone() };
-        let place = document.place_of(&at);
-        entries.push((at, ValueEntry { value, is_set_by_user: false, place }));
+        let place = document.place_of(&value_pointer);
+        entries.push((value_pointer, ValueEntry { value, is_set_by_user: false, place }));
     }
     entries
 }
@@ -160,8 +166,8 @@ impl EffectiveValues<'_> {
 
     /// Returns the line that sets the first of the changed values, or else where to add them.
     pub(crate) fn place(&self, changes: &[ValueChange]) -> Option<Place> {
-        let (first_at, _) = changes.first()?;
-        if let Some(entry) = self.entries.get(first_at)
+        let (first_pointer, _) = changes.first()?;
+        if let Some(entry) = self.entries.get(first_pointer)
             && self.is_editable(&entry.place)
         {
             return Some(entry.place.clone());
@@ -171,8 +177,10 @@ impl EffectiveValues<'_> {
 
     /// Whether a value has text from a Flux variable or from an encoded Secret. A copy of the value
     /// would freeze that text, or publish it.
-    pub(crate) fn is_indirect(&self, at: &str) -> bool {
-        let Some(ValueEntry { value, place, is_set_by_user: true }) = self.entries.get(at) else {
+    pub(crate) fn is_indirect(&self, value_pointer: &str) -> bool {
+        let Some(ValueEntry { value, place, is_set_by_user: true }) =
+            self.entries.get(value_pointer)
+        else {
             return false;
         };
 
@@ -192,8 +200,12 @@ impl EffectiveValues<'_> {
     }
 
     /// Returns the `--set` or parameter that sets this value, and so wins over any values file.
-    fn overriding_parameter(&self, at: &str) -> Option<&SetValue> {
-        self.installed.prepared.set.iter().rfind(|set| set.to_document().at(at).is_some())
+    fn overriding_parameter(&self, value_pointer: &str) -> Option<&SetValue> {
+        self.installed
+            .prepared
+            .set
+            .iter()
+            .rfind(|set| set.to_document().at(value_pointer).is_some())
     }
 
     /// Returns the changes as YAML, below a comment that says where to paste it.
@@ -204,9 +216,9 @@ impl EffectiveValues<'_> {
         };
 
         let mut comments = vec![format!("# Merge into {target}.")];
-        for (at, value) in changes {
-            let key = pointer::dotted(&Value::Null, at);
-            if self.overriding_parameter(at).is_some() {
+        for (value_pointer, value) in changes {
+            let key = pointer::dotted(&Value::Null, value_pointer);
+            if self.overriding_parameter(value_pointer).is_some() {
                 comments
                     .push(format!("# Remove the --set or parameter for {key}, which would win."));
             }
@@ -223,17 +235,17 @@ impl EffectiveValues<'_> {
     /// cannot be written there.
     pub(crate) fn edits(&self, changes: &[ValueChange]) -> Option<Vec<Edit>> {
         let mut edits = Vec::new();
-        let mut to_merge = Vec::new();
-        for (at, value) in changes {
-            match self.overriding_parameter(at) {
+        let mut changes_to_merge = Vec::new();
+        for (value_pointer, value) in changes {
+            match self.overriding_parameter(value_pointer) {
                 Some(parameter) => edits.push(parameter_edit(parameter, value)?),
-                None => to_merge.push((at.clone(), value.clone())),
+                None => changes_to_merge.push((value_pointer.clone(), value.clone())),
             }
         }
 
-        if !to_merge.is_empty() {
-            let target = self.target(&to_merge)?;
-            edits.extend(target.merge_edits(&to_merge));
+        if !changes_to_merge.is_empty() {
+            let target = self.target(&changes_to_merge)?;
+            edits.extend(target.merge_edits(&changes_to_merge));
         }
         Some(edits)
     }
@@ -266,7 +278,9 @@ impl EffectiveValues<'_> {
         let documents = self.installed.prepared.values.iter();
         documents
             .filter(|document| self.is_editable(&document.place) && can_take_keys(document))
-            .max_by_key(|document| changes.iter().any(|(at, _)| document.at(at).is_some()))
+            .max_by_key(|document| {
+                changes.iter().any(|(value_pointer, _)| document.at(value_pointer).is_some())
+            })
     }
 }
 
@@ -322,7 +336,8 @@ struct WrittenKey<'d> {
     place: &'d Place,
 }
 
-/// A written key beside which changes are merged. Anchors in outer maps sort first.
+/// A written key beside which changes are merged. It has nothing to do with YAML's anchors. Keys in
+/// outer maps sort first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct MergeAnchor<'d> {
     /// The length of the JSON pointer to the map that has the key.
@@ -330,7 +345,7 @@ struct MergeAnchor<'d> {
     /// Whether the changes are at or below the key. Otherwise they add other keys to its map.
     contains_changes: bool,
     place: &'d Place,
-    /// As it stands in a JSON pointer.
+    /// The key, escaped as in a JSON pointer.
     key: &'d str,
 }
 
@@ -342,9 +357,9 @@ impl ValuesTarget {
         let documents = values::documents(&text, &Place::of_file(&*place.file)).ok()?;
 
         for document in documents {
-            if let Some(values_at) = inline_values_pointer(&document, place) {
+            if let Some(values_pointer) = inline_values_pointer(&document, place) {
                 let document = Object { place: place.clone(), ..document };
-                return Some(Self { document, values_at });
+                return Some(Self { document, values_at: values_pointer });
             }
         }
         None
@@ -371,18 +386,19 @@ impl ValuesTarget {
         };
 
         let mut values_by_anchor = BTreeMap::<MergeAnchor<'_>, Value>::new();
-        for (at, value) in changes {
-            let at = format!("{}{at}", self.values_at);
-            let written = self.deepest_anchor_key(&at).unwrap_or(first_key);
-            let (map_at, key) = written.at.rsplit_once('/').unwrap_or_default();
+        for (value_pointer, value) in changes {
+            let value_pointer = format!("{}{value_pointer}", self.values_at);
+            let written = self.deepest_anchor_key(&value_pointer).unwrap_or(first_key);
+            let (map_pointer, key) = written.at.rsplit_once('/').unwrap_or_default();
             let anchor = MergeAnchor {
-                map_pointer_length: map_at.len(),
-                contains_changes: format!("{at}/").starts_with(&format!("{}/", written.at)),
+                map_pointer_length: map_pointer.len(),
+                contains_changes: format!("{value_pointer}/")
+                    .starts_with(&format!("{}/", written.at)),
                 place: written.place,
                 key,
             };
             let values = values_by_anchor.entry(anchor).or_default();
-            pointer::set(values, &at[map_at.len()..], value.clone());
+            pointer::set(values, &value_pointer[map_pointer.len()..], value.clone());
         }
 
         // Of two insertions at one position, the one into the inner map comes first.
@@ -395,36 +411,39 @@ impl ValuesTarget {
     }
 
     fn written_keys(&self) -> impl Iterator<Item = WrittenKey<'_>> {
-        self.document.places.iter().map(|(at, place)| WrittenKey { at, place })
+        self.document
+            .places
+            .iter()
+            .map(|(value_pointer, place)| WrittenKey { at: value_pointer, place })
     }
 
-    /// Walks up from a JSON pointer to the first written key that can be an anchor.
-    fn deepest_anchor_key(&self, mut at: &str) -> Option<WrittenKey<'_>> {
-        while !at.is_empty() {
-            if let Some(key) = self.key_at_or_beside(at)
+    /// Walks up from a JSON pointer to the first written key that can be a [`MergeAnchor`].
+    fn deepest_anchor_key(&self, mut value_pointer: &str) -> Option<WrittenKey<'_>> {
+        while !value_pointer.is_empty() {
+            if let Some(key) = self.key_at_or_beside(value_pointer)
                 && self.can_be_anchor(key)
             {
                 return Some(key);
             }
-            at = pointer::parent(at)?;
+            value_pointer = pointer::parent(value_pointer)?;
         }
         None
     }
 
     /// Returns the key at a JSON pointer if it is written, or else another key of the same nested
     /// map.
-    fn key_at_or_beside(&self, at: &str) -> Option<WrittenKey<'_>> {
-        if let Some((at, place)) = self.document.places.get_key_value(at) {
-            return Some(WrittenKey { at, place });
+    fn key_at_or_beside(&self, value_pointer: &str) -> Option<WrittenKey<'_>> {
+        if let Some((value_pointer, place)) = self.document.places.get_key_value(value_pointer) {
+            return Some(WrittenKey { at: value_pointer, place });
         }
-        if is_top_level(at) {
+        if is_top_level(value_pointer) {
             return None;
         }
 
         // A map in a list can only be found through one of its keys.
-        let map_at = pointer::parent(at)?;
-        let map_exists = self.document.at(map_at).is_some();
-        self.written_keys().find(|key| map_exists && pointer::parent(key.at) == Some(map_at))
+        let map_pointer = pointer::parent(value_pointer)?;
+        let map_exists = self.document.at(map_pointer).is_some();
+        self.written_keys().find(|key| map_exists && pointer::parent(key.at) == Some(map_pointer))
     }
 
     /// Whether a key is at the top level, or is in a map and has a known column.
@@ -432,7 +451,8 @@ impl ValuesTarget {
         if is_top_level(key.at) {
             return true;
         }
-        let parent = pointer::parent(key.at).and_then(|parent_at| self.document.at(parent_at));
+        let parent =
+            pointer::parent(key.at).and_then(|parent_pointer| self.document.at(parent_pointer));
         key.place.column > 0 && parent.is_some_and(Value::is_object)
     }
 }
@@ -440,16 +460,18 @@ impl ValuesTarget {
 /// Returns the JSON pointer to the inline values of the release that a document declares at this
 /// location. `None` if it declares none there, or if its kind has no such field.
 fn inline_values_pointer(document: &Object, place: &Place) -> Option<String> {
-    let (chart_at, _) = document.places.iter().rfind(|(_, written)| *written == place)?;
-    let entry_at = pointer::parent(chart_at)?;
+    let (chart_pointer, _) = document.places.iter().rfind(|(_, written)| *written == place)?;
+    let entry_pointer = pointer::parent(chart_pointer)?;
     match document.kind() {
         "HelmRelease" => Some("/spec/values".to_owned()),
-        "Application" => Some(format!("{entry_at}/helm/valuesObject")),
-        _ if entry_at.starts_with("/helmCharts/") => Some(format!("{entry_at}/valuesInline")),
+        "Application" => Some(format!("{entry_pointer}/helm/valuesObject")),
+        _ if entry_pointer.starts_with("/helmCharts/") => {
+            Some(format!("{entry_pointer}/valuesInline"))
+        }
         _ => None,
     }
 }
 
-fn is_top_level(at: &str) -> bool {
-    pointer::parent(at) == Some("")
+fn is_top_level(value_pointer: &str) -> bool {
+    pointer::parent(value_pointer) == Some("")
 }
