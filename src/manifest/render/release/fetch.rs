@@ -47,6 +47,8 @@ impl Remote {
         let LoadOptions { charts, trust } = options;
         let url = self.repository_url()?;
         let chart = self.describe(url);
+        // When `gate` tests an untrusted change, the change may use only the repositories that its
+        // base, the version before it, uses.
         if !trust.admits_reference(url) {
             return Err(trust.refuse(&format!(
                 "{chart} was not pulled, because the base does not use that repository"
@@ -66,22 +68,22 @@ impl Remote {
             ));
         }
 
-        let unwritable = |error: io::Error| {
+        let cache_error = |error: io::Error| {
             format!("the chart cache {} cannot be written: {error}", cache.display())
         };
-        fs::create_dir_all(cache).map_err(unwritable)?;
-        let scratch = tempfile::tempdir_in(cache).map_err(unwritable)?;
+        fs::create_dir_all(cache).map_err(cache_error)?;
+        let scratch = tempfile::tempdir_in(cache).map_err(cache_error)?;
         hosts::helm_request_if_reachable(url, self.pull(url, scratch.path(), trust))
             .await
             .map_err(|failure| pull_error(failure, &chart, url))?;
 
-        let entries = fs::read_dir(scratch.path()).map_err(unwritable)?;
+        let entries = fs::read_dir(scratch.path()).map_err(cache_error)?;
         let pulled = entries
             .flatten()
             .map(|entry| entry.path())
             .find(|path| path.is_file())
             .ok_or_else(|| format!("Helm wrote no archive for {chart}"))?;
-        fs::rename(pulled, &archive).map_err(unwritable)?;
+        fs::rename(pulled, &archive).map_err(cache_error)?;
         Ok(archive)
     }
 
@@ -129,8 +131,9 @@ impl Remote {
             .iter()
             .find(|known| text(known, "/url").trim_end_matches('/') == url)
             .map(|known| text(known, "/name"));
-        let is_archive = Path::new(&self.name).extension().is_some_and(|end| end == "tgz");
-        let chart = if let Some(registry) = url.strip_prefix("oci://") {
+        let is_archive =
+            Path::new(&self.name).extension().is_some_and(|extension| extension == "tgz");
+        let chart_reference = if let Some(registry) = url.strip_prefix("oci://") {
             if self.plain_http || is_loopback(registry) {
                 arguments.push("--plain-http".into());
             }
@@ -146,7 +149,7 @@ impl Remote {
         };
 
         arguments.push("--".into());
-        arguments.push(chart.into());
+        arguments.push(chart_reference.into());
         helm(&arguments, trust).await?;
         Ok(())
     }
@@ -176,7 +179,9 @@ fn path_flag(flag: &str, path: &Path) -> OsString {
 /// Returns the message for a failed pull, without the login that `url` may have.
 fn pull_error(failure: RequestFailure, chart: &str, url: &str) -> String {
     match failure {
-        RequestFailure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
+        RequestFailure::OutOfReach(reason) => {
+            format!("Helm cannot pull {chart}: {reason}")
+        }
         RequestFailure::Refused(message) => {
             let message = Redactor::default().quoted(&message.replace(url, &without_login(url)));
             format!(

@@ -1,7 +1,9 @@
 //! Reads a Flux `HelmRelease` or `Kustomization`, and works out the chart or the folder that it
 //! installs.
 //!
-//! The errors here are messages that say why a declaration cannot be rendered.
+//! Such an object is called the declaration of a release. The errors here are messages that say why
+//! a declaration cannot be rendered. They call the declaration "it", because the report puts its
+//! name in front of them.
 
 use super::{
     AppliedFolder, ChartSource, GitOpsTool, Installs, Release, ReleaseDeclaration, Remote,
@@ -38,9 +40,9 @@ pub(super) fn read(
     let mut reader = HelmReleaseReader { helm_release, set, referred: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
 
-    let mut declared = declare(helm_release, installs, &options.trust);
-    declared.referred.append(&mut reader.referred);
-    declared
+    let mut declaration = declare(helm_release, installs, &options.trust);
+    declaration.referred.append(&mut reader.referred);
+    declaration
 }
 
 /// Reads a Flux `Kustomization`. The objects that it refers to are searched in `sets`, and then in
@@ -57,23 +59,25 @@ pub(super) fn read_kustomization(
     let mut reader = FluxKustomizationReader { kustomization, sets, referred: Vec::new(), options };
     let path = reader.path_in_tree();
     let installs = path.clone().and_then(|path| reader.folder(path)).map(Installs::Manifests);
-    let mut declared = declare(kustomization, installs, &options.trust);
+    let mut declaration = declare(kustomization, installs, &options.trust);
 
-    declared.folders.clear();
+    declaration.folders.clear();
     if let Ok(path) = path {
         if files::kustomization_in(&path, options.root()).is_none() {
-            declared.referred.extend(source_ignore::files_above(&path, options.root()));
+            declaration.referred.extend(source_ignore::files_above(&path, options.root()));
         }
-        declared.folders.push(path);
+        declaration.folders.push(path);
     }
-    declared.referred.append(&mut reader.referred);
+    declaration.referred.append(&mut reader.referred);
 
     let spec = &kustomization.json["spec"];
-    declared.suggests_redis |=
+    declaration.suggests_redis |=
         ["patches", "images"].iter().any(|field| mentions_redis(&spec[field].to_string()));
-    Some(declared)
+    Some(declaration)
 }
 
+/// Creates the declaration for a Flux object. `installs` is its chart or folder, or the reason why
+/// that is unknown.
 fn declare(
     object: &Object,
     installs: Result<Installs, String>,
@@ -114,20 +118,21 @@ impl FluxKustomizationReader<'_> {
             ));
         }
 
-        // Every source has a root, so that path may well mean another repository. `flux bootstrap`
-        // calls this repository `flux-system`.
-        let name = text(&kustomization.json, "/spec/path");
-        let is_root = name.trim_matches(['.', '/']).is_empty();
+        // Every source has a root folder, so a path that names the root may well mean another
+        // repository. `flux bootstrap` calls this repository `flux-system`.
+        let spec_path = text(&kustomization.json, "/spec/path");
+        let is_root = spec_path.trim_matches(['.', '/']).is_empty();
         let is_bootstrapped = kustomization.str_at("/spec/sourceRef/name") == Some("flux-system");
         let may_be_another_root = is_root && !is_bootstrapped;
 
-        if let Some(path) = repository::resolve_path(&kustomization.place.file, name, trust.root())
+        if let Some(path) =
+            repository::resolve_path(&kustomization.place.file, spec_path, trust.root())
             && (!may_be_another_root || files::kustomization_in(&path, trust.root()).is_some())
         {
             return values::checked_path(path, trust);
         }
         Err(format!(
-            "its path `{name}` is not in this repository; correct it, or test it where it is"
+            "its path `{spec_path}` is not in this repository; correct it, or test it where it is"
         ))
     }
 
@@ -135,8 +140,8 @@ impl FluxKustomizationReader<'_> {
         let kustomization = self.kustomization;
         let spec = &kustomization.json["spec"];
 
-        // An error of the search is ignored: each of several clusters may have a source of this
-        // name. They are then taken to follow a branch.
+        // An error of the search is ignored, because each of several clusters may have a source of
+        // this name. Those sources are then assumed to follow a branch.
         if spec["sourceRef"]["kind"] == "GitRepository"
             && let Ok(Some(git_repository)) = self.find(&spec["sourceRef"])
         {
@@ -237,7 +242,9 @@ impl HelmReleaseReader<'_> {
 
         release.post_renderers = object
             .items_at("/spec/postRenderers")
-            .map(|(at, _)| KustomizeOverlay::from_flux(object, &format!("{at}/kustomize")))
+            .map(|(json_pointer, _)| {
+                KustomizeOverlay::from_flux(object, &format!("{json_pointer}/kustomize"))
+            })
             .filter(|overlay| !overlay.is_empty())
             .collect();
         Ok(release)
@@ -303,11 +310,11 @@ impl HelmReleaseReader<'_> {
     }
 
     /// Finds a path that is relative to the root of the repository.
-    fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
+    fn path_in_tree(&self, spec_path: &str) -> Result<PathBuf, String> {
         let path =
-            repository::resolve_path(&self.helm_release.place.file, name, self.options.root())
+            repository::resolve_path(&self.helm_release.place.file, spec_path, self.options.root())
                 .ok_or_else(|| {
-                    format!("{name} is not in this repository; test the chart where it is")
+                    format!("{spec_path} is not in this repository; test the chart where it is")
                 })?;
         values::checked_path(path, &self.options.trust)
     }
@@ -323,7 +330,7 @@ impl HelmReleaseReader<'_> {
                 release.set.push(entry.into_set(target_path, reference["literal"] == true));
             }
             (Some(entry), None) => release.values.push(entry.into_values()?),
-            // Any password does for a test.
+            // The Secret is missing, but a made-up password is good enough for a test.
             (None, Some(target_path)) if is_password_path(target_path) => {
                 release.set.push(SetValue {
                     text: format!("{target_path}={STAND_IN_PASSWORD}"),
@@ -352,11 +359,13 @@ impl ValuesEntry {
     /// `None` if the key is missing, or its content is not text or is encrypted with SOPS.
     fn read(object: &Object, key: &str) -> Option<Self> {
         let candidates = ["/stringData", "/data"].map(|field| pointer::join(field, key));
-        let at = candidates.into_iter().find(|at| object.at(at).is_some())?;
-        let value = object.at(&at)?;
+        let json_pointer =
+            candidates.into_iter().find(|json_pointer| object.at(json_pointer).is_some())?;
+        let value = object.at(&json_pointer)?;
 
-        let is_encoded =
-            object.kind() == "Secret" && at.starts_with("/data") && object.at("/sops").is_none();
+        let is_encoded = object.kind() == "Secret"
+            && json_pointer.starts_with("/data")
+            && object.at("/sops").is_none();
         let content = if is_encoded {
             String::from_utf8(json::bytes(value)?).ok()?
         } else {
@@ -365,7 +374,7 @@ impl ValuesEntry {
         if content.starts_with("ENC[") {
             return None;
         }
-        Some(Self { content, place: object.place_of(&at), is_encoded })
+        Some(Self { content, place: object.place_of(&json_pointer), is_encoded })
     }
 
     /// Parses the content as a values file.

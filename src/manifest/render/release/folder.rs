@@ -1,5 +1,7 @@
 //! Describes a folder of manifests that Flux or Argo CD applies: which of its files count, and how
 //! the declaration changes their objects.
+//!
+//! The declaration is the Flux `Kustomization` or the Argo CD `Application` that names the folder.
 
 use super::{render::set_default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
@@ -37,10 +39,12 @@ pub(in crate::manifest) struct AppliedFolder {
     /// The target namespace. Flux moves all objects there, Argo CD those without a namespace.
     pub(in crate::manifest) namespace: Option<String>,
     pub(in crate::manifest) tool: GitOpsTool,
-    /// The kustomize fields that the declaration adds.
+    /// The kustomize fields that the declaration adds. `overlay.0` holds them as an [`Object`] that
+    /// is located at the declaration.
     pub(in crate::manifest) overlay: KustomizeOverlay,
     /// The variables that Flux substitutes after the build.
     pub(in crate::manifest) variables: Variables,
+    /// Limits what may be read outside the repository, and holds the folder that paths start from.
     pub(in crate::manifest) trust: Trust,
 }
 
@@ -134,18 +138,21 @@ impl AppliedFolder {
     /// Whether the tool applies a file of a folder that has no kustomization.
     fn applies_file(&self, file: &Path, filters: &FileFilters) -> bool {
         let GitOpsTool::ArgoCd(directory) = &self.tool else {
-            return file.extension().is_some_and(|end| end == "yaml" || end == "yml");
+            return file
+                .extension()
+                .is_some_and(|extension| extension == "yaml" || extension == "yml");
         };
         let file = files::normalize_path(file);
         let relative = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
-        let is_reached = directory["recurse"] == true || !relative.contains('/');
-        is_reached && filters.admit(&relative)
+        let is_within_depth = directory["recurse"] == true || !relative.contains('/');
+        is_within_depth && filters.admit(&relative)
     }
 
     /// Returns the kustomization that the tool builds, with the overlay applied. That is the
     /// folder's own, or else a generated one that lists the plan.
     ///
-    /// `None` without an overlay, or if the folder's own is not YAML, which kustomize then reports.
+    /// Returns `None` without an overlay, or if the folder's own kustomization is not valid YAML,
+    /// which kustomize then reports.
     pub(in crate::manifest) fn edited_kustomization(
         &self,
         plan: &RenderPlan,

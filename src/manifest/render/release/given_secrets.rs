@@ -1,6 +1,7 @@
-//! Keeps the secrets among the values of `--set` out of every output.
+//! Keeps the secrets among the values of Helm's `--set` out of every output.
 //!
-//! A key may have any name, so only the rendered chart shows whether its value is a secret.
+//! A key may have any name, so only the rendered chart shows whether its value is a secret. A
+//! switch is a value that only turns something on or off; it is never a secret.
 
 use super::values::SetValue;
 use crate::{
@@ -23,8 +24,8 @@ impl GivenSecrets {
 
         let redactor = self.0.get_or_init(Redactor::default);
         redactor.objects(rendered.iter().map(|object| &object.json));
-        for set in set_values {
-            set.register_secrets(redactor);
+        for set_value in set_values {
+            set_value.register_secrets(redactor);
         }
     }
 
@@ -33,7 +34,7 @@ impl GivenSecrets {
     pub(crate) fn redacted(&self, argument: &str) -> String {
         let pairs: Vec<String> = SetValue::parse_argument(argument)
             .iter()
-            .map(|set| set.redacted(self.0.get()))
+            .map(|set_value| set_value.redacted(self.0.get()))
             .collect();
         pairs.join(",")
     }
@@ -110,9 +111,11 @@ impl SetValue {
 }
 
 fn key_suggests_secret(key: &str) -> bool {
-    let path_may_hold_secret =
-        key.split('.').fold(false, |is_within, field| names::may_hold(field, is_within));
-    // As in `env[0].value`. The name of the variable is in another pair.
+    let mut path_may_hold_secret = false;
+    for field in key.split('.') {
+        path_may_hold_secret = names::may_hold(field, path_may_hold_secret);
+    }
+    // A key such as `env[0].value` may hold anything: the variable's name is in another pair.
     let is_variable_value = key.ends_with("].value");
 
     path_may_hold_secret

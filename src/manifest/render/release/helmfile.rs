@@ -83,14 +83,21 @@ pub(super) fn read(file: &Path, trust: &Trust) -> Vec<ReleaseDeclaration> {
 
     let mut releases = Vec::new();
     for document in &documents {
-        for (at, entry) in document.items_at("/releases") {
+        for (release_pointer, entry) in document.items_at("/releases") {
             if entry["installed"] == false {
                 continue;
             }
             let name = text(entry, "/name");
-            let installs =
-                read_release(document, &at, entry, &repositories, trust).map(Installs::Chart);
-            releases.push(ReleaseDeclaration::new("release", name, document, &at, installs, trust));
+            let installs = read_release(document, &release_pointer, entry, &repositories, trust)
+                .map(Installs::Chart);
+            releases.push(ReleaseDeclaration::new(
+                "release",
+                name,
+                document,
+                &release_pointer,
+                installs,
+                trust,
+            ));
         }
     }
     releases
@@ -102,16 +109,16 @@ fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> ReleaseDec
     let whole_file = Object::made(content.into(), place);
     let reason = format!("it is a template or no valid YAML; {REMEDY}");
 
-    let mut declared =
+    let mut declaration =
         ReleaseDeclaration::new("helmfile", &name, &whole_file, "", Err(reason), trust);
-    declared.suggests_redis = mentions_redis(content);
-    declared
+    declaration.suggests_redis = mentions_redis(content);
+    declaration
 }
 
-/// Reads the `entry` of `releases` that is at the JSON pointer `at`.
+/// Reads the `entry` of `releases` that is at the JSON pointer `release_pointer`.
 fn read_release(
     document: &Object,
-    at: &str,
+    release_pointer: &str,
     entry: &Value,
     repositories: &[&Value],
     trust: &Trust,
@@ -125,13 +132,15 @@ fn read_release(
     }
 
     let source = chart_source(document, entry, repositories, trust)?;
-    let values = read_values(document, at, trust)?;
-    let set_entries = document.items_at(&format!("{at}/set"));
+    let values = read_values(document, release_pointer, trust)?;
+    let set_entries = document.items_at(&format!("{release_pointer}/set"));
     Ok(Release {
         name: entry["name"].as_str().map(str::to_owned),
         namespace: entry["namespace"].as_str().map(str::to_owned),
         values,
-        set: set_entries.map(|(entry_at, _)| SetValue::from_entry(document, &entry_at)).collect(),
+        set: set_entries
+            .map(|(entry_pointer, _)| SetValue::from_entry(document, &entry_pointer))
+            .collect(),
         ..Release::new(source)
     })
 }
@@ -159,16 +168,21 @@ fn chart_source(
     Ok(ChartSource::Remote(remote))
 }
 
-/// Reads the `values` of the release at `at`. Each item is the name of a file or a map of values.
-fn read_values(document: &Object, at: &str, trust: &Trust) -> Result<Vec<ValuesSource>, String> {
+/// Reads the `values` of the release at `release_pointer`. Each item is the name of a file or a map
+/// of values.
+fn read_values(
+    document: &Object,
+    release_pointer: &str,
+    trust: &Trust,
+) -> Result<Vec<ValuesSource>, String> {
     let mut sources = Vec::new();
-    for (item_at, item) in document.items_at(&format!("{at}/values")) {
+    for (item_pointer, item) in document.items_at(&format!("{release_pointer}/values")) {
         match item.as_str() {
             Some(file) if file.ends_with(".gotmpl") => {
                 return Err(format!("{file} is a template; {REMEDY}"));
             }
             Some(file) => sources.push(ValuesSource::File(path_beside(document, file, trust)?)),
-            None => sources.extend(values::inline(document, &item_at)?),
+            None => sources.extend(values::inline(document, &item_pointer)?),
         }
     }
     Ok(sources)

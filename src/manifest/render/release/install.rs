@@ -1,12 +1,19 @@
 //! Renders the releases of a manifest set, and remembers which objects each one gave and which
 //! releases could not be rendered.
 //!
+//! A release is a Helm chart with its values, or a folder that Flux or Argo CD applies. Its
+//! declaration is the object or entry that describes it, such as a `HelmRelease`. A stand-in is a
+//! made-up value for something that a chart requires and no file sets.
+//!
 //! A release that cannot be rendered does not stop the run. It is reported as untested if it may
-//! have a Redis, and is left out with a remark otherwise.
+//! have a Redis. Otherwise it is left out with a remark, a note in the report.
 
 use super::{
     AppliedFolder, ChartOptions, Installs, OwnedObjects, Release, ReleaseDeclaration,
-    ReleaseSummary, render::PreparedRelease, values::ValueSearches, variables::UnresolvedVariables,
+    ReleaseSummary,
+    render::PreparedRelease,
+    values::{SetValue, ValueSearches},
+    variables::UnresolvedVariables,
 };
 use crate::{
     base::{redact::Redactor, root::Under as _},
@@ -70,6 +77,7 @@ pub(super) struct InstalledRelease {
     pub(super) objects: Vec<Object>,
     /// The line that declares the release. `None` for a chart that no file declares.
     pub(super) place: Option<Place>,
+    /// The state of the searches for values that would fix a finding in this release.
     pub(super) searches: Mutex<ValueSearches>,
 }
 
@@ -102,8 +110,8 @@ impl InstalledRelease {
     /// Returns why the release counts as untested although it was rendered with stand-ins. `None`
     /// if it needs none, or if the missing values may well be supplied when it is deployed.
     fn reason_to_stay_untested(&self, release: &Release) -> Option<String> {
-        let required = self.prepared.stand_ins.keys();
-        if required.is_empty() {
+        let required_keys = self.prepared.stand_ins.keys();
+        if required_keys.is_empty() {
             return None;
         }
 
@@ -123,15 +131,16 @@ impl InstalledRelease {
         Some(format!(
             "Helm refuses the chart {} without {}, so it was only judged with a stand-in; {remedy}",
             self.prepared.chart.name(),
-            required.join(", ")
+            required_keys.join(", ")
         ))
     }
 
     /// Returns the keys of all values that got a stand-in.
     fn stand_in_keys(&self, release: &Release) -> Vec<String> {
-        // A `--set` of a release that has no location stands in for a password.
+        // Among the release's own `--set` values, only a made-up password has no location.
         let passwords = release.set.iter().filter(|set| set.place.is_none());
-        let password_keys = passwords.map(|set| set.key_and_value().0.to_owned());
+        let password_keys =
+            passwords.map(SetValue::key_and_value).map(|(key, _value)| key.to_owned());
         password_keys.chain(self.prepared.stand_ins.keys()).collect()
     }
 
@@ -154,7 +163,8 @@ impl InstalledRelease {
     /// `--set-string`.
     fn value_texts(&self) -> Vec<(String, bool)> {
         let documents = self.prepared.values.iter().map(|object| (object.json.to_string(), false));
-        let set_values = self.prepared.set.iter().map(|set| (set.text.clone(), set.is_string));
+        let set_values =
+            self.prepared.set.iter().map(|set_value| (set_value.text.clone(), set_value.is_string));
         documents.chain(set_values).collect()
     }
 
@@ -165,7 +175,7 @@ impl InstalledRelease {
             places.extend(document.places.values());
             places.push(&document.place);
         }
-        places.extend(self.prepared.set.iter().filter_map(|set| set.place.as_ref()));
+        places.extend(self.prepared.set.iter().filter_map(|set_value| set_value.place.as_ref()));
         places.extend(self.place.as_ref());
         places
     }
@@ -304,17 +314,17 @@ impl Releases {
         self.installed.len()
     }
 
-    /// Returns the objects of each chart that has a wanted object, skipping the first `known`
-    /// charts.
+    /// Returns the objects of each chart that has a wanted object, skipping the first
+    /// `known_count` charts.
     ///
     /// The objects of a pulled chart are located at its declaration, because the paths in them are
     /// resolved from there.
     pub(in crate::manifest) fn rendered_after(
         &self,
-        known: usize,
+        known_count: usize,
         is_wanted: fn(&Object) -> bool,
     ) -> Vec<Vec<Object>> {
-        self.installed[known..]
+        self.installed[known_count..]
             .iter()
             .filter(|installed| installed.objects.iter().any(is_wanted))
             .map(InstalledRelease::objects_located_in_checkout)
@@ -326,8 +336,8 @@ impl Releases {
         redactor.objects(&self.secrets);
         for InstalledRelease { prepared, .. } in &self.installed {
             redactor.objects(&prepared.all_values());
-            for set in &prepared.set {
-                set.register_secrets(redactor);
+            for set_value in &prepared.set {
+                set_value.register_secrets(redactor);
             }
         }
     }
@@ -347,12 +357,12 @@ impl Releases {
         self.installed.iter().flat_map(|installed| &installed.prepared.second_documents)
     }
 
-    /// Renders the declared charts and adds their objects to `target`. `beside` has the other
-    /// objects of the set that has the declarations.
+    /// Renders the declared charts and adds their objects to `target`. `sibling_objects` are the
+    /// other objects of the manifest set that has the declarations.
     pub(in crate::manifest) async fn install_declared(
         &mut self,
         declarations: &[&ReleaseDeclaration],
-        beside: &[Object],
+        sibling_objects: &[Object],
         target: &mut ManifestSet,
         options: &LoadOptions,
     ) {
@@ -362,17 +372,19 @@ impl Releases {
             .collect()
             .await;
 
-        for (declared, result) in declarations.iter().zip(results) {
+        for (declaration, result) in declarations.iter().zip(results) {
             let Some(result) = result else { continue };
             let result = result
                 .and_then(|(installed, set)| Ok((installed, Self::without_clash(set, target)?)));
 
             match result {
-                Ok((installed, set)) => self.add_declared(declared, installed, set, beside, target),
-                Err(reason) if !reason.contains(CLASH) && runs_no_redis(declared, options) => {
-                    self.leave_out_without_redis(declared, beside, &reason, target);
+                Ok((installed, set)) => {
+                    self.add_declared(declaration, installed, set, sibling_objects, target);
                 }
-                Err(reason) => self.leave_out(declared, beside, &reason, target),
+                Err(reason) if !reason.contains(CLASH) && runs_no_redis(declaration, options) => {
+                    self.leave_out_without_redis(declaration, sibling_objects, &reason, target);
+                }
+                Err(reason) => self.leave_out(declaration, sibling_objects, &reason, target),
             }
         }
     }
@@ -380,78 +392,79 @@ impl Releases {
     /// Stores a declared chart that was rendered, and adds its objects to `target`.
     fn add_declared(
         &mut self,
-        declared: &ReleaseDeclaration,
+        declaration: &ReleaseDeclaration,
         installed: InstalledRelease,
         mut set: ManifestSet,
-        beside: &[Object],
+        sibling_objects: &[Object],
         target: &mut ManifestSet,
     ) {
-        let Ok(Installs::Chart(release)) = &declared.installs else { return };
+        let Ok(Installs::Chart(release)) = &declaration.installs else { return };
         if let Some(reason) = self.add(installed, release, &mut set) {
             if has_server(&set) {
-                self.untested.push(untested_release(declared, beside, &reason));
+                self.untested.push(untested_release(declaration, sibling_objects, &reason));
             } else {
-                self.leave_out_without_redis(declared, beside, &reason, target);
+                self.leave_out_without_redis(declaration, sibling_objects, &reason, target);
             }
         }
 
-        self.owned.extend(declared.owned_objects(&set.objects, &[]));
+        self.owned.extend(declaration.owned_objects(&set.objects, &[]));
         target.append(set);
     }
 
     /// Records a release whose folder cannot be read or built.
     pub(in crate::manifest) fn leave_out_folder(
         &mut self,
-        declared: &ReleaseDeclaration,
+        declaration: &ReleaseDeclaration,
         folder: &AppliedFolder,
-        beside: &[Object],
+        sibling_objects: &[Object],
         reason: &str,
         set: &mut ManifestSet,
     ) {
+        // Our messages give their remedy after a semicolon.
         let has_remedy = reason.contains("; ");
         let remedy = if folder.overlay.is_empty() || has_remedy {
             ""
         } else {
             "; correct the folder or what this declaration changes in it"
         };
-        self.unread.push((folder.clone(), declared.subject()));
-        self.leave_out(declared, beside, &format!("{reason}{remedy}"), set);
+        self.unread.push((folder.clone(), declaration.subject()));
+        self.leave_out(declaration, sibling_objects, &format!("{reason}{remedy}"), set);
     }
 
     /// Records a release that cannot be rendered: as untested if it may have a Redis, otherwise as
     /// a remark.
     pub(in crate::manifest) fn leave_out(
         &mut self,
-        declared: &ReleaseDeclaration,
-        beside: &[Object],
+        declaration: &ReleaseDeclaration,
+        sibling_objects: &[Object],
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        let folder_files = declared.folder().into_iter().flat_map(AppliedFolder::files);
-        let mut paths = declared.paths().into_iter().chain(folder_files);
-        let may_have_redis = declared.suggests_redis
+        let folder_files = declaration.folder().into_iter().flat_map(AppliedFolder::files);
+        let mut paths = declaration.paths().into_iter().chain(folder_files);
+        let may_have_redis = declaration.suggests_redis
             || reason.contains(CLASH)
-            || paths.any(|path| has_redis_below(&path, &declared.root));
+            || paths.any(|path| has_redis_below(&path, &declaration.root));
 
         if may_have_redis {
-            self.untested.push(untested_release(declared, beside, reason));
+            self.untested.push(untested_release(declaration, sibling_objects, reason));
         } else {
-            self.leave_out_without_redis(declared, beside, reason, set);
+            self.leave_out_without_redis(declaration, sibling_objects, reason, set);
         }
     }
 
     fn leave_out_without_redis(
         &mut self,
-        declared: &ReleaseDeclaration,
-        beside: &[Object],
+        declaration: &ReleaseDeclaration,
+        sibling_objects: &[Object],
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        self.left_out.push(untested_release(declared, beside, reason));
+        self.left_out.push(untested_release(declaration, sibling_objects, reason));
 
-        let subject = declared.subject();
+        let subject = declaration.subject();
         let remark = format!("{subject} shows no Redis and is left out: {reason}");
-        set.remark(declared.place.clone(), remark);
+        set.remark(declaration.place.clone(), remark);
     }
 
     /// Whether a release is untested because its Redis would replace that of another release.
@@ -480,12 +493,12 @@ impl Releases {
 
 /// Renders the chart of a declaration. `None` if it declares a folder of manifests instead.
 async fn render_declared(
-    declared: &ReleaseDeclaration,
+    declaration: &ReleaseDeclaration,
     options: &LoadOptions,
 ) -> Option<Result<(InstalledRelease, ManifestSet), String>> {
-    match &declared.installs {
+    match &declaration.installs {
         Ok(Installs::Chart(release)) => {
-            Some(InstalledRelease::render(release, Some(declared.place.clone()), options).await)
+            Some(InstalledRelease::render(release, Some(declaration.place.clone()), options).await)
         }
         Ok(Installs::Manifests(..)) => None,
         Err(reason) => Some(Err(reason.clone())),
@@ -493,18 +506,22 @@ async fn render_declared(
 }
 
 /// Whether it is clear without rendering that a declared chart runs no Redis.
-fn runs_no_redis(declared: &ReleaseDeclaration, options: &LoadOptions) -> bool {
-    let Ok(Installs::Chart(release)) = &declared.installs else { return false };
-    release.runs_no_redis(&declared.name, &options.charts, options.root())
+fn runs_no_redis(declaration: &ReleaseDeclaration, options: &LoadOptions) -> bool {
+    let Ok(Installs::Chart(release)) = &declaration.installs else { return false };
+    release.runs_no_redis(&declaration.name, &options.charts, options.root())
 }
 
-fn untested_release(declared: &ReleaseDeclaration, beside: &[Object], reason: &str) -> Untested {
+fn untested_release(
+    declaration: &ReleaseDeclaration,
+    sibling_objects: &[Object],
+    reason: &str,
+) -> Untested {
     Untested {
         needs_operator: false,
-        subject: declared.subject(),
-        place: declared.place.clone(),
+        subject: declaration.subject(),
+        place: declaration.place.clone(),
         reason: reason.into(),
-        fingerprint: declared.fingerprint(beside),
+        fingerprint: declaration.fingerprint(sibling_objects),
     }
 }
 

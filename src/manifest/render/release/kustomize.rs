@@ -26,18 +26,26 @@ pub(in crate::manifest) fn read(
 ) -> Vec<ReleaseDeclaration> {
     let object = &kustomization.object;
     let mut charts = Vec::new();
-    for (at, entry) in object.items_at("/helmCharts") {
+    for (entry_pointer, entry) in object.items_at("/helmCharts") {
         let name = entry["releaseName"].as_str().unwrap_or(text(entry, "/name"));
-        let installs = read_release(kustomization, &at, entry, trust).map(Installs::Chart);
-        charts.push(ReleaseDeclaration::new("chart", name, object, &at, installs, trust));
+        let installs =
+            read_release(kustomization, &entry_pointer, entry, trust).map(Installs::Chart);
+        charts.push(ReleaseDeclaration::new(
+            "chart",
+            name,
+            object,
+            &entry_pointer,
+            installs,
+            trust,
+        ));
     }
     charts
 }
 
-/// Reads the `entry` of `helmCharts` that is at the JSON pointer `at`.
+/// Reads the `entry` of `helmCharts` that is at the JSON pointer `entry_pointer`.
 fn read_release(
     kustomization: &Kustomization,
-    at: &str,
+    entry_pointer: &str,
     entry: &Value,
     trust: &Trust,
 ) -> Result<Release, String> {
@@ -49,15 +57,15 @@ fn read_release(
             text(entry, "/version"),
         )),
         None => {
-            let home = object.str_at("/helmGlobals/chartHome").unwrap_or("charts");
-            ChartSource::Local(path_in(folder, &format!("{home}/{chart}"), trust)?)
+            let chart_home = object.str_at("/helmGlobals/chartHome").unwrap_or("charts");
+            ChartSource::Local(path_in(folder, &format!("{chart_home}/{chart}"), trust)?)
         }
     };
 
     Ok(Release {
         name: Some(entry["releaseName"].as_str().unwrap_or("release-name").into()),
         namespace: entry["namespace"].as_str().or(object.str_at("/namespace")).map(str::to_owned),
-        values: read_values(kustomization, at, entry, trust)?,
+        values: read_values(kustomization, entry_pointer, entry, trust)?,
         is_templated: true,
         ..Release::new(source)
     })
@@ -67,13 +75,13 @@ fn read_release(
 /// earlier ones.
 fn read_values(
     kustomization: &Kustomization,
-    at: &str,
+    entry_pointer: &str,
     entry: &Value,
     trust: &Trust,
 ) -> Result<Vec<ValuesSource>, String> {
     let Kustomization { folder, object, .. } = kustomization;
     let file = values_file(folder, &entry["valuesFile"], trust)?;
-    let inline = values::inline(object, &format!("{at}/valuesInline"))?;
+    let inline = values::inline(object, &format!("{entry_pointer}/valuesInline"))?;
 
     let mut sources = Vec::new();
     match text(entry, "/valuesMerge") {

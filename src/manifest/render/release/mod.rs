@@ -4,6 +4,9 @@
 //! There is one reader for each of these tools. Each turns a declaration into a [`Release`], which
 //! is a chart with its values. [`Releases`] renders them with `helm template` and keeps the
 //! results.
+//!
+//! A declaration is the object or entry that describes a release, such as a Flux `HelmRelease`. A
+//! chart that only the command line names is undeclared.
 
 mod argo;
 mod budget;
@@ -81,7 +84,8 @@ pub(crate) struct ChartOptions {
     pub(crate) namespace: Option<String>,
     /// The names of the declared releases to render. If it is empty, all are rendered.
     pub(crate) only: Vec<String>,
-    /// Like `only`, but for `gate`, which also names the releases that are nested in a release.
+    /// The only releases that `gate` renders when it compares two versions. Unlike `only`, it also
+    /// names the releases that are nested in a release.
     pub(crate) rendered: Vec<String>,
     /// Manifests that may hold the ConfigMaps and Secrets of `valuesFrom`.
     pub(crate) with: Vec<PathBuf>,
@@ -309,7 +313,12 @@ impl Release {
 
     /// Whether it is clear without the chart that a remote chart runs no Redis: it installs an
     /// operator, or the user's values turn each Redis off.
-    fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &BaseFolder) -> bool {
+    fn runs_no_redis(
+        &self,
+        declared_name: &str,
+        options: &ChartOptions,
+        root: &BaseFolder,
+    ) -> bool {
         let ChartSource::Remote(Remote { name: chart_name, .. }) = &self.source else {
             return false;
         };
@@ -322,11 +331,11 @@ impl Release {
         // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
         let has_redis_key = values::leaves(&user_values)
             .keys()
-            .any(|at| at.to_lowercase().split('/').any(is_redis));
+            .any(|json_pointer| json_pointer.to_lowercase().split('/').any(is_redis));
         values::remove_absent_redis(&mut user_values);
 
         let image = user_values["image"].to_string();
-        let names = [chart_name.as_str(), declared_as, image.as_str()];
+        let names = [chart_name.as_str(), declared_name, image.as_str()];
         let is_named_for_redis = names.into_iter().any(mentions_redis);
         has_redis_key && !is_named_for_redis && nested_redis_values(&user_values).is_empty()
     }

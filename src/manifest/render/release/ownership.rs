@@ -1,8 +1,11 @@
 //! Works out which release applies an object, and when Helm, Flux or Argo CD deletes it.
 //!
-//! `gate` uses this to find out whether a change deletes an object that holds data. A tool deletes
-//! an object when its release is uninstalled, or when the release no longer has it (pruning). Each
-//! tool has annotations that protect an object from this.
+//! A release is a chart or a folder that one of these tools applies. Its declaration is the object
+//! or entry that describes it, such as a `HelmRelease`.
+//!
+//! The `gate` command uses this to find out whether a change deletes an object that holds data. A
+//! tool deletes an object when its release is uninstalled, or when the release no longer has it
+//! (pruning). Each tool has annotations that protect an object from this.
 
 use super::{ChartSource, Installs, Release, ReleaseDeclaration};
 use crate::{
@@ -14,6 +17,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, fmt};
 
+/// The name of the [`TargetSetting`] for the name of the chart.
 const CHART_NAME: &str = "chart name";
 const ARGO_WITH_SYNC_OPTIONS: &str =
     "Argo CD 3.4 or later, which honours the sync options of the Application";
@@ -282,13 +286,14 @@ impl OwningRelease {
     /// Returns the removal that follows if Flux uninstalls the release to install it again.
     fn reinstallation(&self, successor: &Self) -> Option<ObjectRemoval> {
         let mut settings = self.target.iter().zip(&successor.target);
-        let (changed, _) = settings.find(|(old, new)| !may_be_equal(&old.value, &new.value))?;
+        let (changed_setting, _) =
+            settings.find(|(old, new)| !may_be_equal(&old.value, &new.value))?;
 
-        let is_chart_name = changed.name == CHART_NAME;
+        let is_chart_name = changed_setting.name == CHART_NAME;
         let flux = if is_chart_name { "Flux 2.2 or later" } else { "Flux" };
         let mut removal = ObjectRemoval::because(format!(
             "{flux} uninstalls {self} when its {} changes",
-            changed.name
+            changed_setting.name
         ));
         if is_chart_name && successor.takes_new_chart_name {
             removal.kept_by_versions = Some(FLUX_WITH_IN_PLACE_UPDATE);
@@ -405,6 +410,7 @@ impl Object {
             return self.pruning_by(Deployer::Helm, "Helm");
         }
 
+        // Each `?` returns `None` if the object is protected against that tool.
         self.pruning_by(Deployer::Flux, "a pruning apply")?;
         let removal = self.pruning_by(Deployer::ArgoCd, "a pruning apply")?;
         Some(ObjectRemoval { keep_annotation: None, is_certain: false, ..removal })

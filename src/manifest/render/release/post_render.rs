@@ -29,10 +29,12 @@ pub(super) async fn apply(
     trust: &Trust,
 ) -> Result<(), String> {
     for overlay in overlays {
-        let Some(first) = set.objects.iter().position(|object| !is_hook(object)) else { break };
+        let Some(first_position) = set.objects.iter().position(|object| !is_hook(object)) else {
+            break;
+        };
         let objects = set.objects.extract_if(.., |object| !is_hook(object)).collect();
         let patched = run_kustomize(overlay, objects, trust).await?;
-        set.objects.splice(first..first, patched);
+        set.objects.splice(first_position..first_position, patched);
     }
     Ok(())
 }
@@ -60,13 +62,14 @@ async fn run_kustomize(
     let build =
         KustomizeBuild { edited: Some(kustomization), ..KustomizeBuild::new(folder, trust) };
     let rendered = ManifestSet { objects, remarks: Vec::new() };
+    // Pass the objects in as if they were the rendered `helmCharts` of that folder.
     let charts = BTreeMap::from([(trust.root().real(folder), rendered)]);
     let built = match kustomize::render(&build, &charts).await {
         Ok((output, rendered_in)) => {
             build.objects(folder, &output, &rendered_in, charts).map_err(|error| error.to_string())
         }
-        Err(ManifestError::Kustomize { words, .. }) => {
-            let message = redact_secrets(&words, &charts);
+        Err(ManifestError::Kustomize { words: kustomize_message, .. }) => {
+            let message = redact_secrets(&kustomize_message, &charts);
             Err(format!("{message}; correct the patch"))
         }
         Err(error) => Err(error.to_string()),

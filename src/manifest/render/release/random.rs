@@ -13,7 +13,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// A value of a Secret counts as random from its start if this many first bytes differ.
+/// A value of a Secret counts as wholly random if its first bytes, this many, differ between the
+/// two renderings.
 const PASSWORD_PREFIX_LENGTH: usize = 4;
 
 /// A field whose text differs between two renderings.
@@ -31,12 +32,13 @@ struct RandomField {
     second: String,
 }
 
-/// Replaces the texts of `objects` that differ in `again`, a second rendering of the same chart.
+/// Replaces the texts of `objects` that differ in `second_rendering`, which is of the same chart.
 ///
-/// Each `generation` gets other replacements. Certificates and keys stay as they are.
-pub(super) fn stabilise(objects: &mut [Object], again: &[Object], generation: u8) {
+/// Each `generation` gets other replacements, so that an upgrade can have new passwords.
+/// Certificates and keys stay as they are.
+pub(super) fn stabilise(objects: &mut [Object], second_rendering: &[Object], generation: u8) {
     let mut fields = Vec::new();
-    for (index, (first, second)) in objects.iter().zip(again).enumerate() {
+    for (index, (first, second)) in objects.iter().zip(second_rendering).enumerate() {
         fields.extend(random_fields(index, first, second));
     }
 
@@ -125,20 +127,23 @@ fn split_words(text: &str) -> Vec<&str> {
 }
 
 /// Returns the text fields that differ between two renderings of the object at `index`.
-fn random_fields(index: usize, object: &Object, again: &Object) -> Vec<RandomField> {
+fn random_fields(index: usize, object: &Object, second_rendering: &Object) -> Vec<RandomField> {
     let mut differing = Vec::new();
-    collect_differing("", &object.json, &again.json, &mut differing);
+    collect_differing("", &object.json, &second_rendering.json, &mut differing);
 
     // The name may be random too.
-    let stable_name =
-        if object.name() == again.name() { object.name().to_owned() } else { index.to_string() };
+    let stable_name = if object.name() == second_rendering.name() {
+        object.name().to_owned()
+    } else {
+        index.to_string()
+    };
     let is_secret = object.kind() == "Secret";
 
     let mut fields = Vec::new();
     for pointer in differing {
         let is_encoded = is_secret && pointer.starts_with("/data/");
         let Some(first) = decoded_text(object, &pointer, is_encoded) else { continue };
-        let Some(second) = decoded_text(again, &pointer, is_encoded) else { continue };
+        let Some(second) = decoded_text(second_rendering, &pointer, is_encoded) else { continue };
         let is_certificate_or_key = first.contains("-----BEGIN");
         if is_certificate_or_key {
             continue;
@@ -159,8 +164,8 @@ fn random_fields(index: usize, object: &Object, again: &Object) -> Vec<RandomFie
 }
 
 /// `None` if the field is missing or is not text.
-fn decoded_text(object: &Object, at: &str, is_encoded: bool) -> Option<String> {
-    let value = object.at(at)?;
+fn decoded_text(object: &Object, json_pointer: &str, is_encoded: bool) -> Option<String> {
+    let value = object.at(json_pointer)?;
     if is_encoded {
         String::from_utf8(json::bytes(value)?).ok()
     } else {
@@ -169,7 +174,12 @@ fn decoded_text(object: &Object, at: &str, is_encoded: bool) -> Option<String> {
 }
 
 /// Collects the JSON pointers of the values in `first` that differ in `second`.
-fn collect_differing(at: &str, first: &Value, second: &Value, differing: &mut Vec<String>) {
+fn collect_differing(
+    json_pointer: &str,
+    first: &Value,
+    second: &Value,
+    differing: &mut Vec<String>,
+) {
     if first == second {
         return;
     }
@@ -177,15 +187,25 @@ fn collect_differing(at: &str, first: &Value, second: &Value, differing: &mut Ve
     match first {
         Value::Object(map) => {
             for (key, value) in map {
-                collect_differing(&pointer::join(at, key), value, &second[key], differing);
+                collect_differing(
+                    &pointer::join(json_pointer, key),
+                    value,
+                    &second[key],
+                    differing,
+                );
             }
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                collect_differing(&pointer::item(at, index), item, &second[index], differing);
+                collect_differing(
+                    &pointer::item(json_pointer, index),
+                    item,
+                    &second[index],
+                    differing,
+                );
             }
         }
-        _ => differing.push(at.to_owned()),
+        _ => differing.push(json_pointer.to_owned()),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The output is brought closer to a real installation: hooks are ordered or left out, random texts
 //! are made stable, post-renderers are applied, and objects get the namespace of the release.
+//!
+//! If the chart requires a value that nothing sets, it gets a stand-in: a made-up value.
 
 use super::{
     Release,
@@ -136,17 +138,17 @@ impl PreparedRelease {
     /// Loads the chart of a release with its dependencies, and reads and checks its values.
     pub(super) async fn load(release: &Release, options: &LoadOptions) -> Result<Self, String> {
         let mut chart = Chart::load(&release.source, options).await?;
-        let UserValues { documents, texts, mut second_documents, left_out } =
+        let UserValues { documents, texts, mut second_documents, left_out: ignored_files } =
             UserValues::read(release, &chart, options)?;
         if release.replaces_defaults {
             chart.drop_defaults();
         }
 
-        let set = release.all_set_values(&options.charts);
-        chart.pull_dependencies(&merge_user_values(&documents, &set), options).await?;
+        let set_values = release.all_set_values(&options.charts);
+        chart.pull_dependencies(&merge_user_values(&documents, &set_values), options).await?;
         second_documents.extend(chart.second_documents());
         for document in &documents {
-            values::check(document, |at| chart.has_boolean_default(at))?;
+            values::check(document, |json_pointer| chart.has_boolean_default(json_pointer))?;
         }
 
         let name = match &release.name {
@@ -164,9 +166,9 @@ impl PreparedRelease {
             values: documents,
             texts,
             second_documents,
-            set,
+            set: set_values,
             stand_ins: ValueStandIns::default(),
-            ignored_files: left_out,
+            ignored_files,
             is_templated: release.is_templated,
             keeps_secrets: release.keeps_secrets,
             post_renderers: release.post_renderers.clone(),
@@ -191,7 +193,9 @@ impl PreparedRelease {
 
     /// Whether the values have a switch or a setting for a Redis.
     pub(super) fn may_run_redis(&self) -> bool {
-        values::leaves(&self.merged_values()).keys().any(|at| mentions_redis(at))
+        values::leaves(&self.merged_values())
+            .keys()
+            .any(|json_pointer| mentions_redis(json_pointer))
     }
 
     /// Whether neither the chart nor the user has any values.
@@ -312,15 +316,17 @@ impl PreparedRelease {
         let mut set = self.parse_and_locate(output, revision)?;
         if self.mentions(&RANDOM_WORDS) {
             let second_output = self.run_helm(revision, &[]).await?;
-            let again = self.parse(&second_output, revision)?;
+            let second_rendering = self.parse(&second_output, revision)?;
             let gets_new_secrets =
                 !matches!(revision, ReleaseRevision::Install) && !self.keeps_secrets;
-            random::stabilise(&mut set.objects, &again.objects, u8::from(gets_new_secrets));
+            let generation = u8::from(gets_new_secrets);
+            random::stabilise(&mut set.objects, &second_rendering.objects, generation);
         }
         self.post_process(set).await
     }
 
-    /// Marks the stand-ins as unknown, applies the post-renderers and adds the namespace.
+    /// Turns the stand-ins into placeholders, so that no rule takes them for real values. Then
+    /// applies the post-renderers and adds the namespace.
     async fn post_process(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
         self.stand_ins.make_unknown(&mut set.objects);
         Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
@@ -346,11 +352,11 @@ impl PreparedRelease {
         revision: ReleaseRevision<'_>,
         changes: &[ValueChange],
     ) -> Result<String, String> {
-        let unwritable =
+        let write_error =
             |error: io::Error| format!("the temporary folder cannot be written: {error}");
-        let scratch = tempfile::tempdir().map_err(unwritable)?;
+        let scratch = tempfile::tempdir().map_err(write_error)?;
         let arguments =
-            self.helm_arguments(revision, changes, scratch.path()).map_err(unwritable)?;
+            self.helm_arguments(revision, changes, scratch.path()).map_err(write_error)?;
         helm(&arguments, &self.trust).await
     }
 
@@ -377,12 +383,14 @@ impl PreparedRelease {
             arguments.extend(["--values".into(), file.into()]);
         }
 
-        for set in &self.set {
+        for set_value in &self.set {
             // A `--set` would win over the file with the changes.
-            let is_changed = changes.iter().any(|(at, _)| set.to_document().at(at).is_some());
+            let is_changed = changes
+                .iter()
+                .any(|(json_pointer, _)| set_value.to_document().at(json_pointer).is_some());
             if !is_changed {
-                let suffix = if set.is_string { "-string" } else { "" };
-                arguments.push(format!("--set{suffix}={}", set.text).into());
+                let suffix = if set_value.is_string { "-string" } else { "" };
+                arguments.push(format!("--set{suffix}={}", set_value.text).into());
             }
         }
 
@@ -396,11 +404,11 @@ impl PreparedRelease {
 
     /// Turns an error of Helm into a message for the user, without the secrets among the values.
     fn explain_helm_error(&self, error: &str) -> String {
-        let quoted = ErrorRedactor::for_documents(self.all_values().iter());
-        for set in &self.set {
-            set.register_secrets(&quoted.redactor);
+        let error_redactor = ErrorRedactor::for_documents(self.all_values().iter());
+        for set_value in &self.set {
+            set_value.register_secrets(&error_redactor.redactor);
         }
-        let error = quoted.redacted(error);
+        let error = error_redactor.redacted(error);
 
         let is_about_values = !self.stand_ins.keys().is_empty()
             || error.contains("execution error")
@@ -450,11 +458,11 @@ impl PreparedRelease {
 
     fn explain_parse_error(&self, error: &ManifestError) -> String {
         match error {
-            ManifestError::NotYaml { place, words }
-            | ManifestError::NotAnObject { place, words } => {
+            ManifestError::NotYaml { place, words: message }
+            | ManifestError::NotAnObject { place, words: message } => {
                 let line = place.line;
                 self.explain_helm_error(&format!(
-                    "line {line} of what `helm template` prints: {words}"
+                    "line {line} of what `helm template` prints: {message}"
                 ))
             }
             other => other.to_string(),
@@ -487,7 +495,8 @@ enum ApplyOrder {
     PostHook { weight: i64 },
 }
 
-/// `None` for a hook that belongs to none of these actions, which are `install` or `upgrade`.
+/// Returns when Helm applies the object during these `actions`, which are `install` or `upgrade`.
+/// `None` for a hook that belongs to none of them.
 fn apply_order(object: &Object, actions: &[&str]) -> Option<ApplyOrder> {
     let annotations = &object.json["metadata"]["annotations"];
     let Some(hook) = annotations["helm.sh/hook"].as_str() else {
@@ -495,10 +504,11 @@ fn apply_order(object: &Object, actions: &[&str]) -> Option<ApplyOrder> {
     };
 
     let weight = text(&annotations["helm.sh/hook-weight"], "").parse().unwrap_or(0);
-    let runs = |when: &str| actions.iter().any(|action| hook.contains(&format!("{when}-{action}")));
-    if runs("pre") {
+    let runs_in_phase =
+        |phase: &str| actions.iter().any(|action| hook.contains(&format!("{phase}-{action}")));
+    if runs_in_phase("pre") {
         Some(ApplyOrder::PreHook { weight })
-    } else if runs("post") {
+    } else if runs_in_phase("post") {
         Some(ApplyOrder::PostHook { weight })
     } else {
         None

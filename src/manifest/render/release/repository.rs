@@ -1,4 +1,5 @@
-//! Finds the paths and objects that a declaration names elsewhere in its git repository.
+//! Finds the paths and objects that the declaration of a release, such as a Flux `HelmRelease`,
+//! names elsewhere in its git repository.
 //!
 //! Flux and Argo CD take paths from the top of the repository. A Flux release also refers to
 //! sources, ConfigMaps and Secrets by name, and these may be defined in any file.
@@ -42,7 +43,8 @@ struct RepositoryKey {
     /// The locations of the objects are relative to this folder.
     current_folder: PathBuf,
     top: PathBuf,
-    /// Objects that were read with full trust may hold files from outside the repository.
+    /// Whether reading was limited to the repository. Otherwise the objects may hold files from
+    /// outside it, so the two cases must not share an entry.
     is_confined: bool,
 }
 
@@ -127,15 +129,15 @@ fn read_objects(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
 fn generated_objects(kustomization: &Object, trust: &Trust) -> Vec<Object> {
     let mut objects = Vec::new();
     for (field, kind) in [("/configMapGenerator", "ConfigMap"), ("/secretGenerator", "Secret")] {
-        for (generator_at, generator) in kustomization.items_at(field) {
+        for (generator_pointer, generator) in kustomization.items_at(field) {
             let mut object = Object::made(
                 json!({"kind": kind, "metadata": {"name": generator["name"]}}),
-                kustomization.place_of(&generator_at),
+                kustomization.place_of(&generator_pointer),
             );
-            for entry in generator_entries(kustomization, &generator_at, trust) {
-                let at = pointer::join("/stringData", &entry.key);
-                pointer::set(&mut object.json, &at, entry.value.into());
-                object.places.insert(at, entry.place);
+            for entry in generator_entries(kustomization, &generator_pointer, trust) {
+                let entry_pointer = pointer::join("/stringData", &entry.key);
+                pointer::set(&mut object.json, &entry_pointer, entry.value.into());
+                object.places.insert(entry_pointer, entry.place);
             }
             objects.push(object);
         }
@@ -156,11 +158,16 @@ impl GeneratorDataEntry {
     }
 }
 
-/// Returns the keys of the generator at `at`: those of its `envs`, `literals` and `files`.
-fn generator_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<GeneratorDataEntry> {
+/// Returns the keys of the generator at `generator_pointer`: those of its `envs`, `literals` and
+/// `files`.
+fn generator_entries(
+    kustomization: &Object,
+    generator_pointer: &str,
+    trust: &Trust,
+) -> Vec<GeneratorDataEntry> {
     let mut entries = Vec::new();
 
-    for name in strings_at(kustomization, &format!("{at}/envs")) {
+    for name in strings_at(kustomization, &format!("{generator_pointer}/envs")) {
         let Some((text, place)) = read_beside(kustomization, name, trust) else { continue };
         let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
         for (key, value) in lines.filter_map(|line| line.split_once('=')) {
@@ -168,13 +175,17 @@ fn generator_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<Gen
         }
     }
 
-    for literal in strings_at(kustomization, &format!("{at}/literals")) {
+    for literal in strings_at(kustomization, &format!("{generator_pointer}/literals")) {
         let Some((key, value)) = literal.split_once('=') else { continue };
-        entries.push(GeneratorDataEntry::new(key, unquote(value), kustomization.place_of(at)));
+        entries.push(GeneratorDataEntry::new(
+            key,
+            unquote(value),
+            kustomization.place_of(generator_pointer),
+        ));
     }
 
     // An item is `key=path`, or a path whose file name is the key.
-    for item in strings_at(kustomization, &format!("{at}/files")) {
+    for item in strings_at(kustomization, &format!("{generator_pointer}/files")) {
         let file_name = item.rsplit('/').next().unwrap_or(item);
         let (key, name) = item.split_once('=').unwrap_or((file_name, item));
         if let Some((text, place)) = read_beside(kustomization, name, trust) {
@@ -184,8 +195,8 @@ fn generator_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<Gen
     entries
 }
 
-fn strings_at<'o>(object: &'o Object, list_at: &str) -> Vec<&'o str> {
-    object.items_at(list_at).filter_map(|(_, item)| item.as_str()).collect()
+fn strings_at<'o>(object: &'o Object, list_pointer: &str) -> Vec<&'o str> {
+    object.items_at(list_pointer).filter_map(|(_, item)| item.as_str()).collect()
 }
 
 /// Returns the text and the location of a file that a kustomization names. `None` if the file is
@@ -236,13 +247,13 @@ pub(super) fn find_object(
 
     let with_files: Vec<PathBuf> =
         options.charts.with.iter().flat_map(|path| files_at(path, options.root())).collect();
-    if let Some(find_object) = reference.nearest_in(&read_objects(&with_files, &options.trust))? {
-        return Ok(Some(find_object));
+    if let Some(object) = reference.nearest_in(&read_objects(&with_files, &options.trust))? {
+        return Ok(Some(object));
     }
 
     for objects in sets {
-        if let Some(find_object) = reference.nearest_in(objects)? {
-            return Ok(Some(find_object));
+        if let Some(object) = reference.nearest_in(objects)? {
+            return Ok(Some(object));
         }
     }
 

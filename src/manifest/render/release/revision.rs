@@ -27,7 +27,8 @@ const ADDED_TEMPLATE_DEPTH: usize = 24;
 #[derive(Clone, Copy)]
 pub(super) enum ReleaseRevision<'o> {
     Install,
-    /// An installation that tests advice, which must hold for any random number.
+    /// An installation with changed values, to try them out as a fix. The fix must hold for any
+    /// random number, so `randInt` is not rewritten.
     Trial,
     /// A later `helm template`, as Argo CD and kustomize run it.
     Sync,
@@ -86,6 +87,8 @@ impl ReleaseRevision<'_> {
             dict_entries.push_str(&format!(" `{key}` `{value}`"));
         }
 
+        // The template sets the revision to 2, and defines a helper that looks up its arguments in
+        // a `dict` of the live objects. Keys and values are in base64.
         let parts = [
             "{{ $_ := set .Release `Revision` 2 }}{{ define `redis-conformance.lookup` }}{{ get \
              (dict",

@@ -1,7 +1,8 @@
-//! Renders a release with changed values, to try them out as a fix.
+//! Renders a Helm release with changed values, to try them out as a fix for a finding.
 //!
-//! The result must differ from the installation only by the effect of those values. Texts that the
-//! chart generates at random are therefore reset to those of the installation.
+//! The result must differ from the installation, the rendering with the user's own values, only by
+//! the effect of the changed values. Texts that the chart generates at random are therefore reset
+//! to those of the installation.
 
 use super::{
     effective_values::EffectiveValues,

@@ -13,7 +13,7 @@ use std::collections::HashSet;
 impl Releases {
     /// Returns `set` as an upgrade over `old` would apply it. `None` if that is `set` itself.
     ///
-    /// Only the releases that have an object that `matters` are rendered again.
+    /// A release is rendered again only if `matters` is true for one of its objects.
     pub(crate) async fn upgraded(
         &self,
         set: &ManifestSet,
@@ -31,7 +31,8 @@ impl Releases {
             // A controller does not upgrade one release because another one has changed.
             let only_others_changed =
                 !changed_keys.is_empty() && own_keys.is_disjoint(&changed_keys);
-            let is_untouched = place.is_some() && only_others_changed;
+            let is_declared_in_file = place.is_some();
+            let is_untouched = is_declared_in_file && only_others_changed;
             if is_untouched || !installed.objects.iter().any(&matters) {
                 continue;
             }

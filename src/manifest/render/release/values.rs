@@ -42,14 +42,14 @@ pub(crate) type ValueChange = (String, Value);
 /// Builds a document of values that has only these changes.
 pub(super) fn overlay(changes: &[ValueChange]) -> Value {
     let mut values = Value::Null;
-    for (at, value) in changes {
-        pointer::set(&mut values, at, value.clone());
+    for (json_pointer, value) in changes {
+        pointer::set(&mut values, json_pointer, value.clone());
     }
     values
 }
 
-/// Changes to the values with which the chart was seen to render a repair, and the risks and
-/// preparations of their rollout.
+/// Changes to the values that fix a finding, as proven by rendering the chart with them. It also
+/// lists the risks of rolling them out, and the steps to take beforehand.
 #[derive(Clone, Debug)]
 pub(crate) struct ProvenValues {
     pub(crate) changes: Vec<ValueChange>,
@@ -57,7 +57,8 @@ pub(crate) struct ProvenValues {
     pub(crate) preparations: Vec<String>,
 }
 
-/// The time budget and the caches that all searches for repairing values of one release share.
+/// The state of the searches for values that fix the findings of one release. All these searches
+/// share one time budget and these caches.
 #[derive(Debug, Default)]
 pub(crate) struct ValueSearches {
     pub(crate) budget: AdviceBudget,
@@ -86,9 +87,10 @@ impl SetValue {
         self.text.split_once('=').unwrap_or((&self.text, ""))
     }
 
-    /// Reads the entry at `at`, which has a `name` and a `value`, as in Argo CD and helmfile.
-    pub(super) fn from_entry(object: &Object, at: &str) -> Self {
-        let entry = object.at(at).unwrap_or(&Value::Null);
+    /// Reads the entry at `json_pointer`, which has a `name` and a `value`, as in Argo CD and
+    /// helmfile.
+    pub(super) fn from_entry(object: &Object, json_pointer: &str) -> Self {
+        let entry = object.at(json_pointer).unwrap_or(&Value::Null);
         let written =
             entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
 
@@ -99,7 +101,7 @@ impl SetValue {
         Self {
             text: format!("{}={value}", json::text(entry, "/name")),
             is_string: entry["forceString"] == true,
-            place: Some(object.place_of(&format!("{at}/value"))),
+            place: Some(object.place_of(&format!("{json_pointer}/value"))),
         }
     }
 
@@ -119,44 +121,46 @@ impl SetValue {
 
 /// Reads the values in a field of an object, which is a map or a string with YAML. `None` if the
 /// field is missing or null.
-pub(super) fn inline(object: &Object, at: &str) -> Result<Option<ValuesSource>, String> {
-    let place = object.place_of(at);
-    let document = match object.at(at) {
+pub(super) fn inline(object: &Object, json_pointer: &str) -> Result<Option<ValuesSource>, String> {
+    let place = object.place_of(json_pointer);
+    let document = match object.at(json_pointer) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text, &place)?,
-        Some(json) => Object { json: json.clone(), places: places_below(object, at), place },
+        Some(json) => {
+            Object { json: json.clone(), places: places_below(object, json_pointer), place }
+        }
     };
     Ok(Some(ValuesSource::Inline(document)))
 }
 
-/// Returns the locations of the fields below `at`, by their JSON pointers relative to `at`.
-fn places_below(object: &Object, at: &str) -> BTreeMap<String, Place> {
-    let prefix = format!("{at}/");
+/// Returns the locations of the fields below `json_pointer`, by their JSON pointers relative to it.
+fn places_below(object: &Object, json_pointer: &str) -> BTreeMap<String, Place> {
+    let prefix = format!("{json_pointer}/");
     object
         .places
         .range(prefix.clone()..)
         .take_while(|(pointer, _)| pointer.starts_with(&prefix))
-        .map(|(pointer, place)| (pointer[at.len()..].to_owned(), place.clone()))
+        .map(|(pointer, place)| (pointer[json_pointer.len()..].to_owned(), place.clone()))
         .collect()
 }
 
 /// Parses the first YAML document of a text, like [`documents`]. An empty text gives null.
-pub(super) fn parse(text: &str, above: &Place) -> Result<Object, String> {
-    let first = documents(text, above)?.into_iter().next();
-    Ok(first.unwrap_or_else(|| Object::made(Value::Null, above.clone())))
+pub(super) fn parse(text: &str, line_above: &Place) -> Result<Object, String> {
+    let first = documents(text, line_above)?.into_iter().next();
+    Ok(first.unwrap_or_else(|| Object::made(Value::Null, line_above.clone())))
 }
 
-/// Parses all YAML documents of a text that begins below the line of `above`. That line is 0 if the
-/// text is a whole file.
-pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String> {
-    let (mut documents, _) =
-        yaml::read(text, &above.file).map_err(|error| yaml_error_message(error, above))?;
+/// Parses all YAML documents of a text that begins below `line_above`. That line is 0 if the text
+/// is a whole file.
+pub(super) fn documents(text: &str, line_above: &Place) -> Result<Vec<Object>, String> {
+    let (mut documents, _) = yaml::read(text, &line_above.file)
+        .map_err(|error| yaml_error_message(error, line_above))?;
 
     // A text that is embedded in another file has known lines there, but no known columns.
-    if above.line > 0 {
+    if line_above.line > 0 {
         for document in &mut documents {
             for place in document.places.values_mut().chain([&mut document.place]) {
-                place.line += above.line;
+                place.line += line_above.line;
                 place.column = 0;
             }
         }
@@ -164,8 +168,8 @@ pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String
     Ok(documents)
 }
 
-fn yaml_error_message(error: YamlError, above: &Place) -> String {
-    let place = Place { line: above.line + error.place.line, ..error.place };
+fn yaml_error_message(error: YamlError, line_above: &Place) -> String {
+    let place = Place { line: line_above.line + error.place.line, ..error.place };
     format!("{place}: {}", error.message)
 }
 
@@ -196,7 +200,7 @@ pub(super) fn merge_documents<'o>(
 
 /// Returns the JSON pointer for a key such as `auth.password`.
 pub(super) fn key_to_pointer(key: &str) -> String {
-    key.split('.').fold(String::new(), |at, field| pointer::join(&at, field))
+    key.split('.').fold(String::new(), |json_pointer, field| pointer::join(&json_pointer, field))
 }
 
 /// Merges the documents of one file into one text, as Helm 4 does. Helm 3 would read only the first
@@ -226,11 +230,13 @@ pub(super) fn checked_path(path: PathBuf, trust: &Trust) -> Result<PathBuf, Stri
 pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
     let mut leaves = BTreeMap::new();
     let mut pending = vec![(String::new(), json)];
-    while let Some((at, value)) = pending.pop() {
+    while let Some((json_pointer, value)) = pending.pop() {
         if let Value::Object(fields) = value {
-            pending.extend(fields.iter().map(|(key, field)| (pointer::join(&at, key), field)));
-        } else if !at.is_empty() {
-            leaves.insert(at, value);
+            pending.extend(
+                fields.iter().map(|(key, field)| (pointer::join(&json_pointer, key), field)),
+            );
+        } else if !json_pointer.is_empty() {
+            leaves.insert(json_pointer, value);
         }
     }
     leaves
@@ -276,17 +282,19 @@ fn is_client_setting(key: &str, redis: &Value) -> bool {
 ///
 /// `is_switch` says whether the value at a JSON pointer is a boolean in the chart's defaults.
 pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result<(), String> {
-    for (at, value) in leaves(&values.json) {
+    for (json_pointer, value) in leaves(&values.json) {
         let Some(text) = value.as_str() else { continue };
-        let key = pointer::dotted(&values.json, &at);
-        let place = values.place_of(&at);
+        let key = pointer::dotted(&values.json, &json_pointer);
+        let place = values.place_of(&json_pointer);
 
         if text.starts_with("ENC[") {
             return Err(format!(
                 "the value {key} at {place} is encrypted; decrypt a copy and test that"
             ));
         }
-        if text.starts_with("${") && (key.to_lowercase().ends_with("enabled") || is_switch(&at)) {
+        if text.starts_with("${")
+            && (key.to_lowercase().ends_with("enabled") || is_switch(&json_pointer))
+        {
             return Err(format!(
                 "the value {key} at {place} is a variable with no known value; supply its source \
                  by --with FILE, or substitute it in a copy"

@@ -88,8 +88,8 @@ impl<'t> ActionReader<'t> {
         let expression_start = words.iter().position(|word| *word == "=").unwrap_or(0);
         let mut values = Vec::new();
         for (index, word) in words.iter().enumerate().skip(expression_start) {
-            if let Some(at) = self.value_pointer(word) {
-                values.push(at + &keys_looked_up(&words[..index], &words[index + 1..]));
+            if let Some(json_pointer) = self.value_pointer(word) {
+                values.push(json_pointer + &keys_looked_up(&words[..index], &words[index + 1..]));
             }
         }
 
@@ -97,8 +97,8 @@ impl<'t> ActionReader<'t> {
             words[..expression_start].iter().copied().rfind(|word| word.starts_with('$'));
         if let Some(variable) = assigned {
             self.variables.remove(variable);
-            if let Some(at) = values.first() {
-                self.variables.insert(variable, at.clone());
+            if let Some(json_pointer) = values.first() {
+                self.variables.insert(variable, json_pointer.clone());
             }
         }
 
@@ -184,7 +184,9 @@ fn keys_looked_up(before: &[&str], after: &[&str]) -> String {
         }
         _ => return String::new(),
     };
-    keys.iter().fold(String::new(), |at, key| pointer::join(&at, key.trim_matches('"')))
+    keys.iter().fold(String::new(), |json_pointer, key| {
+        pointer::join(&json_pointer, key.trim_matches('"'))
+    })
 }
 
 /// Splits the text after a `{{` into the words of the action and the text after its `}}`. Comments

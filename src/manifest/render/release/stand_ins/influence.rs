@@ -1,7 +1,11 @@
 //! Checks whether a stand-in may decide what a Redis or Sentinel server does.
 //!
-//! This is so if its text appears in a setting of a server, or if a template that renders a server
-//! uses it in a way that leaves no trace in the output, such as in a comparison.
+//! A stand-in is a made-up value for a key that a Helm chart requires and no file sets. It is a
+//! marker if it is a text that can be found again in the rendered objects.
+//!
+//! A stand-in may decide what a server does if its text appears in a setting of the server. It also
+//! may if a template that renders the server uses it in a way that leaves no trace in the output,
+//! such as in a comparison. An action is the template code between `{{` and `}}`.
 
 use super::{
     ValueStandIn,
@@ -144,8 +148,10 @@ fn action_depends_on(
     values_prefix: &str,
     stand_in: &ValueStandIn,
 ) -> bool {
-    let uses_stand_in =
-        action.values.iter().any(|at| covers(action, &in_top_chart(values_prefix, at), stand_in));
+    let uses_stand_in = action
+        .values
+        .iter()
+        .any(|json_pointer| covers(action, &in_top_chart(values_prefix, json_pointer), stand_in));
     if !uses_stand_in {
         return false;
     }
@@ -155,15 +161,15 @@ fn action_depends_on(
     !is_required_text || action.calls(&OPAQUE_FUNCTIONS)
 }
 
-/// Whether an action that uses the value at `used_at` thereby uses the stand-in.
-fn covers(action: &TemplateAction<'_>, used_at: &str, stand_in: &ValueStandIn) -> bool {
-    let used = format!("{used_at}/");
-    if used.starts_with(&format!("{}/", stand_in.at)) {
+/// Whether an action that uses the value at `used_pointer` thereby uses the stand-in.
+fn covers(action: &TemplateAction<'_>, used_pointer: &str, stand_in: &ValueStandIn) -> bool {
+    let used_prefix = format!("{used_pointer}/");
+    if used_prefix.starts_with(&format!("{}/", stand_in.at)) {
         return true;
     }
 
     // The stand-in may be in a map that is printed as a whole.
-    let is_in_used_map = stand_in.at.starts_with(&used);
+    let is_in_used_map = stand_in.at.starts_with(&used_prefix);
     !stand_in.is_marker && is_in_used_map && action.calls(&["toYaml", "toJson", "range"])
 }
 
@@ -176,8 +182,8 @@ fn server_settings(object: &Object, index: &ObjectIndex<'_>, roles: &Roles) -> V
 
     let mut settings: Vec<String> = Vec::new();
     if object.kind() != "ConfigMap" {
-        for (at, text) in texts_by_pointer(object) {
-            if is_server_field(&at, &sidecars) {
+        for (json_pointer, text) in texts_by_pointer(object) {
+            if is_server_field(&json_pointer, &sidecars) {
                 settings.push(text.to_owned());
             }
         }
@@ -206,15 +212,15 @@ fn is_server(workload: &Object, container: &Container<'_>, roles: &Roles) -> boo
 }
 
 /// Whether a field configures the server directly. Environment variables are handled separately.
-fn is_server_field(at: &str, sidecars: &[Container<'_>]) -> bool {
-    let is_variable_value = at.contains("/env/") && at.ends_with("/value");
+fn is_server_field(json_pointer: &str, sidecars: &[Container<'_>]) -> bool {
+    let is_variable_value = json_pointer.contains("/env/") && json_pointer.ends_with("/value");
     let is_of_sidecar =
-        sidecars.iter().any(|sidecar| at.starts_with(&format!("{}/", sidecar.pointer)));
-    !is_variable_value && !is_of_sidecar && !is_incidental(at)
+        sidecars.iter().any(|sidecar| json_pointer.starts_with(&format!("{}/", sidecar.pointer)));
+    !is_variable_value && !is_of_sidecar && !is_incidental(json_pointer)
 }
 
 /// Whether a field of a server's object only describes it, or names something outside the files.
-fn is_incidental(at: &str) -> bool {
+fn is_incidental(json_pointer: &str) -> bool {
     const SECTIONS: [&str; 4] =
         ["/annotations/", "/labels/", "/nodeSelector/", "/imagePullSecrets/"];
     const REFERENCES: [&str; 7] = [
@@ -227,8 +233,8 @@ fn is_incidental(at: &str) -> bool {
         "/secret/name",
     ];
 
-    SECTIONS.iter().any(|section| at.contains(section))
-        || REFERENCES.iter().any(|suffix| at.ends_with(suffix))
+    SECTIONS.iter().any(|section| json_pointer.contains(section))
+        || REFERENCES.iter().any(|suffix| json_pointer.ends_with(suffix))
 }
 
 /// Returns the texts that decide which pods reach a Redis: the namespaces, the names and specs of
@@ -238,19 +244,20 @@ fn address_settings(set: &ManifestSet) -> Vec<String> {
     let mut selected_labels = BTreeSet::new();
 
     let routes = set.objects.iter().filter(|object| may_lead_to_redis(object));
-    for (at, text) in routes.flat_map(texts_by_pointer) {
-        if at.starts_with("/spec/") || at == "/metadata/name" {
+    for (json_pointer, text) in routes.flat_map(texts_by_pointer) {
+        if json_pointer.starts_with("/spec/") || json_pointer == "/metadata/name" {
             settings.push(text.to_owned());
-            if let Some(label) = selected_label(&at, text) {
+            if let Some(label) = selected_label(&json_pointer, text) {
                 selected_labels.insert(label);
             }
         }
     }
 
-    for (at, text) in set.objects.iter().flat_map(texts_by_pointer) {
-        let label = at.split_once("/metadata/labels/").map(|(_, key)| pointer::unescape(key));
+    for (json_pointer, text) in set.objects.iter().flat_map(texts_by_pointer) {
+        let label =
+            json_pointer.split_once("/metadata/labels/").map(|(_, key)| pointer::unescape(key));
         let is_selected = label.is_some_and(|label| selected_labels.contains(&label));
-        if at == "/metadata/namespace" || is_selected {
+        if json_pointer == "/metadata/namespace" || is_selected {
             settings.push(text.to_owned());
         }
     }
@@ -269,11 +276,15 @@ fn may_lead_to_redis(object: &Object) -> bool {
 }
 
 /// Returns the name of the label that a field of a selector is about. `None` for other fields.
-fn selected_label(at: &str, text: &str) -> Option<String> {
-    if !at.to_lowercase().contains("selector") {
+fn selected_label(json_pointer: &str, text: &str) -> Option<String> {
+    if !json_pointer.to_lowercase().contains("selector") {
         return None;
     }
 
     // In `matchExpressions`, the label is named by the value of `key`.
-    if at.ends_with("/key") { Some(text.to_owned()) } else { Some(pointer::unescape(last_key(at))) }
+    if json_pointer.ends_with("/key") {
+        Some(text.to_owned())
+    } else {
+        Some(pointer::unescape(last_key(json_pointer)))
+    }
 }
