@@ -1,5 +1,9 @@
 //! The categories of rules. A rule's category decides for which uses of Redis (cache, queue or
 //! store) its findings matter, and in which order they are listed and fixed.
+//!
+//! A rule detects one cause of failures and reports it as a finding. An event is a disruption, such
+//! as a deleted pod. `check` is the command that only reads the manifests, and `fix` the one that
+//! repairs them.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Category {
@@ -23,7 +27,7 @@ pub(crate) enum Category {
     Client,
     /// A fault of the Sentinels. `fix` repairs these first.
     Sentinel,
-    /// Something does not start. One subject can have several such findings, which `fix` tells
+    /// Something does not start. One workload can have several such findings, which `fix` tells
     /// apart by their lines.
     Start,
     /// The cause matters for every use, and its findings have no special order.

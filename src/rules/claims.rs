@@ -1,5 +1,8 @@
 //! Decides whether a PersistentVolumeClaim is meant for the data of a Redis. Any other claim may
 //! hold the data of another program.
+//!
+//! The rules use this to name such a claim in a finding, or to mount it in a fix. [`ManifestFacts`]
+//! is their view of the manifests, and a `Server` is a Redis or Sentinel container in them.
 
 use crate::{
     base::products,
@@ -92,6 +95,8 @@ impl ManifestFacts<'_> {
             claim_words.iter().copied().filter(|word| !products::is_redis(word)).collect();
 
         let mentions_redis = owner_words.len() < claim_words.len();
+        // A claim such as `shop-data` must match the workload exactly, and no other container may
+        // be meant.
         if !mentions_redis {
             return !owner_words.is_empty()
                 && owner_words == workload_words
@@ -103,7 +108,7 @@ impl ManifestFacts<'_> {
         owner_words.is_subset(&workload_words) && self.is_only_redis_of_namespace(server)
     }
 
-    /// Init containers do not count.
+    /// Whether the server's pod has no other container. Init containers do not count.
     fn is_only_container_of_pod(&self, server: &Server) -> bool {
         let Some(workload) = self.workload(server) else { return false };
         workload.containers().filter(|container| !container.init).count() == 1

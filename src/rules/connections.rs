@@ -1,8 +1,12 @@
 //! The rules about the connections of applications to Redis.
 //!
 //! The manifests can predict each fault, and a run tries each connection. This file combines the
-//! prediction and the attempts into a finding. The rules share that code, so they have no functions
-//! of their own.
+//! prediction and the attempts into a draft, which is a finding without a severity yet. The rules
+//! share that code, so their constants hold only texts, and take empty defaults for all other
+//! fields.
+//!
+//! An observation is the record of a run. A dial holds the parameters with which a test client
+//! makes the application's connection. A [`FactSource`] says how certain a fact is.
 
 use crate::{
     manifest::{
@@ -204,8 +208,9 @@ pub(super) fn drafts(
     observation: Option<&EventObservation>,
 ) -> Vec<FindingDraft> {
     let mut failures = Vec::new();
-    let mut undecided = Vec::new();
+    let mut plugin_policy_drafts = Vec::new();
     for (index, connection) in facts.usage.connections.iter().enumerate() {
+        // A connection with an end that an upgrade has not restarted is left to `not_restarted`.
         if connection.outdated.is_some() || has_unreadable_port(facts, connection) {
             continue;
         }
@@ -224,11 +229,11 @@ pub(super) fn drafts(
         }
 
         if let Some(draft) = plugin_policy_draft(connection, observation) {
-            undecided.push(draft);
+            plugin_policy_drafts.push(draft);
         }
     }
 
-    failures.extend(undecided);
+    failures.extend(plugin_policy_drafts);
     failures
 }
 
@@ -242,6 +247,7 @@ fn draft_from_run(
         observation.connections.iter().filter(|attempt| attempt.connection == index).collect();
 
     let mut draft = match attempts.iter().find(|attempt| attempt.result.fails()) {
+        // The manifests show that the connection fails, so it was not tried.
         Some(attempt) if attempt.result == ConnectionOutcome::Faulty => {
             predicted_failure(connection)?
         }
@@ -281,6 +287,7 @@ fn has_unreadable_port(facts: &ManifestFacts<'_>, connection: &AppConnection) ->
     let Some(fault) = &connection.fault else { return false };
     let Some(dial) = &connection.dial else { return false };
 
+    // The misfits of an object are its violations of the API server's schema.
     let is_about_port_of_redis =
         fault.kind == ConnectionFaultKind::Port && dial.server == facts.redis.server.id.workload;
     is_about_port_of_redis
@@ -446,7 +453,8 @@ fn observed_failure(
     let predicted = connection.fault.as_ref();
     let known_cause = predicted.filter(|fault| observed.is_explained_by(fault));
 
-    // A guess failed before the run came to the fault that the files prove.
+    // The attempt rests on guesses, and failed before it came to the fault that the files prove.
+    // Report that fault.
     if known_cause.is_none()
         && !attempt.after_event
         && predicted.is_some_and(|fault| connection.sources.prove(fault))
@@ -454,7 +462,8 @@ fn observed_failure(
         return predicted_failure(connection);
     }
 
-    // A change that gives a working client another user means that user to be sent.
+    // If an upgrade gives a working client another user, it is no guess that the client sends that
+    // user.
     let has_new_user = has_user && !has_worked && !connection.old_logins.is_empty();
     let source = match known_cause {
         Some(fault) if !has_new_user || fault.kind != ConnectionFaultKind::Login => {
@@ -493,7 +502,8 @@ fn has_ever_worked(
 /// fail is a guess about its client library.
 pub(super) fn attempt_source(attempt: &ConnectionAttempt) -> FactSource {
     if attempt.result == ConnectionOutcome::NeedlessPassword {
-        FactSource::inferred(NEEDLESS_PASSWORD[1])
+        let [_cause, assumption] = NEEDLESS_PASSWORD;
+        FactSource::inferred(assumption)
     } else {
         FactSource::Observed
     }
@@ -525,7 +535,8 @@ impl ObservedFault {
                 (Some(ConnectionFaultKind::Login), "Redis refuses its login")
             }
             ConnectionOutcome::NeedlessPassword => {
-                (Some(ConnectionFaultKind::Login), NEEDLESS_PASSWORD[0])
+                let [cause, _assumption] = NEEDLESS_PASSWORD;
+                (Some(ConnectionFaultKind::Login), cause)
             }
             ConnectionOutcome::Unresolved => {
                 (Some(ConnectionFaultKind::Host), "its host has no address")
@@ -541,6 +552,7 @@ impl ObservedFault {
     /// Whether the fault in the manifests is the cause of what the run saw. It is not if it only
     /// predicts something for later.
     fn is_explained_by(&self, fault: &ConnectionFault) -> bool {
+        // The kinds are ordered as a connecting client runs into them.
         let strikes_before_login = fault.kind < ConnectionFaultKind::Login;
         let is_same_kind = self.kind == Some(fault.kind);
         strikes_before_login || (is_same_kind && fault.kind != ConnectionFaultKind::Replica)

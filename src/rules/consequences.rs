@@ -2,6 +2,11 @@
 //!
 //! One fault often shows as several symptoms: a Redis that crash-loops also leaves its replicas
 //! without a master. Only the *root* symptom gets a finding, and its *effects* become evidence.
+//!
+//! The event is the disruption that a run injects. A view is the state of the deployment at one
+//! moment, and a member is one Redis or Sentinel container in it. The kinds of problems are ordered
+//! with the most basic first, so `kind <= Kind::NotReady` means that a pod is missing or does not
+//! serve.
 
 use crate::{
     rules::{
@@ -17,7 +22,7 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// The problems that failovers which contradict each other can cause.
+/// The problems that can follow when several Sentinels each fail over on their own.
 const ROLE_PROBLEMS: [Kind; 6] = [
     Kind::NoMaster,
     Kind::SeveralMasters,
@@ -74,7 +79,7 @@ pub(super) fn follows(
     root: &SymptomContext<'_>,
     rule: Option<&CauseRule>,
 ) -> bool {
-    let Some(cause) = root.problem() else {
+    let Some(root_problem) = root.problem() else {
         return root.is_not_promoted() && effect.has_problem(&[Kind::NoMaster]);
     };
     if sentinels_act_alone(root) && follows_from_rival_failovers(effect, rule) {
@@ -84,18 +89,17 @@ pub(super) fn follows(
     match effect.problem() {
         Some(problem) => {
             effect.is_before_event() == root.is_before_event()
-                && problem_follows(effect, problem, root, cause)
+                && problem_follows(effect, problem, root, root_problem)
         }
-        None => outcome_follows(effect, root, cause),
+        None => outcome_follows(effect, root, root_problem),
     }
 }
 
-/// Whether a symptom that is no health problem, such as lost writes, follows from the root's
-/// problem `cause`.
+/// Whether a symptom that is no health problem, such as lost writes, follows from `root_problem`.
 fn outcome_follows(
     effect: &SymptomContext<'_>,
     root: &SymptomContext<'_>,
-    cause: &HealthProblem,
+    root_problem: &HealthProblem,
 ) -> bool {
     match effect.symptom.kind {
         SymptomKind::NotPromoted { .. } => {
@@ -107,29 +111,29 @@ fn outcome_follows(
             root.is_before_event() && (root.is_down() || prevents_failover)
         }
         SymptomKind::LostInFlight { two_masters, .. } => {
-            two_masters && cause.kind == Kind::SeveralMasters
+            two_masters && root_problem.kind == Kind::SeveralMasters
         }
-        SymptomKind::StuckRollout => cause.kind <= Kind::NotReady,
+        SymptomKind::StuckRollout => root_problem.kind <= Kind::NotReady,
         _ => false,
     }
 }
 
-/// Whether the effect's health problem follows from the root's problem `cause`.
+/// Whether the effect's health `problem` follows from `root_problem`.
 fn problem_follows(
     effect: &SymptomContext<'_>,
     problem: &HealthProblem,
     root: &SymptomContext<'_>,
-    cause: &HealthProblem,
+    root_problem: &HealthProblem,
 ) -> bool {
     let sentinels = &root.facts.roles.sentinels;
     let root_is_sentinel = sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
     let redis_down = root.is_down() && !root_is_sentinel;
     let sentinel_down = root.is_down() && root_is_sentinel;
-    let same_workload = cause.workload == problem.workload;
-    let same_pod = cause.pod == problem.pod;
+    let same_workload = root_problem.workload == problem.workload;
+    let same_pod = root_problem.pod == problem.pod;
 
     // A pod that is not ready has no DNS name, so the other servers cannot find it.
-    let sidecar_hides_pod = cause.kind == Kind::Crash
+    let sidecar_hides_pod = root_problem.kind == Kind::Crash
         && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
     let master_down = redis_down && effect.view().masters().next().is_none();
     let no_single_master = sidecar_hides_pod
@@ -137,7 +141,8 @@ fn problem_follows(
         || root.has_problem(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
 
     let sentinel_delays_redis = sentinel_down && waits_for_a_pod(root) && same_workload;
-    let lacks_replica = redis_down || sentinel_delays_redis || cause.kind == Kind::ReplicaNotSynced;
+    let lacks_replica =
+        redis_down || sentinel_delays_redis || root_problem.kind == Kind::ReplicaNotSynced;
     let lacks_redis = no_single_master || lacks_replica;
 
     match problem.kind {
@@ -147,7 +152,7 @@ fn problem_follows(
         | Kind::SeveralMasters
         | Kind::SentinelTilt => false,
         Kind::MissingPod => {
-            same_workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect)
+            same_workload && root_problem.kind <= Kind::NotReady && waits_for_a_pod(effect)
         }
         Kind::NotReady => same_pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
@@ -161,11 +166,12 @@ fn problem_follows(
                     || effect.write_error_with_code("CLUSTERDOWN").is_some())
         }
         Kind::SentinelWithoutPeers => {
-            lacks_redis || sentinel_down || cause.kind == Kind::SentinelWithoutMaster
+            lacks_redis || sentinel_down || root_problem.kind == Kind::SentinelWithoutMaster
         }
         Kind::ClientsFail => {
             effect.write_error_with_code("READONLY").is_none()
-                && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
+                && (root_problem.kind <= Kind::ClusterSplit
+                    || root_problem.kind == Kind::SentinelWithoutMaster)
         }
     }
 }

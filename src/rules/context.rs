@@ -1,6 +1,9 @@
 //! Gives a rule one symptom, with the parts of the observation and of the manifests that it
 //! concerns.
 //!
+//! An *observation* is the record of one run, in which an *event* such as a pod deletion is
+//! injected. A *symptom* is something that went wrong in it. A *shard* is one master with its data.
+//!
 //! A *view* is the state of the deployment at one moment, and a *member* is one Redis or Sentinel
 //! container in a view. A *server* is that container as the manifests describe it.
 
@@ -77,6 +80,7 @@ impl<'a> SymptomContext<'a> {
         matches!(self.symptom.kind, SymptomKind::Unhealthy(_))
     }
 
+    /// Whether the symptom is a problem that the deployment still has after the event.
     fn is_not_recovered(&self) -> bool {
         matches!(self.symptom.kind, SymptomKind::NotRecovered(_))
     }
@@ -86,12 +90,14 @@ impl<'a> SymptomContext<'a> {
         matches!(self.symptom.kind, SymptomKind::Lost { .. })
     }
 
+    /// Whether the symptom is that no replica took over from the failed master.
     pub(super) fn is_not_promoted(&self) -> bool {
         matches!(self.symptom.kind, SymptomKind::NotPromoted { .. })
     }
 
     /// Whether the symptom is a Redis or Sentinel that does not serve.
     pub(super) fn is_down(&self) -> bool {
+        // The kinds up to `NotReady` are those of a pod that is missing or does not serve.
         self.problem().is_some_and(|problem| problem.kind <= ProblemKind::NotReady)
             && !self.member().is_some_and(|member| member.answers() && member.ready)
     }
@@ -118,7 +124,8 @@ impl<'a> SymptomContext<'a> {
 
     /// Returns the shard that lost writes, if a restart can explain the loss.
     pub(super) fn restarted_shard(&self) -> Option<&'a ShardRecord> {
-        // If only processes from before the event were master, the disk played no part.
+        // If every master since the event was already running before it, none has loaded its data
+        // from disk.
         let has_restarted_master = self
             .later_views()
             .flat_map(HealthView::masters)

@@ -1,5 +1,9 @@
 //! Diagnoses a container that does not start, from the kubelet's error and its log. Steps and
 //! findings both report this diagnosis.
+//!
+//! A stand-in is a program of this machine that runs in the place of an image. An `Obstacle` is
+//! what keeps a pod from becoming ready: `words` is the cluster's error, and `ending` names the
+//! container that exits. The `last_words` of a `Cause` are the lines of that container's log.
 
 use super::{
     logs::message,
@@ -26,6 +30,7 @@ const LOG_LINES: usize = 6;
 pub(crate) struct FailedPod<'a> {
     pub(crate) workload: &'a Object,
     pub(crate) roles: &'a Roles,
+    /// The result of applying the manifests, including the images that were replaced.
     pub(crate) applied: &'a Applied,
     pub(crate) obstacle: &'a Obstacle,
     /// The log of the container that exits, as [`log_excerpt`] shortens it.
@@ -144,14 +149,18 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
 /// Returns an assumption if the kubelet's error names a key that an operator adds to a Secret of
 /// the files. Such an error says nothing about production.
 pub(crate) fn operator_key_assumption(
-    written: &ManifestSet,
+    written_manifests: &ManifestSet,
     workload: &Object,
     error: &str,
 ) -> Option<Assumption> {
-    let index = ObjectIndex::new(written);
-    let makers = SecretGenerator::find_all(written);
+    let index = ObjectIndex::new(written_manifests);
+    let secret_generators = SecretGenerator::find_all(written_manifests);
     let references = WorkloadReference::for_workload(&index, &Workload::of(workload)?);
-    if references.iter().any(|reference| reference.is_met(&index, &makers) == Some(false)) {
+    // If the manifests themselves leave a reference unsatisfied, the error is real.
+    if references
+        .iter()
+        .any(|reference| reference.is_met(&index, &secret_generators) == Some(false))
+    {
         return None;
     }
 
@@ -197,7 +206,7 @@ fn excerpt_start(lines: &[&str]) -> usize {
         }
     }
 
-    // Node names a missing module above its stack trace.
+    // Node.js names a missing module above its stack trace.
     let tail_start = lines.len().saturating_sub(LOG_LINES);
     let lacks_module = lines[tail_start..].iter().any(|line| line.contains("MODULE_NOT_FOUND"));
     if lacks_module
@@ -257,7 +266,7 @@ fn first_quoted(error: &str) -> Option<&str> {
 /// Whether the server refuses a config line that stands in the files as it is. A line that a script
 /// made may differ next time.
 pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
-    // A name may resolve a moment later.
+    // A master's host name that does not resolve may do so a moment later.
     if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
         return false;
     }

@@ -111,7 +111,8 @@ impl DataFiles {
     }
 
     fn program_effect(&self, command: &ScriptCommand) -> DataFileEffect {
-        // The commands of the script or function that it calls are listed too.
+        // If it calls a script or function that could be read, those commands are judged by
+        // themselves.
         if command.is_followed {
             return DataFileEffect::None;
         }
@@ -120,7 +121,7 @@ impl DataFiles {
             command.arguments().iter().filter(|word| !word.starts_with('-')).cloned().collect();
         match command.program() {
             "rm" | "unlink" => self.on_paths(command, &operands, DataFileEffect::Removes),
-            // The repair that turns on the append-only file converts the snapshot in this way.
+            // Our own fix that turns on the append-only file converts the snapshot in this way.
             "mv" if operands == ["temp.rdb", "appendonly.aof"] => DataFileEffect::None,
             "mv" | "cp" | "ln" | "install" => self.copy_effect(command, &operands),
             "trap" => self.trap_effect(operands.first().map_or("", String::as_str)),
@@ -154,7 +155,7 @@ impl DataFiles {
     }
 
     fn trap_effect(&self, action: &str) -> DataFileEffect {
-        // One word names a function, whose commands are listed.
+        // An action of one word names a function, whose commands are judged by themselves.
         if !action.contains([' ', '/']) {
             return DataFileEffect::None;
         }
@@ -171,19 +172,19 @@ impl DataFiles {
         let Some((target, sources)) = operands.split_last() else { return DataFileEffect::None };
 
         // The target may be a folder or a file.
-        let mut written: Vec<String> = sources
+        let mut written_paths: Vec<String> = sources
             .iter()
             .filter_map(|path| path.rsplit('/').next())
             .map(|name| format!("{target}/{name}"))
             .collect();
-        written.push(target.clone());
+        written_paths.push(target.clone());
 
         let on_sources = if command.program() == "mv" {
             self.on_paths(command, sources, DataFileEffect::Moves)
         } else {
             DataFileEffect::None
         };
-        on_sources.max(self.on_paths(command, &written, DataFileEffect::Unknown))
+        on_sources.max(self.on_paths(command, &written_paths, DataFileEffect::Unknown))
     }
 
     /// Returns the effect of `find FOLDER …`. Only `-name`, `-type f`, `-mindepth 1` and `-delete`
@@ -248,12 +249,13 @@ impl DataFiles {
         }
 
         let directory = command.directory.as_deref().unwrap_or_default();
-        let written = Path::new(directory).join(word);
-        let path = normalize_path(&self.working_directory.join(&written)).display().to_string();
+        let written_path = Path::new(directory).join(word);
+        let path =
+            normalize_path(&self.working_directory.join(&written_path)).display().to_string();
 
         if let Some((known_prefix, _)) = path.split_once(['$', '{']) {
             let may_be_anywhere =
-                word.starts_with('$') || written.to_string_lossy().starts_with('$');
+                word.starts_with('$') || written_path.to_string_lossy().starts_with('$');
             let may_match = may_be_anywhere
                 || self.paths.iter().any(|file| file.to_string_lossy().starts_with(known_prefix));
             return if may_match {

@@ -1,6 +1,9 @@
-//! Turns a rule's explanation into a finding. Every finding of a rule is made here.
+//! Turns a rule's explanation of a cause into the finding that is reported. Every finding of a rule
+//! is made here.
 //!
-//! In between it is a draft, which can still be merged with another or change its impact.
+//! In between it is a draft, which can still be merged with another or change its impact. The
+//! impact says how serious the cause is if all its facts are true, and each `FactSource` says how
+//! certain one fact is. The severity follows from both.
 
 use crate::{
     manifest::FactSource,
@@ -24,6 +27,7 @@ pub(super) struct FindingDraft {
     pub(super) finding: Finding,
     pub(super) category: Category,
     pub(super) impact: FindingImpact,
+    /// How each fact of the finding is known.
     sources: Vec<FactSource>,
 }
 
@@ -89,9 +93,9 @@ impl FindingDraft {
         if let Some(place) = &merged.place
             && kept.place.as_ref() != Some(place)
         {
-            let also = format!(" Also at line {} of {}: ", place.line, place.file.display());
-            if !kept.text.contains(&also) {
-                kept.text.push_str(&also);
+            let also_at = format!(" Also at line {} of {}: ", place.line, place.file.display());
+            if !kept.text.contains(&also_at) {
+                kept.text.push_str(&also_at);
                 kept.text.push_str(&merged.text);
             }
         }
@@ -114,12 +118,15 @@ impl FindingDraft {
             match source {
                 FactSource::Observed | FactSource::Written => {}
                 FactSource::Inferred(guess) => push_new(&mut guesses, guess),
+                // A difference between the run and production may be the cause. It is added as a
+                // sentence, and its remedy replaces the fix.
                 FactSource::Assumed { record, remedy } => {
                     let (first_letter, rest) =
                         record.text.split_at_checked(1).unwrap_or(("", &record.text));
                     finding.text.extend([" ", &first_letter.to_uppercase(), rest, "."]);
                     finding.assumed.push(*record);
-                    finding.fix = Some(Fix::advice(remedy, true));
+                    let is_safe_for_data = true;
+                    finding.fix = Some(Fix::advice(remedy, is_safe_for_data));
                 }
             }
         }

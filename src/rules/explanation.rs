@@ -1,5 +1,8 @@
 //! The value that a rule returns when it applies: the cause, the line to edit, the fix, and how
 //! each fact is known. A rule builds it with the methods here, and it then becomes a finding.
+//!
+//! A rule detects one cause of failures in a Redis deployment. An event is a disruption, such as a
+//! deleted pod.
 
 use crate::{
     manifest::{FactSource, Object, Place, roles::Server},
@@ -17,6 +20,7 @@ pub(super) struct Explanation {
     pub(super) why: String,
     /// The decisive log line or reply.
     pub(super) quote: Option<String>,
+    /// The line of the manifests to edit.
     pub(super) place: Option<Place>,
     pub(super) evidence: Vec<String>,
     /// Replaces the rule's usual fix.
@@ -26,6 +30,7 @@ pub(super) struct Explanation {
     pub(super) endangers_data: bool,
     /// Whether the cause is predicted rather than observed in a run.
     pub(super) predicted: bool,
+    /// How serious the cause is if all its facts are true.
     pub(super) impact: FindingImpact,
     /// How each fact is known. The weakest source limits the severity.
     pub(super) sources: Vec<FactSource>,
@@ -85,6 +90,7 @@ impl Explanation {
         Self { endangers_data: true, ..self }
     }
 
+    /// Marks the cause as predicted from the manifests, and not observed in a run.
     pub(super) fn predicted(self) -> Self {
         Self { predicted: true, ..self }
     }

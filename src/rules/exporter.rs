@@ -1,5 +1,8 @@
 //! Predicts that the Prometheus exporter for Redis exits because its password file holds a bare
 //! password. The file must be a JSON map of addresses to passwords.
+//!
+//! It reads only the manifests, through [`ManifestFacts`]. The [`Explanation`] that it returns
+//! becomes a finding.
 
 use crate::{
     manifest::{Container, FactSource, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId},
@@ -43,6 +46,7 @@ fn explain(facts: &ManifestFacts<'_>, id: &ContainerId) -> Option<Explanation> {
     let file = facts.set.mounted_files(&container).into_iter().find(|file| file.path == path)?;
 
     let content = file.content.trim();
+    // `STAND_IN_PASSWORD` replaces a password that the Compose files leave unset.
     let is_placeholder = content.is_empty() || content == STAND_IN_PASSWORD;
     let may_be_json_or_template = content.contains(['{', '$', '<', '[']);
     if is_placeholder || may_be_json_or_template {
@@ -58,6 +62,7 @@ fn explain(facts: &ManifestFacts<'_>, id: &ContainerId) -> Option<Explanation> {
         .warn(why)
         .about(object, &id.pointer)
         .fix("Give the exporter `REDIS_PASSWORD` instead of a password file.");
+    // An exporter in the pod of Redis makes this a failure, and not only a warning.
     let keeps_redis_unready = id.workload == facts.redis.server.id.workload;
     Some(if keeps_redis_unready { explanation.fails(FactSource::Written) } else { explanation })
 }

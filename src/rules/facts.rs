@@ -1,5 +1,8 @@
 //! Looks up objects, settings and scripts in the manifests for the rules, and the line on which
 //! each stands. A *server* is a Redis or Sentinel container as the manifests describe it.
+//!
+//! A *member* is such a container as a run saw it, and a *shard* is one master with its data. An
+//! *observation* is the record of a run.
 
 use crate::{
     manifest::{
@@ -25,6 +28,7 @@ const COMMAND_FIELDS: [&str; 4] =
 /// The manifests of one run.
 pub(crate) struct ManifestFacts<'a> {
     pub(crate) set: &'a ObjectIndex<'a>,
+    /// The containers that run Redis, Sentinel, exporters and clients.
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
@@ -171,8 +175,8 @@ impl<'a> ManifestFacts<'a> {
         self.scripts(server).iter().flat_map(Script::at_start).any(is_wanted)
     }
 
-    /// Whether a command or a mounted file has one of these settings. It is then unknown whether
-    /// the server lacks it.
+    /// Whether a command or a mounted file mentions one of these settings. If so, the server may
+    /// have the setting even though its parsed config lacks it.
     pub(super) fn may_set(&self, server: &Server, settings: &[&str]) -> bool {
         self.scripts(server)
             .iter()
@@ -234,9 +238,10 @@ fn container_lines(set: &ObjectIndex<'_>, container: &Container<'_>) -> Vec<(Str
     }
 
     // The location of a multi-line text is the line above its first one.
-    for (text, above) in multiline_texts {
-        for (content, line) in text.lines().zip(above.line + 1..) {
-            lines.push((content.trim().to_owned(), Place { line, column: 0, ..above.clone() }));
+    for (text, line_above) in multiline_texts {
+        for (content, line) in text.lines().zip(line_above.line + 1..) {
+            lines
+                .push((content.trim().to_owned(), Place { line, column: 0, ..line_above.clone() }));
         }
     }
     lines

@@ -1,4 +1,5 @@
-//! Searches the logs of Redis and Sentinel.
+//! Searches the logs of Redis and Sentinel, for the rules that explain what a run saw. Each variant
+//! of [`Logged`] stands for one known log message.
 
 use crate::survival::{observation::ContainerLog, wordings::Logged};
 
@@ -13,6 +14,7 @@ struct StampedLine<'l> {
 impl<'l> StampedLine<'l> {
     /// Returns `None` if the line has another format.
     fn parse(line: &'l str) -> Option<Self> {
+        // The message is the seventh part, and may have spaces itself.
         let parts: Vec<&str> = line.splitn(7, ' ').collect();
         let [process, day, _month, _year, time, level, message] = parts[..] else { return None };
         let is_from_redis = process.contains(':') && matches!(level, "." | "-" | "*" | "#");
@@ -33,6 +35,7 @@ pub(super) fn in_order(first: &str, second: &str) -> bool {
     }
 }
 
+/// Whether the line contains one of these texts.
 pub(super) fn has_any(line: &str, texts: &[&str]) -> bool {
     texts.iter().any(|text| line.contains(text))
 }

@@ -6,7 +6,7 @@
 //!
 //! Many rules can also predict their cause from the manifests alone (`checks/`), and propose edits
 //! that remove it (`repairs/`). A rule reads only data: `ManifestFacts` and a `SymptomContext`. It
-//! never asks a target, and leaves the severity of its finding to `severity.rs`.
+//! never queries a running deployment, and leaves the severity of its finding to `severity.rs`.
 //!
 //! Start at `diagnose` in this file, then read one rule, such as `causes/persistence_off.rs`. A new
 //! rule is a file in `causes/` and an entry in `causes/mod.rs`.
@@ -90,21 +90,23 @@ struct CauseRule {
     /// Returns a risk that only the `check` command reports. `verify` learns by running whether
     /// the risk is real.
     check: fn(&ManifestFacts<'_>) -> Option<Explanation>,
-    /// Like `check`, for something that the manifests declare at one end only.
+    /// Like `check`, for a loose end: something that the manifests declare, but whose counterpart
+    /// they lack.
     explain_end: fn(&ManifestFacts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
-    /// Returns the part of `check` that timing or the scheduler decides, with its event. A run of
-    /// that event cannot refute this risk.
+    /// Returns a risk that depends on timing or on the scheduler, with the event at which it can
+    /// strike. A run of that event may pass by luck, and so cannot refute it.
     race: fn(&ManifestFacts<'_>) -> Option<Explanation>,
-    /// The events at which only a run can show that Redis keeps its data, if this cause is
-    /// predicted.
+    /// If this cause is predicted, the manifests alone cannot show that Redis keeps its data at
+    /// these events. Only a run can.
     doubts: &'static [Event],
     /// Two changes to healthy manifests: one that makes `predict` or `check` fire, and one that
     /// nearly does. See `checks/tests/mod.rs`.
     example: Option<[&'static str; 2]>,
-    /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
+    /// Returns the edits that the command `fix` tries. The advice of a finding also takes its
+    /// cautions and its Helm values from them.
     repair: Option<RepairFn>,
-    /// Edits that follow the advice where `fix` knows none. They are only tried in memory, so they
-    /// may invent a value.
+    /// Returns edits that follow the advice, for a cause that the command `fix` cannot repair. They
+    /// are only tried in memory, so they may invent a value.
     sketch: Option<RepairFn>,
 }
 
@@ -112,7 +114,8 @@ struct CauseRule {
 type RepairFn = fn(&ManifestFacts<'_>, &Finding) -> Option<Vec<Edit>>;
 
 impl CauseRule {
-    /// Reports the symptoms that no rule confirms. Other rules take its empty checks as defaults.
+    /// The rule that reports the symptoms that no other rule confirms. Its functions detect
+    /// nothing, so the other rules also use it as the default for the fields that they do not set.
     const UNKNOWN: Self = Self {
         id: rule_ids::CAUSE_UNKNOWN,
         title: "Something went wrong, and no rule knows why",
@@ -166,7 +169,7 @@ impl ObservationDiagnosis {
     ) {
         let mut drafts = Vec::new();
         add_risks(facts, observation, &mut drafts);
-        drafts.retain(|draft| self.findings.iter().all(|known| known.id != draft.finding.id));
+        drafts.retain(|draft| self.findings.iter().all(|reported| reported.id != draft.finding.id));
         self.findings.extend(weigh_and_finish(facts, drafts, Vec::new()));
     }
 }
@@ -375,8 +378,8 @@ fn add_risks(
                 continue;
             }
 
-            // A risk fails the event that shows it, and not this one. A missing login depends on no
-            // event.
+            // A risk counts as a failure only at the event that shows it, so here it stays a risk.
+            // The exception is a missing login, which depends on no event.
             if rule.category != Category::OpenLogin {
                 risk.impact = risk.impact.min(FindingImpact::Risk);
             }
@@ -407,7 +410,7 @@ fn predictions(
 /// Whether a risk belongs in the findings of this observation.
 fn is_reported_with(rule: &CauseRule, risk: &Explanation, observation: &EventObservation) -> bool {
     match risk.event {
-        // An event that runs only on request is predicted where it has not run.
+        // The risk of an opt-in event is reported unless that event has really run.
         Some(event) if event.is_on_request() && observation.event == Some(event) => {
             observation.skipped.is_some()
         }

@@ -1,5 +1,9 @@
 //! The rule for an upgrade that gives new settings to one workload, and leaves another one running
 //! with the old settings.
+//!
+//! It reads an observation, the record of a run that upgraded from older manifests, and returns
+//! drafts, which are findings without a severity yet. So [`RULE`] holds only texts, and takes empty
+//! defaults for its other fields.
 
 use crate::{
     manifest::{
@@ -106,9 +110,10 @@ fn explain_connection(
         ConnectionOutcome::LoginRefused | ConnectionOutcome::NeedlessPassword
     );
 
+    // `outdated` names the end of the connection that still runs with the old settings.
     let mut explanation = match connection.outdated? {
         Outdated::Client => {
-            let kept = if is_login_failure {
+            let stale = if is_login_failure {
                 "password".to_owned()
             } else {
                 format!("settings for {}", connection.address)
@@ -119,16 +124,16 @@ fn explain_connection(
                 "the upgrade"
             };
             let why = format!(
-                "{client} is not restarted and keeps the old {kept}, so it cannot use {redis} \
+                "{client} is not restarted and keeps the old {stale}, so it cannot use {redis} \
                  after {when}"
             );
             Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() }
                 .at(connection.place.clone())
         }
         Outdated::Redis => {
-            let kept = if is_login_failure { "password" } else { "settings" };
+            let stale = if is_login_failure { "password" } else { "settings" };
             let why = format!(
-                "{redis} is not restarted and keeps the old {kept}, so the new pods of {client} \
+                "{redis} is not restarted and keeps the old {stale}, so the new pods of {client} \
                  cannot use it"
             );
             Explanation::new(&facts.redis.server, why)

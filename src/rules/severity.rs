@@ -1,5 +1,7 @@
-//! Derives the severity of a finding from its impact and its weakest fact. No rule chooses a
-//! severity.
+//! Derives the severity of a finding from its impact and its least certain fact.
+//!
+//! The rule that makes a finding only says how serious the cause is and how each fact is known. It
+//! never chooses a severity itself.
 
 use crate::{manifest::FactSource, survival::Severity};
 

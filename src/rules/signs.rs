@@ -2,6 +2,10 @@
 //! restarts. They are evidence besides the symptoms, and need not mean that anything failed.
 //!
 //! The injected fault or a symptom accounts for most signs. Any other gets a finding of its own.
+//!
+//! An observation is the record of a run, and its `event` is the disruption that was injected, as
+//! opposed to a Kubernetes event. A symptom is something that went wrong. A view is the state of
+//! the deployment at one moment, and a member is one Redis or Sentinel container in it.
 
 use crate::{
     manifest::{Container, Place},
@@ -16,8 +20,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Events of a pod that starts, stops or loses its node. If their cause lasts, the pod is not
-/// ready, which is a symptom.
+/// The reasons of Kubernetes events about a pod that starts, stops or loses its node. If their
+/// cause lasts, the pod is not ready, which is a symptom.
 const TRANSIENT_REASONS: &[&str] = &[
     "Failed",
     "FailedAttachVolume",
@@ -36,7 +40,8 @@ const TRANSIENT_REASONS: &[&str] = &[
     "Unhealthy",
 ];
 
-/// Events that come with a deletion or a restart. The restart is a sign itself.
+/// The reasons of Kubernetes events that come with a deletion or a restart. The restart is a sign
+/// itself.
 const TERMINATION_REASONS: &[&str] = &["BackOff", "Killing"];
 
 #[derive(Clone, Debug, PartialEq)]
@@ -131,7 +136,8 @@ fn restart_signs(observation: &EventObservation) -> Vec<Sign<'_>> {
 
 /// Returns the containers of the member's pod that have restarted.
 fn restarted_containers(member: &Member) -> Vec<Restarted> {
-    // An observation of an earlier version has only the restarts of the server.
+    // An observation that an earlier version of this program recorded has only the restarts of the
+    // server.
     if member.restarted.is_empty()
         && member.restarts > 0
         && let Some(last_exit) = &member.last_exit
@@ -200,7 +206,7 @@ impl<'o> Sign<'o> {
             return true;
         }
 
-        // The result of an event at a limit already says how Redis ended.
+        // The result of an event that fills the memory or the disk already says how Redis ended.
         let is_at_limit =
             self.observation.event.is_some_and(|event| event.traits().fills.is_some());
         fault_count > 0 && is_at_limit
@@ -236,7 +242,8 @@ impl<'o> Sign<'o> {
         self.member.is_some_and(|member| member.pod == pod)
     }
 
-    /// Counts how often a procedure stopped a container of the sign's pod.
+    /// Counts how often a procedure of the run stopped or restarted a container of the sign's pod
+    /// on purpose.
     fn planned_stop_count(&self) -> u64 {
         let stopped_pods = self.observation.faults.iter().flat_map(|fault| &fault.stops);
         stopped_pods.filter(|pod| self.is_in_pod(pod)).count() as u64

@@ -1,6 +1,9 @@
-//! The properties that built-in steps declare about themselves.
+//! The properties that the built-in Cucumber steps declare about themselves, such as "injects a
+//! fault".
 //!
-//! Code that must know a step before it runs asks for a property, and never reads the step's text.
+//! Code that must know what a step does before it runs asks for a property, and never reads the
+//! step's text. That includes the dry run, which checks features without starting anything, and
+//! `gate`, which compares a change with its base, the version before it.
 
 use cucumber::gherkin::{Step, StepType};
 use cucumber_rs::codegen::{Regex, inventory};
@@ -8,8 +11,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 /// A property of a step. In the description of each variant, "it" is the step.
 ///
-/// A `Given` or `When` without any may change its own deployment,
-/// and nothing else.
+/// A `Given` or `When` step without any property may change its own deployment, and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Property {
     /// It deploys the manifests and waits for Redis.
@@ -22,9 +24,9 @@ pub(crate) enum Property {
     StartsApplications,
     /// It uses an application, so all of them start with Redis.
     NeedsApplications,
-    /// It needs no target.
+    /// It needs no running environment.
     OnlyReads,
-    /// It checks nothing, and makes warnings of later failures.
+    /// It checks nothing, and turns the failures of later steps into warnings.
     BeginsRecommendations,
     /// The argument with this number, from 1, names a thing of this kind, such as `workload`. The
     /// dry run looks it up.
@@ -48,14 +50,16 @@ pub(crate) enum Property {
     MayAddPods,
     /// It may start a backend of a built-in system, whose image is in no manifest.
     StartsBackend,
-    /// It may apply objects that no manifest has. After it, the dry run calls none missing.
+    /// It may apply objects that no manifest has. After it, the dry run reports no object as
+    /// missing.
     MayAddObjects,
 
-    /// It runs its first argument on this machine. `gate` admits the step if the base has it.
+    /// It runs its first argument on this machine. `gate` allows the step only if the base has it
+    /// too.
     RunsLocalCommand,
-    /// It runs its doc string as a script. `gate` admits the script if the base has it.
+    /// It runs its doc string as a script. `gate` allows the script only if the base has it too.
     RunsDocString,
-    /// It runs a block of a README. `gate` admits the blocks that the base has.
+    /// It runs a block of a README. `gate` allows only the blocks that the base has too.
     RunsRunbook,
     /// It runs the Job or Compose service that its first argument names.
     RunsJob,
@@ -85,7 +89,8 @@ pub(crate) enum Property {
     ChecksBackup,
     /// It checks a restore, so clients must write after the backup.
     ChecksRestore,
-    /// Its first argument is the time whose writes may be lost, so some must be older at the fault.
+    /// Its first argument is the time span whose writes may be lost. So some writes must be older
+    /// than that when the fault is injected.
     LimitsLoss,
     /// It checks the workload that its first argument names, which must be watched before the
     /// fault.
@@ -96,8 +101,8 @@ pub(crate) enum Property {
     ChecksRecovery,
     /// It is a check that no lost write can fail.
     IgnoresData,
-    /// It fails if this check of a setting or a field does, which `mutate` brings about. `{}` is
-    /// its first argument.
+    /// It fails whenever this check of a setting or a field fails. The command `mutate` uses that
+    /// to break the manifests on purpose. `{}` in the check stands for the step's first argument.
     Implies(&'static str),
 }
 
@@ -140,6 +145,7 @@ impl StepWording {
 inventory::collect!(Declaration);
 inventory::collect!(StepWording);
 
+/// For each property, the wordings of the steps that have it.
 static WORDINGS: LazyLock<BTreeMap<Property, Vec<&StepWording>>> =
     LazyLock::new(wordings_by_property);
 

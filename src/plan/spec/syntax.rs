@@ -48,6 +48,7 @@ fn opening_fence(line: &str) -> Option<&'static str> {
         .find(|fence| line.trim_start().starts_with(fence) && line.matches(fence).count() == 1)
 }
 
+/// Parses a feature. Outside of doc strings, it accepts no-break spaces in place of plain ones.
 pub(super) fn parse(text: &str) -> Result<Feature, ParseError> {
     let mut lines = Vec::new();
     for line in source_lines(text) {
@@ -84,11 +85,12 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
     let lines = source_lines(text);
     let possible_ends: Vec<usize> =
         (0..lines.len()).filter(|index| lines[*index].can_end_feature()).collect();
-    let valid_ends = possible_ends.partition_point(|end| can_parse_first_lines(text, end + 1));
-    let valid_lines = valid_ends.checked_sub(1).map_or(0, |last| possible_ends[last] + 1);
+    // A binary search: the beginnings of the text parse up to the mistake, and fail from there on.
+    let valid_end_count = possible_ends.partition_point(|end| can_parse_first_lines(text, end + 1));
+    let valid_line_count = valid_end_count.checked_sub(1).map_or(0, |last| possible_ends[last] + 1);
 
     // If only tags and comments follow, the last line of tags is to blame.
-    let culprit = (valid_lines..lines.len())
+    let culprit = (valid_line_count..lines.len())
         .find(|index| !is_tags_or_comment(lines[*index].text))
         .or_else(|| lines.iter().rposition(|line| line.text.trim().starts_with('@')));
     let Some(index) = culprit else {
@@ -96,7 +98,8 @@ pub(super) fn first_mistake(text: &str) -> (usize, String) {
     };
 
     let line = lines[index].text.trim();
-    (index + 1, format!("{} {}", quote_for_message(line), remedy(line, valid_ends == 0)))
+    let is_first = valid_end_count == 0;
+    (index + 1, format!("{} {}", quote_for_message(line), remedy(line, is_first)))
 }
 
 fn can_parse_first_lines(text: &str, count: usize) -> bool {
@@ -118,7 +121,8 @@ fn is_tags_or_comment(line: &str) -> bool {
         .all(|word| word.starts_with('@'))
 }
 
-/// The keyword of a step that this word is, or is one letter away from.
+/// Returns the step keyword that this word is, or is one letter away from. The word "the" is not
+/// taken for a misspelt `Then`.
 pub(super) fn nearest_keyword(word: &str) -> Option<&'static str> {
     let word = word.trim_end_matches([':', ',']).to_lowercase();
     let distances = STEP_KEYWORDS
@@ -131,12 +135,12 @@ pub(super) fn nearest_keyword(word: &str) -> Option<&'static str> {
 /// Explains why a line cannot be parsed, and how to correct it. `is_first` means that no valid
 /// beginning of a feature precedes the line.
 fn remedy(line: &str, is_first: bool) -> String {
-    let first = line.split_whitespace().next().unwrap_or_default();
+    let first_word = line.split_whitespace().next().unwrap_or_default();
     let heading = HEADINGS
         .into_iter()
         .find(|heading| line.to_lowercase().starts_with(&heading.to_lowercase()));
 
-    let remedy = match (heading, nearest_keyword(first)) {
+    let remedy = match (heading, nearest_keyword(first_word)) {
         _ if line.starts_with('@') => {
             "is no line of tags above a Feature, Rule or Scenario; begin each tag with @, or \
              remove the line"
@@ -160,8 +164,8 @@ fn remedy(line: &str, is_first: bool) -> String {
             "cannot stand here; a file has one Feature, a Background comes before the scenarios, \
              and Examples follow their steps"
         }
-        (_, Some(keyword)) if keyword != first => {
-            return format!("is no step; write `{keyword}` in place of `{first}`");
+        (_, Some(keyword)) if keyword != first_word => {
+            return format!("is no step; write `{keyword}` in place of `{first_word}`");
         }
         (_, Some(_)) => {
             "cannot stand here; a step has a text and no tag, and comes before the Examples of its \

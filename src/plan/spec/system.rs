@@ -1,4 +1,8 @@
 //! Resolves the name of a built-in system, or a path, to its features and manifests.
+//!
+//! A system is a deployment under test. Its features are the Gherkin files that state its
+//! guarantees. A built-in system comes with this program and has features of its own. Any other
+//! path gets the generic features, which apply to any Redis.
 
 use super::{Document, SpecError, conditions::Conditions};
 use crate::{
@@ -52,11 +56,12 @@ impl System {
         root: &BaseFolder,
     ) -> Result<Self, SystemError> {
         if let Some(built_in) = built_ins.find(name) {
-            let reference = home.join("k8s").join(name);
-            let tree = tree_at(manifests.unwrap_or(&reference), root);
+            let reference_tree = home.join("k8s").join(name);
+            let tree = tree_at(manifests.unwrap_or(&reference_tree), root);
             let features = home.join("features").join(name);
             let (mut documents, _remarks) = Document::read_all_with_remarks(&features, root)?;
-            Conditions::for_tree(&tree, &reference, root)?.select(&mut documents);
+            // Keeps only the parts of the features whose conditions hold for these manifests.
+            Conditions::for_tree(&tree, &reference_tree, root)?.select(&mut documents);
             let manifests = built_in.path_to_apply(&tree, root);
             return Ok(Self { name: name.into(), documents, tree, manifests });
         }
@@ -76,8 +81,8 @@ impl System {
 }
 
 impl BuiltIn {
-    /// Returns the kustomization that the system's document applies, if these manifests have it.
-    /// Manifests with another layout are applied as a whole.
+    /// Returns the kustomization that the system's documentation says to apply, if these manifests
+    /// have it. Manifests with another layout are applied as a whole.
     pub(crate) fn path_to_apply(&self, manifests: &Path, root: &BaseFolder) -> PathBuf {
         let tree = tree_at(manifests, root);
         let entry = tree.join(self.entry);

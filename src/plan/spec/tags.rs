@@ -1,4 +1,5 @@
-//! Tag expressions: which scenarios to run, as `@long and not @needs:memory-limit`.
+//! Parses and evaluates the Cucumber tag expression of `--tags`, which selects the scenarios to
+//! run. An example is `@long and not @needs:memory-limit`.
 
 use cucumber::{gherkin::tagexpr::TagOperation, tag::Ext as _};
 use std::{fmt, str::FromStr};
