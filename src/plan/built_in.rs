@@ -1,5 +1,9 @@
-//! Describes a built-in system to the engine. The command line passes the engine the list of these
-//! descriptions from `src/systems/`.
+//! Defines how a built-in system describes itself to the code that runs scenarios.
+//!
+//! A built-in system ships with this tool: example manifests, and features with the guarantees that
+//! a document makes about them. A mutant is a deliberate mistake in the manifests, which a
+//! guarantee must notice. The "generic features" are those that apply to any Redis. The
+//! descriptions are in `src/systems/`, and the command line passes their list down.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Roles},
@@ -21,23 +25,27 @@ pub(crate) struct BuiltIn {
     pub(crate) name: &'static str,
     /// The prefix of the ids of its guarantees.
     pub(crate) id_prefix: &'static str,
-    /// The kustomization that its document applies.
+    /// The kustomization that the system's document tells users to apply, relative to its
+    /// manifests.
     pub(crate) entry: &'static str,
     /// The files that its steps look for in and above the folder of its manifests.
     pub(crate) files: &'static [&'static str],
     /// The topics of its steps, with paths below `src/systems/`.
     pub(crate) topics: &'static [StepTopic],
+    /// The small servers that run in place of the images of its applications.
     pub(crate) servers: &'static [ExampleServer],
     /// The published images that its steps start beside the manifests.
     pub(crate) backend_images: &'static [&'static str],
+    /// The mutants of its own guarantees, in several lists.
     pub(crate) mutants: &'static [&'static [Mutant]],
     /// Which mutants of the generic features `mutate` tries on its manifests by default.
     pub(crate) generic_mutants: GenericMutants,
     /// The guarantees that `demo --tour` shows, each with a title.
     pub(crate) tour: &'static [(&'static str, &'static str)],
-    /// WorkloadSelector that belong to the system even if their manifests do not mention Redis.
+    /// Selects the workloads that belong to the system even if their manifests do not mention
+    /// Redis.
     pub(crate) related: WorkloadSelector,
-    /// WorkloadSelector that are applied without pods, until one of its steps starts them.
+    /// Selects the workloads that are applied without pods, until one of its steps starts them.
     pub(crate) started_on_demand: WorkloadSelector,
     /// The Service ports of applications that find Redis without being configured for it.
     pub(crate) client_ports: &'static [u64],
@@ -49,7 +57,8 @@ pub(crate) struct BuiltIn {
 pub(crate) enum GenericMutants {
     None,
     All,
-    /// Leaves out the mutants for the events that apply to any Redis.
+    /// Only the mutants about failover and about uses of Redis, such as a cache. It leaves out
+    /// those for the events that apply to any Redis.
     OfFailoverAndUses,
     /// Only the mutants for workers. The example server with this name is the worker.
     OfWorker(&'static str),
@@ -93,7 +102,7 @@ impl BuiltIn {
         }
     }
 
-    /// The manifests that generic mutants change.
+    /// Returns the path of the manifests that generic mutants change.
     pub(crate) fn generic_manifests(&self) -> String {
         if self.worker().is_some() {
             format!("{}/{}", self.manifests_folder(), self.entry)

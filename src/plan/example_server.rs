@@ -20,16 +20,19 @@ pub(crate) struct ExampleServer {
     pub(crate) name: &'static str,
     /// This program becomes the server when it is started under this name.
     pub(crate) program: &'static str,
-    /// The image's repository. The text that a `*` matches is the server's argument.
+    /// The repository of the image that it replaces. The text that a `*` matches becomes the
+    /// server's argument.
     pub(crate) repository: &'static str,
-    /// Whether it replaces the image of any registry and tag. Otherwise only `REPOSITORY:1.0` is
-    /// never pulled.
+    /// Whether it always replaces the image, whatever the registry and tag. Otherwise that is
+    /// certain only for `REPOSITORY:1.0` on Docker Hub, which is never pulled.
     pub(crate) replaces_any_tag: bool,
+    /// Runs the server with its command-line arguments.
     pub(crate) serve: fn(Vec<String>) -> LocalBoxFuture<'static, anyhow::Result<()>>,
 }
 
 impl ExampleServer {
-    /// Its arguments, if it stands in for this repository.
+    /// Returns the server's arguments, or `None` if it does not replace the images of this
+    /// repository.
     pub(crate) fn arguments_for(&self, repository: &str) -> Option<Vec<String>> {
         match self.repository.split_once('*') {
             Some((prefix, suffix)) => {
@@ -93,8 +96,8 @@ pub(crate) fn env_or_default(name: &str, default: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
-/// An error with its causes. The Redis client gives an I/O error both as its message and as its
-/// source; it is named once.
+/// Formats an error with its causes, and leaves repeated ones out. The Redis client gives an I/O
+/// error both as its message and as its source.
 pub(crate) fn error_with_causes(error: &anyhow::Error) -> String {
     let mut causes: Vec<String> = error.chain().map(ToString::to_string).collect();
     causes.dedup_by(|cause, before| before.ends_with(cause.as_str()));

@@ -3,14 +3,16 @@
 //!
 //! Start in `spec/`, which reads Gherkin. A `System` has manifests and features. Each feature is a
 //! `Document`, each `Rule` in it a `Guarantee`, and each guarantee has `Scenario`s. Code that must
-//! know a step before it runs asks for a `Property`, and never looks at the step's wording.
+//! know what a step does before it runs asks whether the step has a `Property`, such as "sends a
+//! request". It never looks at the step's wording.
 //!
-//! A `Mutant` in `mutants/` is a change to the manifests under which a named guarantee must fail.
-//! It shows that the scenarios notice the mistake.
+//! A `Mutant` in `mutants/` is a deliberate mistake in the manifests, under which a named guarantee
+//! must fail. It shows that the scenarios notice the mistake.
 //!
-//! `BuiltIn` in `built_in.rs` declares all that the engine may ask of a built-in system. The
-//! command line passes the list as `BuiltIns`; this layer names none. `example_server.rs` runs this
-//! program in the place of an application.
+//! A built-in system is one that ships with this tool. `BuiltIn` in `built_in.rs` declares all that
+//! other code may ask of one. The command line passes their list as `BuiltIns`, so this module
+//! names no particular system. `example_server.rs` runs this program in the place of an
+//! application.
 
 pub(crate) mod built_in;
 pub(crate) mod example_server;

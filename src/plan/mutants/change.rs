@@ -1,6 +1,8 @@
-//! Small edits to rendered objects, from which mutants are built.
+//! Small edits to rendered Kubernetes objects, from which mutants are built. A mutant is a
+//! deliberate mistake in the manifests, which the scenarios must notice.
 //!
-//! An edit that returns a `bool` returns `false` if it found nothing to change.
+//! An edit that returns a `bool` returns `false` if it found nothing to change. Edits take an
+//! `Option` of the object, so that the result of a lookup can be passed straight in.
 
 use crate::manifest::{
     ManifestSet, Roles, Workload, json, pointer,
@@ -20,7 +22,7 @@ pub(crate) const NO_REPLICAS_REQUIRED: RedisSettings = &[("min-replicas-to-write
 pub(crate) const NO_PERSISTENCE: RedisSettings =
     &[("save", ""), ("appendonly", "no"), ("rdb-del-sync-files", "yes")];
 
-/// The first object of the kind and name.
+/// Returns the first object with this kind and name.
 pub(crate) fn object<'set>(
     set: &'set mut ManifestSet,
     kind: &str,
@@ -32,19 +34,20 @@ pub(crate) fn object<'set>(
         .find(|json| json["kind"] == kind && json["metadata"]["name"] == name)
 }
 
-/// Replaces text in the file `name` of a ConfigMap; `false` if the file does not contain the text.
+/// Replaces text in one file of a ConfigMap. Returns `false` if the file does not contain the text.
 ///
-/// `config_map` is a prefix of the name, because kustomize appends a hash of the content.
+/// `config_map` is a prefix of the ConfigMap's name, because kustomize appends a hash of the
+/// content.
 pub(crate) fn replace_in_config_file(
     set: &mut ManifestSet,
     config_map: &str,
-    name: &str,
+    file_name: &str,
     from: &str,
     to: &str,
 ) -> bool {
     let mut objects = set.objects.iter_mut().map(|object| &mut object.json);
     let object = objects.find(|json| is_config_map_with_prefix(json, config_map));
-    replace_text(object, &format!("/data/{name}"), from, to)
+    replace_text(object, &format!("/data/{file_name}"), from, to)
 }
 
 fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
@@ -54,13 +57,13 @@ fn is_config_map_with_prefix(object: &Value, prefix: &str) -> bool {
 
 /// Removes the objects of this kind and name.
 pub(crate) fn remove_object(set: &mut ManifestSet, kind: &str, name: &str) -> bool {
-    let before = set.objects.len();
+    let count_before = set.objects.len();
     set.objects
         .retain(|object| object.json["kind"] != kind || object.json["metadata"]["name"] != name);
-    set.objects.len() < before
+    set.objects.len() < count_before
 }
 
-/// Adds an object that is in no file.
+/// Adds an object that is in no file. It always returns `true`, to fit in with the other edits.
 pub(crate) fn add_object(set: &mut ManifestSet, json: Value) -> bool {
     set.add(json);
     true
@@ -142,15 +145,18 @@ fn arguments(set: &mut ManifestSet) -> Option<&mut Vec<Value>> {
     redis_workload(set)?.pointer_mut(&format!("{CONTAINER}/args"))?.as_array_mut()
 }
 
-/// Replaces an option and its value by the words in `by`. An empty `by` removes the option.
-pub(crate) fn replace_option(set: &mut ManifestSet, name: &str, by: &[&str]) -> bool {
+/// Replaces an option of Redis and its value by the words in `replacement`. If that is empty, the
+/// option is removed.
+pub(crate) fn replace_option(set: &mut ManifestSet, name: &str, replacement: &[&str]) -> bool {
     let Some(arguments) = arguments(set) else { return false };
-    let Some(at) = arguments.iter().position(|argument| argument == name) else { return false };
-    arguments.splice(at..=at + 1, by.iter().map(|word| json!(word)));
+    let Some(position) = arguments.iter().position(|argument| argument == name) else {
+        return false;
+    };
+    arguments.splice(position..=position + 1, replacement.iter().map(|word| json!(word)));
     true
 }
 
-/// Adds an option with its value.
+/// Appends these words to the options of the first Redis, such as `["--dir", "/tmp"]`.
 pub(crate) fn append_options(set: &mut ManifestSet, words: &[&str]) -> bool {
     Roles::of(set).redis.first().is_some_and(|redis| {
         set.add_options(&redis.server.id, StartedProgram::Redis, words).is_some()
@@ -175,8 +181,8 @@ pub(crate) fn configure(
 /// Adds an entry to a list such as `env` or `volumes`, replacing one of the same name.
 pub(crate) fn upsert_by_name(list: &mut Value, entry: Value) {
     let mut entries = json::list(list, "").to_vec();
-    match entries.iter_mut().find(|known| known["name"] == entry["name"]) {
-        Some(known) => *known = entry,
+    match entries.iter_mut().find(|existing| existing["name"] == entry["name"]) {
+        Some(existing) => *existing = entry,
         None => entries.push(entry),
     }
     *list = entries.into();
@@ -194,8 +200,8 @@ pub(crate) fn set_variable(
     true
 }
 
-/// The volume under the data of this Redis becomes an emptyDir; `false` if nothing is mounted
-/// there.
+/// Replaces the volume that holds the data of this Redis by an emptyDir. Returns `false` if nothing
+/// is mounted there.
 pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
     if matches!(redis.data.volume, Volume::Container | Volume::Unknown { .. }) {
         return false;
@@ -206,9 +212,9 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
         return false;
     };
 
-    let name = json::text(&object.json, &format!("{}/name", redis.data.mount)).to_owned();
+    let volume_name = json::text(&object.json, &format!("{}/name", redis.data.mount)).to_owned();
     if let Some(Value::Array(templates)) = object.json.pointer_mut("/spec/volumeClaimTemplates") {
-        templates.retain(|template| template["metadata"]["name"] != name);
+        templates.retain(|template| template["metadata"]["name"] != volume_name);
     }
 
     let pod_pointer = Workload::of(object).map(|workload| workload.pod_spec());
@@ -216,12 +222,13 @@ pub(crate) fn data_on_empty_dir(set: &mut ManifestSet, redis: &Redis) -> bool {
         return false;
     };
     if !matches!(redis.data.volume, Volume::EmptyDir { .. }) {
-        upsert_by_name(&mut pod["volumes"], json!({ "name": name, "emptyDir": {} }));
+        upsert_by_name(&mut pod["volumes"], json!({ "name": volume_name, "emptyDir": {} }));
     }
     true
 }
 
-/// Redis keeps its data in an emptyDir instead of a claim.
+/// Moves the data of the first Redis from its PersistentVolumeClaim to an emptyDir. Returns `false`
+/// if it uses no claim.
 pub(crate) fn claim_becomes_empty_dir(set: &mut ManifestSet) -> bool {
     let roles = Roles::of(set);
     let Some(redis) = roles.redis.first() else { return false };

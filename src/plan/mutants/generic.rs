@@ -1,7 +1,13 @@
-//! The mutants of the generic features.
+//! The mutants of the generic features, which hold the guarantees that apply to any Redis.
 //!
-//! Most are tried on the manifests of `mcp`. Those about failover and about eviction in a cache are
-//! tried on `aikernel`.
+//! A mutant is a deliberate mistake in the manifests. The `mutate` command makes it, and checks
+//! that the named `guarantee` then fails. In each entry, `what` describes the mistake for the
+//! report. `killer` is the failure that must "kill" the mutant, that is, detect it: a part of the
+//! text of the step that must fail, and a part of that step's message.
+//!
+//! The mutants edit the example manifests that ship with this tool, and rely on their names and
+//! layout. Most are tried on the system `mcp`. Those about failover and about eviction in a cache
+//! are tried on the system `aikernel`.
 
 use super::{
     Change, Killer, Mutant,
@@ -196,6 +202,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         guarantee: "GEN-13",
         what: "only snapshots, and one second for the last one",
         change: Change::Objects(|manifests| {
+            // Turn the append-only file off.
             replace_text(redis_workload(manifests), &format!("{CONTAINER}/args/2"), "yes", "no")
                 && set(
                     redis_workload(manifests),

@@ -1,6 +1,9 @@
-//! The general mistakes: mutants that apply to any manifests, because they find objects by role.
+//! The "general mistakes" that the `mutate` command can make in a user's own manifests, such as
+//! turning persistence off.
 //!
-//! They name no guarantee, so every guarantee of a system gets the chance to detect them.
+//! Each is a mutant: a deliberate change that the scenarios should notice. These apply to any
+//! manifests, because they find objects by their role and not by name. They name no guarantee and
+//! no expected failure, so every guarantee of a system gets the chance to detect them.
 
 use super::{
     Change, Killer, Mutant,
@@ -25,36 +28,38 @@ const CLUSTER_MASTERS: u64 = 3;
 /// One mistake that a team can make with any Redis.
 pub(crate) struct GeneralMistake {
     pub(crate) mutant: Mutant,
-    /// Why it does not apply, if its change finds nothing to change.
+    /// The explanation for the report if the manifests have nothing that this mistake could change.
     pub(crate) absent_reason: &'static str,
-    /// The settings that it changes in one Redis of the unchanged manifests. They are read back
-    /// from the running Redis, so none may be a secret.
+    /// Returns the settings that the mistake changes in one Redis of the unchanged manifests. They
+    /// are read back from the running Redis, so none may be a secret.
     pub(crate) settings: fn(&Roles, &Redis) -> RedisSettings,
-    /// Why this Redis behaves as before, although the change is made.
+    /// Returns why this Redis behaves as before in spite of the change, or `None` if the change
+    /// matters.
     pub(crate) harmless_reason: fn(&Redis) -> Option<&'static str>,
-    /// It lets other workloads or machines reach Redis.
+    /// Whether the mistake lets other workloads or machines reach Redis.
     pub(crate) exposes_redis: bool,
-    /// Redis comes back from a fault without its data.
+    /// Whether the mistake makes Redis come back from a fault without its data.
     pub(crate) loses_data: bool,
 }
 
 impl GeneralMistake {
     const fn new(
         name: &'static str,
-        what: &'static str,
-        absent: &'static str,
+        description: &'static str,
+        absent_reason: &'static str,
         change: fn(&mut ManifestSet) -> bool,
     ) -> Self {
         let mutant = Mutant {
             name,
             guarantee: "",
-            what,
+            what: description,
             change: Change::Objects(change),
+            // No particular failure is expected.
             killer: Killer { step: "", message: "" },
         };
         Self {
             mutant,
-            absent_reason: absent,
+            absent_reason,
             settings: |_, _| &[],
             harmless_reason: |_| None,
             exposes_redis: false,
@@ -62,7 +67,7 @@ impl GeneralMistake {
         }
     }
 
-    /// The set with this mistake; `None` if it does not apply.
+    /// Returns a copy of the manifests with this mistake, or `None` if it does not apply.
     pub(crate) fn applied_to(&self, set: &ManifestSet) -> Option<ManifestSet> {
         let Change::Objects(change) = self.mutant.change else { return None };
         let mut changed = set.clone();
@@ -71,7 +76,8 @@ impl GeneralMistake {
 }
 
 impl Mutant {
-    /// Whether it is made in a team's system, and so names no guarantee.
+    /// Whether this is a general mistake, which is made in a user's manifests and names no
+    /// guarantee.
     pub(crate) fn is_general(&self) -> bool {
         self.guarantee.is_empty()
     }
@@ -102,7 +108,9 @@ pub(crate) const MISTAKES: &[GeneralMistake] = &[
     GeneralMistake {
         settings: other_eviction_policy,
         harmless_reason: |redis| {
-            (redis.maxmemory() == Some(None)).then_some("without maxmemory Redis evicts nothing")
+            // The outer `None` would mean that the setting is unknown.
+            let has_no_maxmemory = redis.maxmemory() == Some(None);
+            has_no_maxmemory.then_some("without maxmemory Redis evicts nothing")
         },
         ..GeneralMistake::new(
             "other-eviction-policy",
@@ -167,6 +175,7 @@ pub(crate) const MISTAKES: &[GeneralMistake] = &[
     },
 ];
 
+/// Passes each Redis the options that `settings` returns for it. Returns whether anything changed.
 fn configure_each(set: &mut ManifestSet, settings: fn(&Roles, &Redis) -> RedisSettings) -> bool {
     let roles = Roles::of(set);
     let mut changed = false;
@@ -201,19 +210,20 @@ fn other_eviction_policy(_: &Roles, redis: &Redis) -> RedisSettings {
 }
 
 fn without_failover(roles: &Roles, redis: &Redis) -> RedisSettings {
-    let nodes: u64 = roles
+    let cluster_node_count: u64 = roles
         .redis
         .iter()
         .filter(|node| node.is_cluster())
         .map(|node| node.server.replicas.unwrap_or(1))
         .sum();
-    if redis.is_cluster() && nodes > CLUSTER_MASTERS {
+    if redis.is_cluster() && cluster_node_count > CLUSTER_MASTERS {
         return &[("cluster-replica-no-failover", "yes")];
     }
     if redis.replicates && !roles.sentinels.is_empty() { &[("replica-priority", "0")] } else { &[] }
 }
 
-/// Deletes the objects that select the pods of a Redis.
+/// Deletes the objects that `selecting` lists for any Redis, such as its NetworkPolicies. Returns
+/// whether there were any.
 fn delete(set: &mut ManifestSet, selecting: fn(&Redis) -> &Vec<ObjectKey>) -> bool {
     let roles = Roles::of(set);
     let keys: Vec<&ObjectKey> = roles.redis.iter().flat_map(selecting).collect();
@@ -292,7 +302,8 @@ fn remove_passwords(set: &mut ManifestSet) -> bool {
         return false;
     }
 
-    // A Redis without a password refuses clients that send one, and that is not the mistake.
+    // A Redis without a password refuses clients that send one. That would be a different mistake,
+    // so the clients lose their password too.
     let clients = roles.clients.iter().map(|client| &client.id);
     let exporters = roles.exporters.iter().map(|exporter| &exporter.id);
     for id in clients.chain(exporters) {
@@ -323,7 +334,7 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
         .map(|container| ObjectIndex::new(set).environment(&container))
         .unwrap_or_default();
 
-    let in_url = password.value.as_ref().map(|password| format!(":{password}@"));
+    let password_in_url = password.value.as_ref().map(|password| format!(":{password}@"));
     for variable in variables {
         let has_same_source = variable.source.is_some() && variable.source == password.source;
         let has_same_value = variable.value.is_some() && variable.value == password.value;
@@ -333,10 +344,15 @@ fn forget_password(set: &mut ManifestSet, id: &ContainerId, password: &Password)
         if has_same_source || holds_password {
             set_variable(set, id, &variable.name, "");
         } else if let Some(url) = &variable.value
-            && let Some(in_url) = &in_url
-            && url.contains(in_url)
+            && let Some(password_in_url) = &password_in_url
+            && url.contains(password_in_url)
         {
-            set_variable(set, id, &variable.name, &url.replace(in_url, "@").replace("//@", "//"));
+            set_variable(
+                set,
+                id,
+                &variable.name,
+                &url.replace(password_in_url, "@").replace("//@", "//"),
+            );
         }
     }
 }
@@ -358,7 +374,8 @@ fn open_ports(set: &mut ManifestSet) -> bool {
     changed
 }
 
-/// Makes its Service a `NodePort`, or adds one if it has only headless ones.
+/// Makes the Service of a Redis a `NodePort`, or adds one if it has only headless Services. `index`
+/// makes the name of a new Service unique.
 fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
     let services = &redis.server.services;
     let key = &redis.server.id.workload;
@@ -387,7 +404,7 @@ fn add_node_port(set: &mut ManifestSet, redis: &Redis, index: usize) -> bool {
         return false;
     }
     let name = format!("redis-conformance-open-{index}");
-    let port = redis.server.entrance().0;
+    let (port, _tls) = redis.server.entrance();
     set.add(json!({
         "apiVersion": "v1",
         "kind": "Service",

@@ -1,6 +1,10 @@
 //! Defines mutants: changes to a manifest set under which a named guarantee must fail. This module
 //! also holds the mutants of the generic features, and the general mistakes for any system.
 //!
+//! The `mutate` command uses mutants to show that the scenarios notice a real mistake. The generic
+//! features hold the guarantees that apply to any Redis. A general mistake names no guarantee, and
+//! can be made in a user's own manifests.
+//!
 //! A mutant changes one field, key or line. Unless its guarantee is about starting, the changed set
 //! still becomes ready and acknowledges writes.
 
@@ -17,13 +21,13 @@ use std::fmt;
 /// One change under which a guarantee must fail.
 #[derive(Debug)]
 pub struct Mutant {
-    /// Unique, in words with hyphens.
+    /// A unique name, in words with hyphens.
     pub name: &'static str,
-    /// The guarantee that must fail.
+    /// The id of the guarantee that must fail. Empty for a general mistake.
     pub guarantee: &'static str,
     /// A description of the change, for the report.
     pub what: &'static str,
-    /// The change.
+    /// The edit that introduces the mistake.
     pub change: Change,
     /// The failure that must detect the change.
     pub killer: Killer,
@@ -36,19 +40,20 @@ pub enum Change {
     /// Like `Objects`, for a change that is derived from a user's own check.
     #[doc(hidden)]
     Computed(&'static (dyn Fn(&mut ManifestSet) -> bool + Sync)),
-    /// Instead of the set or variant that a step asks for, this one is taken; `.` is the set
-    /// itself.
+    /// Applies the named variant of the manifests, instead of the one that a step asks for. `.`
+    /// names the main manifests.
     Instead(&'static str),
-    /// In a file that the document names, this text is replaced.
+    /// Replaces a text in a file that the system's document names.
     File {
-        /// Its name in the tree.
+        /// The file's name among the system's manifests.
         name: &'static str,
         /// The text to replace.
         from: &'static str,
         /// The replacement.
         to: &'static str,
     },
-    /// From the runbook's block, every line that holds this text is left out.
+    /// Leaves lines out of a block of the runbook, which is the shell commands in the system's
+    /// README.
     Runbook {
         /// The block's id.
         block: &'static str,
@@ -68,7 +73,8 @@ impl fmt::Debug for Change {
     }
 }
 
-/// The step that must fail under a mutant, and its message. Any other failure proves nothing.
+/// The failure that "kills" a mutant, that is, detects it: the step that must fail, and its
+/// message. Any other failure proves nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Killer {
     /// Part of the step's text.

@@ -1,5 +1,8 @@
-//! Changes a setting of Sentinels. The quorum is changed wherever it is written: in a config file,
-//! a script, a list of arguments or a variable.
+//! Changes a setting of the Sentinels in rendered manifests, such as to plant a deliberate mistake
+//! that the scenarios must notice.
+//!
+//! The quorum is changed wherever it is written: in a config file, a script, a list of arguments or
+//! a variable.
 
 use super::change::set_variable;
 use crate::manifest::{
@@ -72,7 +75,8 @@ fn set_quorum(set: &mut ManifestSet, quorum: &str) -> bool {
     if quorums(&Roles::of(set).sentinels) != quorums_before {
         return true;
     }
-    // The roles show no monitor that only arguments or variables name.
+    // A `monitor` that is only in arguments or variables is not among the parsed quorums. In that
+    // case, any change to a Sentinel's container counts.
     quorums_before.is_empty() && containers(set, &sentinels) != containers_before
 }
 
@@ -132,34 +136,34 @@ fn quorum_in(text: &str) -> Option<Range<usize>> {
         *start = offset + usize::from(line[offset..].starts_with(['"', '\'']));
         offset += word_length(&line[offset..], |letter| letter != ' ');
     }
-    let [_name, _host, port, quorum] = word_starts;
+    let [_name, _host, port_start, quorum_start] = word_starts;
 
-    // A script may also search for such a line.
-    if !starts_with_number_or_variable(&line[port..])
-        || !starts_with_number_or_variable(&line[quorum..])
+    // A script may also search for such a line, as with `grep`. That is no setting.
+    if !starts_with_number_or_variable(&line[port_start..])
+        || !starts_with_number_or_variable(&line[quorum_start..])
     {
         return None;
     }
 
-    let quorum_length = word_length(&line[quorum..], |letter| {
+    let quorum_length = word_length(&line[quorum_start..], |letter| {
         letter.is_ascii_alphanumeric() || "$_".contains(letter)
     });
-    Some(quorum..quorum + quorum_length)
+    Some(quorum_start..quorum_start + quorum_length)
 }
 
 fn starts_with_number_or_variable(text: &str) -> bool {
     text.starts_with(|letter: char| letter == '$' || letter.is_ascii_digit())
 }
 
-/// The length of the first word. A shell expansion, such as `$(hostname -i)` or `${QUORUM:-2}`,
-/// is a part of the word.
-fn word_length(text: &str, is_of_word: fn(char) -> bool) -> usize {
+/// Returns the length of the first word, which consists of the characters that `is_word_char`
+/// accepts. A shell expansion, such as `$(hostname -i)` or `${QUORUM:-2}`, is a part of the word.
+fn word_length(text: &str, is_word_char: fn(char) -> bool) -> usize {
     let mut depth = 0;
-    for (at, letter) in text.char_indices() {
+    for (offset, letter) in text.char_indices() {
         match letter {
             '(' | '{' => depth += 1,
             ')' | '}' if depth > 0 => depth -= 1,
-            _ if depth == 0 && !is_of_word(letter) => return at,
+            _ if depth == 0 && !is_word_char(letter) => return offset,
             _ => {}
         }
     }

@@ -1,13 +1,15 @@
-//! Reads from the text of a Rule where its document makes the promise: `Section "Backup"`, or
-//! `Sections "Backup", "Restore"`.
+//! Reads the citation of a guarantee: the document and sections in which its promise is made.
+//!
+//! A guarantee is a Gherkin `Rule`. The free text below the Rule, its `reasoning`, cites the source
+//! as `Section "Backup"` or `Sections "Backup", "Restore"`. For the systems that ship with this
+//! tool, the text may also say where our steps or our example manifests differ from the document.
 
 use super::Guarantee;
 use crate::manifest::Place;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Begins a line in the text of a Rule that quotes the steps which ask for more than the document
-/// does.
+/// Begins a line that quotes the steps which demand more than the document does.
 const ADDED: &str = "Added by us:";
 /// Begins a line that says how the example of a built-in system departs from the document.
 const EXAMPLE: &str = "Our example:";
@@ -19,7 +21,7 @@ pub(crate) struct Citation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) document: Option<String>,
     pub(crate) sections: Vec<CitedSection>,
-    /// The step that failed is a demand of the feature, and not of the document.
+    /// Whether the step that failed is a demand that the feature adds to those of the document.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) added_by_us: bool,
 }
@@ -27,7 +29,7 @@ pub(crate) struct Citation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CitedSection {
     pub(crate) heading: String,
-    /// Known if the user names the document's file.
+    /// The location of the heading. It is known only if the user names the document's file.
     #[serde(flatten)]
     pub(crate) place: Option<Place>,
 }
@@ -48,7 +50,8 @@ impl Guarantee {
         Some(Citation { added_by_us: is_added(&self.reasoning, step), ..self.citation()? })
     }
 
-    /// How the example departs from the document, where this guarantee depends on it.
+    /// Returns the notes on how our example manifests differ from the document, as far as this
+    /// guarantee depends on it.
     pub(crate) fn departures(&self) -> impl Iterator<Item = &str> {
         self.reasoning.lines().filter_map(|line| line.trim().strip_prefix(EXAMPLE)).map(str::trim)
     }
@@ -64,6 +67,7 @@ impl Guarantee {
 /// Whether a line `Added by us:` quotes a part of this step.
 fn is_added(reasoning: &str, step: &str) -> bool {
     let lines = reasoning.lines().filter_map(|line| line.trim().strip_prefix(ADDED));
+    // Every second part of a line is inside quotes.
     let mut quotes = lines.flat_map(|line| line.split('"').skip(1).step_by(2));
     quotes.any(|words| !words.is_empty() && step.contains(words))
 }
@@ -81,8 +85,8 @@ fn document_title(text: &str) -> Option<String> {
     quoted_after(text, &["document"]).into_iter().next()
 }
 
-/// The quoted texts that follow one of these words, alone or in a list.
-fn quoted_after(text: &str, words: &[&str]) -> Vec<String> {
+/// Returns the quoted texts that follow one of these keywords, alone or in a list.
+fn quoted_after(text: &str, keywords: &[&str]) -> Vec<String> {
     // The parts are outside and inside quotes by turns.
     let parts: Vec<&str> = text.split(['"', '“', '”']).collect();
 
@@ -92,7 +96,7 @@ fn quoted_after(text: &str, words: &[&str]) -> Vec<String> {
         let before = pair[0];
         let quoted = pair[1];
         let continues_list = is_in_list && matches!(before.replace(',', "").trim(), "" | "and");
-        let begins_list = words.iter().any(|word| word.eq_ignore_ascii_case(last_word(before)));
+        let begins_list = keywords.iter().any(|word| word.eq_ignore_ascii_case(last_word(before)));
 
         is_in_list = continues_list || begins_list;
         if is_in_list {

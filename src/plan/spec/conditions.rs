@@ -1,8 +1,9 @@
-//! Chooses the scenarios of a built-in system that apply to a tree, by their tags `@if:CONDITION`
-//! and `@unless:CONDITION`.
+//! Chooses which scenarios of a built-in system apply to a folder of manifests, by their tags
+//! `@if:CONDITION` and `@unless:CONDITION`.
 //!
-//! `reference` is true of the manifests that come with the program. `runbook:ID` is true if the
-//! tree's README marks a block with that id.
+//! A built-in system ships with this tool, but its scenarios can also run on the user's own folder,
+//! here called the "tree". The condition `reference` is true if the tree is the one that ships with
+//! the tool. `runbook:ID` is true if the tree's README marks a block of commands with that id.
 
 use super::{Document, SpecError};
 use crate::{
@@ -17,16 +18,18 @@ const REFERENCE: &str = "reference";
 pub(super) struct Conditions(BTreeSet<String>);
 
 impl Conditions {
+    /// Finds the conditions that are true of `tree`. `reference` is the folder of the manifests
+    /// that ship with the tool.
     pub(super) fn for_tree(
         tree: &Path,
         reference: &Path,
         root: &BaseFolder,
     ) -> Result<Self, SpecError> {
-        let mut met = BTreeSet::new();
+        let mut true_conditions = BTreeSet::new();
         let real_tree = tree.under(root).canonicalize().ok();
         let real_reference = reference.under(root).canonicalize().ok();
         if real_tree.is_some() && real_tree == real_reference {
-            met.insert(REFERENCE.to_owned());
+            true_conditions.insert(REFERENCE.to_owned());
         }
 
         let readmes = [tree.join("README.md"), home_under(tree, root).join("README.md")];
@@ -35,14 +38,15 @@ impl Conditions {
                 .map_err(|cause| SpecError::Unreadable { path, cause })?;
             for line in String::from_utf8_lossy(&bytes).lines() {
                 if let Some(id) = line.trim().strip_prefix("# runbook:") {
-                    met.insert(format!("runbook:{}", id.trim()));
+                    true_conditions.insert(format!("runbook:{}", id.trim()));
                 }
             }
         }
-        Ok(Self(met))
+        Ok(Self(true_conditions))
     }
 
-    /// Removes the scenarios and the remarks that do not apply.
+    /// Removes the scenarios that do not apply. Unless the tree is the reference, it also removes
+    /// the notes on how the reference differs from its document.
     pub(super) fn select(&self, documents: &mut [Document]) {
         for guarantee in documents.iter_mut().flat_map(|document| &mut document.guarantees) {
             guarantee.scenarios.retain(|scenario| scenario.tags.iter().all(|tag| self.allows(tag)));

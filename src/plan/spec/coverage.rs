@@ -1,4 +1,7 @@
 //! Matches the guarantees of a system with the sections of its Markdown documents.
+//!
+//! A guarantee is a Gherkin `Rule`, whose text may cite the sections that make its promise. The
+//! result shows which sections no guarantee covers, and which citations lead nowhere.
 
 use super::{Citation, Markdown, System};
 use crate::manifest::Place;
@@ -12,16 +15,16 @@ const MAX_LISTED_PLACES: usize = 3;
 pub(crate) struct Coverage {
     pub(crate) system: String,
     pub(crate) documents: Vec<Markdown>,
-    /// By the guarantee's id, with the line of each section that was found.
+    /// The citation of each guarantee, by its id, with the line of each section that was found.
     pub(crate) citations: BTreeMap<String, Citation>,
-    /// By the guarantee's id.
+    /// The cited headings that are missing or ambiguous, by the id of the guarantee.
     pub(crate) mismatches: BTreeMap<String, Vec<CitationMismatch>>,
 }
 
 /// A cited heading that the documents do not have exactly once.
 #[derive(Debug)]
 pub(crate) struct CitationMismatch {
-    /// The id of its warning.
+    /// The id of the warning that reports it, such as `section-not-found`.
     pub(crate) id: &'static str,
     pub(crate) text: String,
     pub(crate) place: Place,
@@ -30,6 +33,7 @@ pub(crate) struct CitationMismatch {
 
 impl Coverage {
     pub(crate) fn new(system: &System, documents: Vec<Markdown>) -> Self {
+        // The `documents` of a system are its feature files, not the Markdown documents.
         let guarantees = system.documents.iter().flat_map(|feature| &feature.guarantees);
         let cited: Vec<(&String, Citation)> = guarantees
             .filter_map(|guarantee| Some((&guarantee.id, guarantee.citation()?)))
@@ -71,19 +75,22 @@ impl Coverage {
     }
 
     /// Gives each section of the citation its location, or records a mismatch.
-    fn link_sections(&mut self, id: &str, citation: &mut Citation, candidates: &[usize]) {
+    fn link_sections(&mut self, guarantee_id: &str, citation: &mut Citation, candidates: &[usize]) {
         for section in &mut citation.sections {
-            match self.link(id, &section.heading, candidates) {
+            match self.link(guarantee_id, &section.heading, candidates) {
                 Ok(place) => section.place = Some(place),
-                Err(mismatch) => self.mismatches.entry(id.to_owned()).or_default().push(mismatch),
+                Err(mismatch) => {
+                    self.mismatches.entry(guarantee_id.to_owned()).or_default().push(mismatch);
+                }
             }
         }
     }
 
     /// Records the guarantee at the one section with this heading, and returns its location.
+    /// `candidates` are the indexes of the documents to search.
     fn link(
         &mut self,
-        id: &str,
+        guarantee_id: &str,
         heading: &str,
         candidates: &[usize],
     ) -> Result<Place, CitationMismatch> {
@@ -98,7 +105,7 @@ impl Coverage {
 
         match matches[..] {
             [(document, section)] => {
-                self.documents[document].sections[section].guarantees.push(id.to_owned());
+                self.documents[document].sections[section].guarantees.push(guarantee_id.to_owned());
                 Ok(places[0].clone())
             }
             [] => {
@@ -106,20 +113,20 @@ impl Coverage {
                     .iter()
                     .map(|index| self.documents[*index].path.display().to_string())
                     .collect();
-                Err(CitationMismatch::not_found(id, heading, &files))
+                Err(CitationMismatch::not_found(guarantee_id, heading, &files))
             }
-            _ => Err(CitationMismatch::ambiguous(id, heading, &places)),
+            _ => Err(CitationMismatch::ambiguous(guarantee_id, heading, &places)),
         }
     }
 }
 
 impl CitationMismatch {
-    /// None of the `files` has the heading. There must be at least one file.
-    fn not_found(id: &str, heading: &str, files: &[String]) -> Self {
+    /// Reports that none of the `files` has the heading. There must be at least one file.
+    fn not_found(guarantee_id: &str, heading: &str, files: &[String]) -> Self {
         Self {
             id: "section-not-found",
             text: format!(
-                "{id} cites the section \"{heading}\", which is not in {}.",
+                "{guarantee_id} cites the section \"{heading}\", which is not in {}.",
                 files.join(" or ")
             ),
             place: Place::of_file(&files[0]),
@@ -129,14 +136,15 @@ impl CitationMismatch {
         }
     }
 
-    /// The heading stands at two or more `places`.
-    fn ambiguous(id: &str, heading: &str, places: &[Place]) -> Self {
+    /// Reports that the heading stands at two or more `places`, and points at the second.
+    fn ambiguous(guarantee_id: &str, heading: &str, places: &[Place]) -> Self {
         let listed: Vec<String> =
             places.iter().take(MAX_LISTED_PLACES).map(ToString::to_string).collect();
         Self {
             id: "section-ambiguous",
             text: format!(
-                "{id} cites the section \"{heading}\", but that heading is repeated {} times: {}.",
+                "{guarantee_id} cites the section \"{heading}\", but that heading is repeated {} \
+                 times: {}.",
                 places.len(),
                 listed.join(", ")
             ),

@@ -47,7 +47,7 @@ struct StepParameter {
 #[derive(Clone, Debug)]
 pub(crate) struct FixLine {
     pub(crate) text: String,
-    /// Rolling it out cannot lose data.
+    /// Whether the fix can be rolled out without the risk of losing data.
     pub(crate) is_safe: bool,
 }
 
@@ -57,8 +57,8 @@ fn parse_description(description: &str) -> (String, Vec<FixLine>) {
     let mut explanation = String::new();
     let mut fixes = Vec::new();
     for mut line in description.lines().map(str::trim) {
-        if let Some((mark @ ("Fix" | "Unsafe fix"), rest)) = line.split_once(':') {
-            fixes.push(FixLine { text: String::new(), is_safe: mark == "Fix" });
+        if let Some((label @ ("Fix" | "Unsafe fix"), rest)) = line.split_once(':') {
+            fixes.push(FixLine { text: String::new(), is_safe: label == "Fix" });
             line = rest;
         }
         let text = fixes.last_mut().map_or(&mut explanation, |fix| &mut fix.text);
@@ -73,9 +73,9 @@ fn parse_description(description: &str) -> (String, Vec<FixLine>) {
 /// A step that stands for other steps.
 #[derive(Clone, Debug)]
 pub(crate) struct Definition {
-    /// As it is written: `the basket "<id>" holds <count> items`.
+    /// The name as it is written: `the basket "<id>" holds <count> items`.
     pub(crate) name: String,
-    /// As Cucumber writes it: `the basket {string} holds {word} items`.
+    /// The name as a Cucumber expression: `the basket {string} holds {word} items`.
     pub(crate) expression: String,
     /// The text below the name, on one line and without its fixes.
     pub(crate) explanation: String,
@@ -90,14 +90,16 @@ pub(crate) struct Definition {
     parameters: Vec<StepParameter>,
 }
 
-/// Returns the built-in definitions: released steps that only combine more general steps.
+/// Returns the built-in definitions. They keep the steps of earlier releases working that only
+/// combine more general steps.
 pub(crate) fn built_in() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
         let feature =
             parse(include_str!("aliases.feature")).expect("the built-in definitions are Gherkin");
-        let written = FeatureFile { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
-        let mut definitions =
-            Definition::all_in_file(&written).expect("the built-in definitions have their form");
+        let feature_file = FeatureFile { file: Arc::new(PathBuf::from(BUILT_IN_FILE)), feature };
+        let mut definitions = Definition::all_in_file(&feature_file)
+            .expect("the built-in definitions have their form");
+        // A built-in definition can be used only with the keyword of its first step.
         for definition in &mut definitions {
             definition.keywords.truncate(1);
         }
@@ -127,8 +129,8 @@ pub(super) fn is_definition(scenario: &gherkin::Scenario) -> bool {
     scenario.tags.iter().any(|tag| tag == STEP)
 }
 
-pub(crate) fn keyword(ty: StepType) -> &'static str {
-    match ty {
+pub(crate) fn keyword(step_type: StepType) -> &'static str {
+    match step_type {
         StepType::Given => "Given",
         StepType::When => "When",
         StepType::Then => "Then",
@@ -143,13 +145,13 @@ fn texts_below(step: &mut gherkin::Step) -> impl Iterator<Item = &mut String> {
 }
 
 impl Definition {
-    pub(super) fn all_in_file(written: &FeatureFile) -> Result<Vec<Self>, SpecError> {
-        written
+    pub(super) fn all_in_file(feature_file: &FeatureFile) -> Result<Vec<Self>, SpecError> {
+        feature_file
             .feature
             .scenarios
             .iter()
             .filter(|scenario| is_definition(scenario))
-            .map(|scenario| Self::new(scenario, &written.file))
+            .map(|scenario| Self::new(scenario, &feature_file.file))
             .collect()
     }
 
@@ -314,6 +316,8 @@ struct CompiledName {
     parameters: Vec<StepParameter>,
 }
 
+/// Translates the name of a definition, with its `<parameters>`, into a Cucumber expression and a
+/// regular expression.
 fn compile(name: &str) -> CompiledName {
     let mut expression = String::new();
     let mut pattern = String::new();
@@ -329,16 +333,16 @@ fn compile(name: &str) -> CompiledName {
         let is_int = groups.get(2).is_some();
 
         // The pattern of a string includes both of its quotes.
-        let (words, syntax) = if is_quoted {
+        let (literal_text, syntax) = if is_quoted {
             (&before[..before.len() - 1], STRING)
         } else if is_int {
             (before, INT)
         } else {
             (before, WORD)
         };
-        expression.push_str(&escape_for_cucumber(words));
+        expression.push_str(&escape_for_cucumber(literal_text));
         expression.push_str(syntax.expression);
-        pattern.push_str(&regex::escape(words));
+        pattern.push_str(&regex::escape(literal_text));
         pattern.push_str(syntax.pattern);
         parameters.push(StepParameter { name: groups[1].to_owned(), is_quoted });
         consumed = placeholder.end() + usize::from(is_quoted);
@@ -361,6 +365,7 @@ fn escape_for_cucumber(words: &str) -> String {
     escaped
 }
 
+/// Removes the quotes around a string, and unescapes those inside it.
 fn unquoted(string: &str) -> String {
     let quote = &string[..1];
     string[1..string.len() - 1].replace(&format!("\\{quote}"), quote)
@@ -377,13 +382,17 @@ fn fill_in_step(template: &gherkin::Step, values: &[(&str, String)]) -> gherkin:
 
 /// Replaces the parameters in `text` by their values.
 ///
-/// `quote_after` gets the text before a parameter and returns the quote that is open there. That
+/// `open_quote_in` gets the text before a parameter and returns the quote that is open there. That
 /// quote is escaped in the value, so that the value cannot close it.
-fn fill_in(text: &str, values: &[(&str, String)], quote_after: fn(&str) -> Option<char>) -> String {
+fn fill_in(
+    text: &str,
+    values: &[(&str, String)],
+    open_quote_in: fn(&str) -> Option<char>,
+) -> String {
     let filled = PARAMETER.replace_all(text, |groups: &Captures<'_>| {
-        let known = values.iter().find(|(name, _)| *name == &groups[1]);
-        let value = known.map_or(&groups[0], |(_, value)| value.as_str());
-        match quote_after(&text[..groups.get_match().start()]) {
+        let parameter = values.iter().find(|(name, _)| *name == &groups[1]);
+        let value = parameter.map_or(&groups[0], |(_, value)| value.as_str());
+        match open_quote_in(&text[..groups.get_match().start()]) {
             Some(quote) => value.replace(quote, &format!("\\{quote}")),
             None => value.to_owned(),
         }

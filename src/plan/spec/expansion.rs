@@ -1,4 +1,9 @@
-//! Replaces each use of a definition by its steps, and remembers the lines that a step comes from.
+//! Replaces each use of a step definition by its steps, and remembers the lines that a step comes
+//! from.
+//!
+//! A definition is a Gherkin scenario with the tag `@step`, which gives a name to a list of other
+//! steps. It is either built in, or written by the user in a feature file. Definitions may use
+//! other definitions, so their depth and size are limited.
 
 use super::{
     Property, Scenario, SpecError,
@@ -72,14 +77,15 @@ pub struct StepList {
 }
 
 impl StepList {
-    /// Returns the purpose of a step in its scenario. All steps below a `Given` are preconditions,
-    /// and none below a `When` is a check of the guarantee.
+    /// Returns the purpose of a step in its scenario, which may differ from its own keyword. If a
+    /// definition is used as a `Given`, all its steps are preconditions. If it is used as a `When`,
+    /// none of them is a check of the guarantee.
     pub(crate) fn role(&self, index: usize) -> StepType {
         self.origins[index].as_ref().map_or(self.steps[index].ty, |origin| origin.role)
     }
 
-    /// Returns the fixes that the definitions of a step advise. A step that only prepares a check
-    /// has none.
+    /// Returns the fixes that the definitions around a step advise for when it fails. Only a `Then`
+    /// has any.
     pub(crate) fn fixes(&self, index: usize) -> &[FixLine] {
         match self.origins.get(index) {
             Some(Some(origin)) if self.steps[index].ty == StepType::Then => &origin.fixes,
@@ -145,8 +151,8 @@ impl<'s> IntoIterator for &'s StepList {
 }
 
 impl Scenario {
-    /// The line of the scenario, then that of each definition down to the step with this index.
-    /// Built-in definitions add none.
+    /// Returns the source lines that lead to the step with this index: the line of the scenario,
+    /// then one for each definition on the way. Built-in definitions add none.
     pub(crate) fn lines(&self, index: usize) -> Vec<StepLine> {
         match &self.steps.origins[index] {
             Some(origin) => origin.lines.clone(),
@@ -243,27 +249,31 @@ impl<'d> StepExpander<'d> {
         self.require_no_recursion(definition, &innermost.place)?;
 
         self.call_stack.push(definition);
-        for mut inner in normalize_steps(definition.steps_for(&step.value), self.user_definitions) {
+        for mut inner_step in
+            normalize_steps(definition.steps_for(&step.value), self.user_definitions)
+        {
             // A built-in definition hands the text or table below its use to its steps.
             if is_built_in {
-                inner.docstring.clone_from(&step.docstring);
-                inner.table.clone_from(&step.table);
+                inner_step.docstring.clone_from(&step.docstring);
+                inner_step.table.clone_from(&step.table);
             }
-            self.count_against_limits(&inner, outermost)?;
+            self.count_against_limits(&inner_step, outermost)?;
 
             let mut inner_origin = origin.clone();
-            if inner_origin.role == StepType::Then || inner.ty == StepType::Given {
-                inner_origin.role = inner.ty;
+            // Inside a check, each step has the role of its own keyword. Elsewhere it inherits the
+            // role of the use, unless it is a `Given`.
+            if inner_origin.role == StepType::Then || inner_step.ty == StepType::Given {
+                inner_origin.role = inner_step.ty;
             }
             if inner_origin.fixes.is_empty() {
                 inner_origin.fixes = definition.fixes_for(&step.value);
             }
 
             if is_built_in {
-                self.add(inner, inner_origin, DefinitionScope::BuiltInOnly)?;
+                self.add(inner_step, inner_origin, DefinitionScope::BuiltInOnly)?;
             } else {
-                inner_origin.lines.push(StepLine::new(&inner, &definition.place.file));
-                self.add(inner, inner_origin, DefinitionScope::UserThenBuiltIn)?;
+                inner_origin.lines.push(StepLine::new(&inner_step, &definition.place.file));
+                self.add(inner_step, inner_origin, DefinitionScope::UserThenBuiltIn)?;
             }
         }
         self.call_stack.pop();

@@ -1,5 +1,8 @@
-//! Finds a system's feature files below a folder, and leaves out those of other Cucumber
-//! suites.
+//! Finds a system's feature files below a folder, and leaves out those of other Cucumber suites.
+//!
+//! A system is a set of manifests with the features that test them. Its files are recognised by
+//! their guarantees, which are `Rule`s with an id as a tag, such as `@SHOP-1`. The "family" of an
+//! id is its prefix, `SHOP`.
 
 use super::{STEP, SpecError, is_id, parse};
 use crate::{
@@ -23,12 +26,12 @@ pub(super) struct FeatureListing {
 }
 
 impl FeatureListing {
-    /// Lists the system's features below `top`.
+    /// Lists the system's features below `features_folder`.
     ///
-    /// The files directly in `top` always count. One in a subfolder counts if it names a guarantee
-    /// or defines a step, even if it is broken.
-    pub(super) fn scan(top: &Path, root: &BaseFolder) -> Result<Self, SpecError> {
-        let mut listing = Self::walk(top, root);
+    /// The files directly in `features_folder` always count. One in a subfolder counts if it names
+    /// a guarantee or defines a step, even if it is broken.
+    pub(super) fn scan(features_folder: &Path, root: &BaseFolder) -> Result<Self, SpecError> {
+        let mut listing = Self::walk(features_folder, root);
 
         let mut tagged = Vec::new();
         for path in std::mem::take(&mut listing.files) {
@@ -38,15 +41,15 @@ impl FeatureListing {
             }
         }
 
-        listing.files = own_files(&tagged, top);
+        listing.files = own_files(&tagged, features_folder);
         let foreign_suites: BTreeSet<PathBuf> = tagged
             .iter()
             .filter(|file| !listing.files.contains(&file.path))
-            .map(|file| listing.outermost_without_own(top, &file.path))
+            .map(|file| listing.outermost_without_own(features_folder, &file.path))
             .collect();
 
         for (path, cause) in std::mem::take(&mut listing.unreadable) {
-            let folder = listing.outermost_without_own(top, &path);
+            let folder = listing.outermost_without_own(features_folder, &path);
             let is_own_feature = is_feature(&path) && !foreign_suites.contains(&folder);
             let may_hold_guarantees = folder == path || is_own_feature;
             if may_hold_guarantees {
@@ -60,20 +63,21 @@ impl FeatureListing {
         Ok(listing)
     }
 
-    /// Collects all feature files below `top`. Follows links, and visits each target once.
-    fn walk(top: &Path, root: &BaseFolder) -> Self {
+    /// Collects all feature files below `features_folder`. Follows links, and visits each target
+    /// once.
+    fn walk(features_folder: &Path, root: &BaseFolder) -> Self {
         let mut listing = Self::default();
-        let mut pending = BTreeSet::from([top.to_owned()]);
+        let mut pending = BTreeSet::from([features_folder.to_owned()]);
         let guard = Guard::default();
 
         while let Some(path) = pending.pop_first() {
-            let is_below_top = path != top;
+            let is_nested = path != features_folder;
             let metadata = path.under(root).metadata();
-            if is_below_top && path.ends_with("node_modules") {
+            if is_nested && path.ends_with("node_modules") {
                 listing.skip(&path, "it holds installed packages");
                 continue;
             }
-            if is_below_top && is_loop(top, &path, &metadata, root) {
+            if is_nested && is_loop(features_folder, &path, &metadata, root) {
                 listing.skip(&path, "the link forms a loop");
                 continue;
             }
@@ -89,7 +93,7 @@ impl FeatureListing {
                 Ok(_) if !guard.is_first_visit(root.real(&path)) => continue,
                 Ok(_) => root.entries(&path),
                 // A broken link that is named neither like a feature nor like a folder.
-                Err(_) if is_below_top && !is_feature(&path) && path.extension().is_some() => {
+                Err(_) if is_nested && !is_feature(&path) && path.extension().is_some() => {
                     continue;
                 }
                 Err(cause) => Err(cause),
@@ -104,10 +108,11 @@ impl FeatureListing {
         listing
     }
 
-    /// The largest subfolder around `path` that has none of the system's files, or else `path`.
-    fn outermost_without_own(&self, top: &Path, path: &Path) -> PathBuf {
+    /// Returns the largest subfolder of `features_folder` that contains `path` and none of the
+    /// system's files. Returns `path` itself if there is no such folder.
+    fn outermost_without_own(&self, features_folder: &Path, path: &Path) -> PathBuf {
         let is_without_own = |folder: &&Path| {
-            *folder != top && !self.files.iter().any(|file| file.starts_with(folder))
+            *folder != features_folder && !self.files.iter().any(|file| file.starts_with(folder))
         };
         path.ancestors().take_while(is_without_own).last().unwrap_or(path).to_owned()
     }
@@ -123,7 +128,7 @@ struct TaggedFile {
 }
 
 /// Returns the files that belong to the system, and not to another Cucumber suite.
-fn own_files(files: &[TaggedFile], top: &Path) -> Vec<PathBuf> {
+fn own_files(files: &[TaggedFile], features_folder: &Path) -> Vec<PathBuf> {
     let guarantee_families: BTreeSet<&String> =
         files.iter().flat_map(|file| &file.tags.on_rules).collect();
     let folders_with_guarantees: BTreeSet<Option<&Path>> = files
@@ -134,17 +139,18 @@ fn own_files(files: &[TaggedFile], top: &Path) -> Vec<PathBuf> {
 
     let mut own = Vec::new();
     for TaggedFile { path, tags } in files {
-        // On a scenario the same prefix may be a ticket number. Beside guarantees, it is a
-        // misplaced id.
+        // A tag such as `@SHOP-7` on a scenario may be another suite's ticket number. But in a
+        // folder with guarantees, it is taken for a misplaced id.
         let is_beside_guarantees = folders_with_guarantees.contains(&path.parent());
         let families = if is_beside_guarantees { &tags.all } else { &tags.on_rules_in_any_case };
         let names_guarantee = families.iter().any(|family| guarantee_families.contains(family));
-        if path.parent() == Some(top) || tags.defines_steps || names_guarantee {
+        if path.parent() == Some(features_folder) || tags.defines_steps || names_guarantee {
             own.push(path.clone());
         }
     }
 
-    // Without any guarantee, all files count, so that the error for the first says what it lacks.
+    // If no file qualifies, all count. The user then gets an error that says what the first one
+    // lacks.
     if own.is_empty() {
         return files.iter().map(|file| file.path.clone()).collect();
     }
@@ -155,34 +161,40 @@ fn is_feature(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("feature"))
 }
 
+/// Whether an entry of a folder belongs to git, to this tool or to an editor.
 fn belongs_to_tool(entry: &Path) -> bool {
     let name = entry.file_name().unwrap_or_default();
     // Editors lock a file by a link of this name.
     name == ".git" || name == ".redis-conformance" || name.to_string_lossy().starts_with(".#")
 }
 
-/// Whether a link leads to itself, or to a folder that holds `top`.
+/// Whether a link leads to itself, or to a folder that holds `features_folder`.
 fn is_loop(
-    top: &Path,
+    features_folder: &Path,
     path: &Path,
     metadata: &io::Result<fs::Metadata>,
     root: &BaseFolder,
 ) -> bool {
     match metadata {
-        Ok(_) => path.under(root).is_symlink() && root.real(top).starts_with(root.real(path)),
+        Ok(_) => {
+            path.under(root).is_symlink() && root.real(features_folder).starts_with(root.real(path))
+        }
         Err(error) => !is_feature(path) && error.raw_os_error() == Some(nix::libc::ELOOP),
     }
 }
 
-/// The families of a file's tags that look like ids: `SHOP` for `@SHOP-1`. They are read from the
-/// text, which may not be Gherkin.
+/// The families of a file's tags that look like ids: `SHOP` for `@SHOP-1`. They are read line by
+/// line, because the text may not be valid Gherkin.
 #[derive(Debug, Default)]
 struct IdTags {
+    /// The families of all such tags.
     all: BTreeSet<String>,
-    /// Without those on a feature, a scenario or examples, where other suites put ticket numbers.
+    /// The families of the tags on Rules. Tags on a feature, a scenario or examples are left out,
+    /// because other suites put ticket numbers there.
     on_rules: BTreeSet<String>,
-    /// The same, and also those in lower case.
+    /// Like `on_rules`, but tags in lower case count too.
     on_rules_in_any_case: BTreeSet<String>,
+    /// Whether the file has the tag `@step`, which defines a step.
     defines_steps: bool,
 }
 
@@ -190,7 +202,7 @@ impl IdTags {
     fn from_bytes(bytes: &[u8]) -> Self {
         let text = decode_text(bytes.to_vec())
             .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned());
-        let tickets = tags_outside_rule_headings(&text);
+        let non_rule_tags = tags_outside_rule_headings(&text);
         let mut tags = Self { defines_steps: has_definitions(&text), ..Self::default() };
 
         // Tags stand above their heading, so the file is read from its end.
@@ -208,7 +220,7 @@ impl IdTags {
 
             for tag in line.split(['@', ' ', '\t', ',']).filter(|tag| is_id(&tag.to_uppercase())) {
                 let family = tag.split('-').next().unwrap_or_default().to_uppercase();
-                if is_on_rule && !tickets.contains(tag) {
+                if is_on_rule && !non_rule_tags.contains(tag) {
                     if is_id(tag) {
                         tags.on_rules.insert(family.clone());
                     }

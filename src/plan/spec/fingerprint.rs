@@ -1,4 +1,8 @@
-//! Identifies a scenario by what it does. Its name, its line and its Rule do not count.
+//! Identifies a Gherkin scenario by what it does, so that two scenarios can be compared. Its name,
+//! its line and its Rule do not count.
+//!
+//! Its steps are "expanded": the Background comes first, and each use of a step that is defined in
+//! Gherkin is replaced by the steps of that definition.
 
 use super::{DRAFT, Scenario, is_id};
 use serde_json::json;
@@ -18,20 +22,21 @@ impl Scenario {
         format!("{:.16x}", hash.finalize())
     }
 
-    /// Returns the lines to show, with the Background and the steps of the user's definitions.
+    /// Returns the scenario as lines of Gherkin for display, with the Background and the steps of
+    /// the user's definitions.
     pub(crate) fn expanded_text(&self) -> Vec<String> {
         let mut text: Vec<String> =
             self.effective_tags().iter().map(|tag| format!("@{tag}")).collect();
         text.push(format!("Scenario: {}", self.name));
 
         for (index, step) in self.steps.iter().enumerate() {
-            let lines = self.lines(index);
+            let source_lines = self.lines(index);
             // The steps of a built-in definition share one line.
-            if index > 0 && self.lines(index - 1) == lines {
+            if index > 0 && self.lines(index - 1) == source_lines {
                 continue;
             }
 
-            text.extend(lines.last().map(super::StepLine::with_keyword));
+            text.extend(source_lines.last().map(super::StepLine::with_keyword));
             if let Some(doc_string) = &step.docstring {
                 text.extend(doc_string.trim().lines().map(str::to_owned));
             }
@@ -42,7 +47,8 @@ impl Scenario {
         text
     }
 
-    /// The tags that may decide whether and how it runs.
+    /// Returns the tags that may decide whether and how the scenario runs: all but the ids of
+    /// guarantees and `@draft`.
     fn effective_tags(&self) -> BTreeSet<&String> {
         self.tags.iter().filter(|tag| !is_id(tag) && *tag != DRAFT).collect()
     }

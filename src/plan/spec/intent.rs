@@ -1,5 +1,8 @@
 //! Forgives harmless slips in how steps are written, and finds steps that would not run because
 //! Gherkin took them for a description.
+//!
+//! A step is "defined" if a step function in Rust matches it, or a [`Definition`], which is a step
+//! that is written in Gherkin.
 
 use super::{
     Property,
@@ -40,7 +43,8 @@ pub(crate) fn normalize_steps(
             step.value = tidy;
         }
 
-        // As the last step, a request may be meant as a check. So may a fault anywhere.
+        // A request or wait under `Then` becomes a `When`. The last step is left alone, and so is a
+        // fault anywhere, because those may be meant as checks.
         let is_last = index + 1 == count;
         if step.ty == StepType::Then && !is_last && is_request_or_wait(step) {
             step.ty = StepType::When;
@@ -56,9 +60,10 @@ fn is_request_or_wait(step: &Step) -> bool {
     Property::SendsRequest.applies_to(&action) || Property::OnlyWaits.applies_to(&action)
 }
 
-/// Whether the step is undefined with its present keyword, but defined with `ty`.
-fn is_defined_only_as(ty: StepType, step: &Step, definitions: &[Definition]) -> bool {
-    !is_defined(step, definitions) && is_defined(&Step { ty, ..step.clone() }, definitions)
+/// Whether the step is undefined with its present keyword, but defined with `step_type`.
+fn is_defined_only_as(step_type: StepType, step: &Step, definitions: &[Definition]) -> bool {
+    !is_defined(step, definitions)
+        && is_defined(&Step { ty: step_type, ..step.clone() }, definitions)
 }
 
 fn is_defined(step: &Step, definitions: &[Definition]) -> bool {
@@ -78,17 +83,18 @@ fn is_any_step(text: &str, definitions: &[Definition]) -> bool {
 /// except for no-break spaces between curly quotes.
 fn tidied(text: &str) -> String {
     let mut tidy = String::new();
-    let mut open = None;
+    let mut open_quote = None;
     for letter in text.chars() {
         let is_straight_quote = letter == '"' && !tidy.ends_with('\\');
-        let is_curly_quote = "“”„".contains(letter) && open != Some('"');
+        let is_curly_quote = "“”„".contains(letter) && open_quote != Some('"');
         match letter {
             _ if is_straight_quote || is_curly_quote => {
-                open = open.xor(Some(letter));
+                // The quote opens a string, or closes the open one.
+                open_quote = open_quote.xor(Some(letter));
                 tidy.push('"');
             }
-            NO_BREAK_SPACE if open.is_some_and(|quote| quote != '"') => tidy.push(' '),
-            _ if open.is_some() => tidy.push(letter),
+            NO_BREAK_SPACE if open_quote.is_some_and(|quote| quote != '"') => tidy.push(' '),
+            _ if open_quote.is_some() => tidy.push(letter),
             '‘' | '’' => tidy.push('\''),
             ZERO_WIDTH_SPACE => {}
             _ if letter.is_whitespace() => {
@@ -107,6 +113,7 @@ pub(super) struct LostLine<'f> {
     pub(super) text: &'f str,
     /// The line of the heading above it.
     pub(super) heading_line: usize,
+    /// The rest of the error message, after the quoted line.
     pub(super) problem: &'static str,
 }
 
@@ -115,7 +122,8 @@ pub(super) struct LostLine<'f> {
 struct DescriptionBlock<'f> {
     heading_line: usize,
     text: Option<&'f str>,
-    /// Steps follow below a Scenario or Background. Below a Feature or Rule, scenarios do.
+    /// Whether steps follow, as below a Scenario or Background. Below a Feature or Rule, scenarios
+    /// follow instead.
     precedes_steps: bool,
 }
 
@@ -166,20 +174,25 @@ pub(super) fn find_lost_step<'f>(
     None
 }
 
+/// Checks a line in the description of a Scenario or Background. Returns the problem if the line
+/// looks like a step. `begins_sentence` is false if it continues a sentence of the line before.
 fn problem_above_steps(
     line: &str,
     begins_sentence: bool,
     definitions: &[Definition],
 ) -> Option<&'static str> {
     let line = tidied(line);
-    let (first, rest) = line.split_once(' ')?;
+    let (first_word, rest) = line.split_once(' ')?;
     let is_keyword = STEP_KEYWORDS
         .iter()
-        .any(|keyword| keyword.eq_ignore_ascii_case(first.trim_end_matches(':')));
+        .any(|keyword| keyword.eq_ignore_ascii_case(first_word.trim_end_matches(':')));
 
     let is_step = match rest.strip_suffix('.') {
+        // A line with a full stop is prose, unless it is exactly a known step.
         Some(step) => {
-            begins_sentence && nearest_keyword(first).is_some() && is_any_step(step, definitions)
+            begins_sentence
+                && nearest_keyword(first_word).is_some()
+                && is_any_step(step, definitions)
         }
         None if is_keyword && begins_sentence => true,
         // Its keyword may be missing, mistyped, or after the mark of a list.
@@ -201,6 +214,8 @@ fn after_keyword(line: &str) -> Option<&str> {
     nearest_keyword(first).is_some().then_some(rest)
 }
 
+/// Checks a line in the description of a Feature or Rule. Returns the problem if the line is a
+/// step.
 fn problem_above_scenarios(line: &str, definitions: &[Definition]) -> Option<&'static str> {
     let line = tidied(line);
     let step = after_keyword(&line).filter(|step| !step.ends_with('.'));

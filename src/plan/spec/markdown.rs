@@ -1,4 +1,7 @@
 //! Reads a user's Markdown document into sections, each with its heading and line.
+//!
+//! Guarantees, the `Rule`s of feature files, cite these sections as the source of their promises. A
+//! section is "covered" if a guarantee cites it or a section that contains it.
 
 use crate::manifest::Place;
 use anyhow::{Context as _, ensure};
@@ -66,11 +69,11 @@ impl Markdown {
 
     fn parse(text: &str, path: &Path) -> Self {
         let headings = headings(text);
-        let start =
+        let heading_start =
             |index: usize| headings.get(index).map_or(text.len(), |heading| heading.range.start);
         let mut document = Self {
             path: path.into(),
-            preamble: text[..start(0)].into(),
+            preamble: text[..heading_start(0)].into(),
             sections: Vec::new(),
             by_key: HashMap::new(),
         };
@@ -85,8 +88,8 @@ impl Markdown {
 
             let parent = document
                 .self_and_ancestors(index.checked_sub(1))
-                .find(|above| document.sections[*above].level < level);
-            let body = text[range.end..start(index + 1)].to_owned();
+                .find(|ancestor| document.sections[*ancestor].level < level);
+            let body = text[range.end..heading_start(index + 1)].to_owned();
             document.by_key.entry(normalized(&heading)).or_default().push(index);
             document.sections.push(Section {
                 heading,
@@ -105,17 +108,18 @@ impl Markdown {
         std::iter::successors(index, |index| self.sections[*index].parent)
     }
 
-    /// Whether this heading is the first, and the next one is below it.
+    /// Whether the section with this index is the document's title: it is the first, and the next
+    /// one is a subsection of it.
     pub(crate) fn is_title(&self, index: usize) -> bool {
         index == 0 && self.sections.get(1).is_none_or(|second| second.parent.is_some())
     }
 
-    /// The section or its nearest parent, if a guarantee cites it. The title of the whole document
-    /// covers only its own text.
+    /// Returns the section itself or its nearest ancestor that a guarantee cites, if any. A title
+    /// that spans the whole document covers only its own text.
     pub(crate) fn covering_section(&self, index: usize) -> Option<&Section> {
         let candidates = self
             .self_and_ancestors(Some(index))
-            .filter(|above| *above == index || !self.spans_document(*above));
+            .filter(|ancestor| *ancestor == index || !self.spans_document(*ancestor));
         candidates.map(|index| &self.sections[index]).find(|section| !section.guarantees.is_empty())
     }
 
@@ -139,8 +143,8 @@ impl Markdown {
                 .is_some_and(|first| normalized(&first.heading).contains(&normalized(title)))
     }
 
-    /// The sections that `Backup` or `Operations > Backup` can mean. Exact headings win over
-    /// similar ones.
+    /// Returns the indexes of the sections that a citation such as `Backup` or
+    /// `Operations > Backup` can mean. Exact headings win over similar ones.
     pub(crate) fn find(&self, cited: &str) -> Vec<usize> {
         let mut heading = cited;
         let mut similar = self.sections_named_like(cited);

@@ -1,4 +1,9 @@
 //! Reads features into documents, guarantees and scenarios, and checks their form; it runs nothing.
+//!
+//! Each Gherkin feature file becomes a [`Document`]. Each `Rule` in it is a [`Guarantee`]: a
+//! promise about the tested system, with an id as its tag, such as `@SHOP-1`. The prefix `SHOP` is
+//! the id's "family". A scenario with the tag `@step` is a "definition": it gives a name to a list
+//! of steps, which other scenarios can use as one step.
 
 mod citation;
 mod conditions;
@@ -50,7 +55,7 @@ pub struct Document {
     pub name: String,
     /// The file.
     pub path: Arc<PathBuf>,
-    /// In the order of the file.
+    /// Its guarantees, in the order of the file.
     pub guarantees: Vec<Guarantee>,
 }
 
@@ -70,12 +75,12 @@ pub struct Guarantee {
 /// A scenario that tests a guarantee, or shows a documented loss.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// The name; an outline's has its row's values in it.
+    /// The name. For a row of an outline, the row's values are filled in.
     pub name: String,
     /// File and line.
     pub place: Place,
-    /// Background first, and each use of a definition replaced by its steps. Only the stand-in for
-    /// the scenarios of a draft has none.
+    /// The steps, with the Background first and each use of a definition replaced by its steps. The
+    /// list is empty only in the placeholder for a draft Rule that has no scenario.
     pub steps: StepList,
     /// Tags of scenario, Rule and feature, without `@`.
     pub tags: Vec<String>,
@@ -157,14 +162,17 @@ impl FeatureFile {
         definitions: &[Definition],
         root: &BaseFolder,
     ) -> Result<(), SpecError> {
-        let Some(lost) = intent::find_lost_step(&self.feature, definitions) else { return Ok(()) };
+        let Some(lost_line) = intent::find_lost_step(&self.feature, definitions) else {
+            return Ok(());
+        };
         let text = files::read_text(&self.file, root)?;
         let offset = text
             .lines()
-            .skip(lost.heading_line)
-            .position(|line| line.split_whitespace().eq(lost.text.split_whitespace()));
-        let line = lost.heading_line + offset.map_or(0, |offset| offset + 1);
-        let problem = format!("{} {}", syntax::quote_for_message(lost.text), lost.problem);
+            .skip(lost_line.heading_line)
+            .position(|line| line.split_whitespace().eq(lost_line.text.split_whitespace()));
+        let line = lost_line.heading_line + offset.map_or(0, |offset| offset + 1);
+        let problem =
+            format!("{} {}", syntax::quote_for_message(lost_line.text), lost_line.problem);
         Err(SpecError::LostStep {
             place: place_in(&self.file, gherkin::LineCol { line, col: 0 }),
             problem,
@@ -172,8 +180,8 @@ impl FeatureFile {
     }
 }
 
-fn place_in(file: &Arc<PathBuf>, at: gherkin::LineCol) -> Place {
-    Place { file: Arc::clone(file), line: at.line as u64, column: at.col as u64 }
+fn place_in(file: &Arc<PathBuf>, position: gherkin::LineCol) -> Place {
+    Place { file: Arc::clone(file), line: position.line as u64, column: position.col as u64 }
 }
 
 impl Document {
@@ -263,10 +271,11 @@ impl Document {
     /// # Errors
     /// As [`Document::read`]; a folder without a feature is an error too.
     pub fn read_all(path: &Path) -> Result<Vec<Self>, SpecError> {
-        Ok(Self::read_all_with_remarks(path, BaseFolder::CURRENT)?.0)
+        let (documents, _skipped) = Self::read_all_with_remarks(path, BaseFolder::CURRENT)?;
+        Ok(documents)
     }
 
-    /// Like [`Self::read_all`], but also returns a remark on each path that was skipped.
+    /// Like [`Self::read_all`], but also returns a message for each path that was skipped.
     pub(crate) fn read_all_with_remarks(
         path: &Path,
         root: &BaseFolder,
@@ -407,6 +416,8 @@ fn build_scenarios(
     Ok(scenarios)
 }
 
+/// Whether any step checks something. The step that begins the recommendations checks nothing
+/// itself.
 fn has_check(steps: &StepList) -> bool {
     steps.with_roles().any(|(step, role)| {
         role == gherkin::StepType::Then && !Property::BeginsRecommendations.applies_to(step)
@@ -460,6 +471,7 @@ fn is_same_family(id: &str, other: &str) -> bool {
 
 /// Numbers the rows of an outline if some of them have the same name.
 fn number_rows(rule: &mut gherkin::Rule) {
+    // The scenarios that come from one outline share its span in the file.
     for rows in rule.scenarios.chunk_by_mut(|row, next| row.span == next.span) {
         let distinct_names = rows.iter().map(|row| &row.name).collect::<BTreeSet<_>>().len();
         if distinct_names < rows.len() {

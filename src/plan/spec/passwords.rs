@@ -1,11 +1,13 @@
-//! Finds the passwords that the steps of a feature hold, before any of them runs.
+//! Finds the passwords in the steps of a feature file before any step runs, so that no report or
+//! error message shows them.
 
 use super::{Document, SpecError};
 use crate::base::redact::Redactor;
 use cucumber::gherkin;
 
 impl Document {
-    /// Makes the passwords of its steps, and the name of its file, known to a redactor.
+    /// Makes the passwords in the feature's steps known to a redactor. It also registers the names
+    /// in the file's path, which the redactor must leave readable.
     pub(crate) fn register_secrets(&self, redactor: &Redactor) {
         redactor.learn_names(self.path.iter().filter_map(|part| part.to_str()));
         for scenario in self.guarantees.iter().flat_map(|guarantee| &guarantee.scenarios) {

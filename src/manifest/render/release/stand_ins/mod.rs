@@ -1,8 +1,8 @@
-//! Stand-ins for the values that a chart requires and no file sets.
+//! Supplies "stand-ins": made-up values for the keys that a Helm chart requires and no file sets.
 //!
-//! Helm refuses to render such a chart, so a made-up value is supplied. This is accepted only if no
-//! stand-in can decide what a Redis does. [`search`] finds the stand-ins, and [`influence`] checks
-//! their effect.
+//! Helm refuses to render such a chart without them. The result is accepted only if no stand-in can
+//! decide what a Redis does. [`search`] finds the stand-ins, and [`influence`] checks their effect.
+//! Most stand-ins are "markers": distinctive texts that can be found again in the rendered objects.
 
 mod actions;
 mod influence;
@@ -24,7 +24,7 @@ pub(super) use search::StandInSearch;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The beginning of each text that is a stand-in.
+/// The prefix of each marker, except for those that replace a password.
 pub(in crate::manifest) const MARKER: &str = "stand-in-";
 
 /// A made-up value for one key of a chart.
@@ -45,8 +45,8 @@ impl ValueStandIn {
         pointer::dotted(&Value::Null, &self.at)
     }
 
-    /// Whether it stands in for a password. Any password does for a test, and the rules recognise
-    /// this one.
+    /// Whether this stands in for a password. Any password does for a test, and the rules that
+    /// check manifests recognise the made-up one.
     fn is_password(&self) -> bool {
         self.is_marker && is_password_at(&self.at)
     }
@@ -66,12 +66,17 @@ impl ValueStandIns {
         self.0.insert(stand_in.at.clone(), stand_in);
     }
 
-    /// Gives each empty password among these values a stand-in.
+    /// Adds a stand-in for each password that is empty in the chart's merged values.
     pub(super) fn put_passwords(&mut self, merged_values: &Value) {
-        for (at, value) in values::leaves(merged_values) {
-            if is_password_at(&at) && value == "" {
+        for (json_pointer, value) in values::leaves(merged_values) {
+            if is_password_at(&json_pointer) && value == "" {
                 let value = STAND_IN_PASSWORD.into();
-                self.put(ValueStandIn { at, value, is_marker: true, is_required: true });
+                self.put(ValueStandIn {
+                    at: json_pointer,
+                    value,
+                    is_marker: true,
+                    is_required: true,
+                });
             }
         }
     }
@@ -81,6 +86,7 @@ impl ValueStandIns {
         self.0.values().map(ValueStandIn::key).collect()
     }
 
+    /// Returns the JSON pointer and the value of each stand-in, to be set in the chart's values.
     pub(super) fn changes(&self) -> Vec<ValueChange> {
         self.0.values().map(|stand_in| (stand_in.at.clone(), stand_in.value.clone())).collect()
     }
@@ -93,14 +99,15 @@ impl ValueStandIns {
         chart: &Chart,
     ) -> Option<String> {
         let suspects = self.without_plain_passwords(&rendered);
-        let first = suspects.first()?;
+        let first_suspect = suspects.first()?;
 
         rendered.finalize();
         let mut roles = Roles::of(&rendered);
         if roles.servers().next().is_none() {
-            return Some(first.key());
+            return Some(first_suspect.key());
         }
 
+        // Only the servers matter, so ignore the other containers.
         roles.clients.clear();
         roles.exporters.clear();
         let inputs = ServerInputs::collect(&rendered, &roles, chart);
@@ -109,11 +116,14 @@ impl ValueStandIns {
 
     /// Returns the stand-ins except those that are only used as passwords.
     ///
-    /// A value with the name of a password may turn out to be the key under which one is stored.
+    /// A value with the name of a password may instead be used as the `key` under which a Secret
+    /// stores the password. Such a stand-in is returned too.
     fn without_plain_passwords(&self, rendered: &ManifestSet) -> Vec<&ValueStandIn> {
         let all_texts = rendered.objects.iter().flat_map(texts_by_pointer);
-        let keys: Vec<&str> =
-            all_texts.filter(|(at, _)| at.ends_with("/key")).map(|(_, text)| text).collect();
+        let keys: Vec<&str> = all_texts
+            .filter(|(json_pointer, _)| json_pointer.ends_with("/key"))
+            .map(|(_, text)| text)
+            .collect();
 
         let is_used_as_key =
             |stand_in: &ValueStandIn| keys.iter().any(|key| stand_in.appears_in(key));
@@ -132,9 +142,9 @@ impl ValueStandIns {
 
         for object in objects {
             let mut changed = BTreeSet::new();
-            for (at, text) in self.rewritten_fields(object) {
-                pointer::set(&mut object.json, &at, text.into());
-                changed.insert(at);
+            for (json_pointer, text) in self.rewritten_fields(object) {
+                pointer::set(&mut object.json, &json_pointer, text.into());
+                changed.insert(json_pointer);
             }
             repair_refused_fields(object, &changed);
         }
@@ -143,16 +153,16 @@ impl ValueStandIns {
     /// Returns the JSON pointer and the new text of each field that has a marker.
     fn rewritten_fields(&self, object: &Object) -> Vec<(String, String)> {
         let mut fields = Vec::new();
-        for (at, written) in texts_by_pointer(object) {
-            let is_encoded = object.kind() == "Secret" && at.starts_with("/data/");
+        for (json_pointer, written) in texts_by_pointer(object) {
+            let is_encoded = object.kind() == "Secret" && json_pointer.starts_with("/data/");
             let decoded = if is_encoded { decode_base64(written) } else { None };
             let text = decoded.unwrap_or_else(|| written.to_owned());
             if !self.0.values().any(|stand_in| stand_in.appears_in(&text)) {
                 continue;
             }
 
-            let text = if is_name(&at) { text } else { self.markers_to_variables(text) };
-            fields.push((at, if is_encoded { STANDARD.encode(text) } else { text }));
+            let text = if is_name(&json_pointer) { text } else { self.markers_to_variables(text) };
+            fields.push((json_pointer, if is_encoded { STANDARD.encode(text) } else { text }));
         }
         fields
     }
@@ -169,23 +179,25 @@ impl ValueStandIns {
 }
 
 /// Keeps the API server from refusing an object because of a stand-in in one of the `changed`
-/// fields. Most refused fields take a number. The others have a default, and are removed.
+/// fields. Most refused fields take a number, and are set to 1. Those that are still refused have a
+/// default, and are removed.
 fn repair_refused_fields(object: &mut Object, changed: &BTreeSet<String>) {
     if changed.is_empty() {
         return;
     }
 
-    for at in refused_among(object, changed) {
-        pointer::set(&mut object.json, &at, 1.into());
+    for json_pointer in refused_among(object, changed) {
+        pointer::set(&mut object.json, &json_pointer, 1.into());
     }
-    for at in refused_among(object, changed).iter().rev() {
-        pointer::remove(&mut object.json, at);
+    for json_pointer in refused_among(object, changed).iter().rev() {
+        pointer::remove(&mut object.json, json_pointer);
     }
 }
 
+/// Returns those of the JSON `pointers` whose fields the API server would refuse.
 fn refused_among(object: &Object, pointers: &BTreeSet<String>) -> BTreeSet<String> {
     let refused = object.refusals().into_iter().map(|refusal| refusal.pointer);
-    refused.filter(|at| pointers.contains(at)).collect()
+    refused.filter(|json_pointer| pointers.contains(json_pointer)).collect()
 }
 
 fn decode_base64(text: &str) -> Option<String> {
@@ -193,43 +205,49 @@ fn decode_base64(text: &str) -> Option<String> {
 }
 
 /// Whether the value at a JSON pointer has the name of a password.
-fn is_password_at(at: &str) -> bool {
+fn is_password_at(json_pointer: &str) -> bool {
     // `passwordKey` names an entry of a Secret.
-    is_password(last_key(at)) && !at.to_lowercase().ends_with("key")
+    is_password(last_key(json_pointer)) && !json_pointer.to_lowercase().ends_with("key")
 }
 
-fn last_key(at: &str) -> &str {
-    at.rsplit('/').next().unwrap_or_default()
+fn last_key(json_pointer: &str) -> &str {
+    json_pointer.rsplit('/').next().unwrap_or_default()
 }
 
 /// Turns a JSON pointer into the values of a subchart into one into the values of the top chart.
 /// `prefix` is where the subchart has its values. Global values are the same for all charts.
-fn in_top_chart(prefix: &str, at: &str) -> String {
-    if at.starts_with("/global/") { at.to_owned() } else { format!("{prefix}{at}") }
+fn in_top_chart(prefix: &str, json_pointer: &str) -> String {
+    if json_pointer.starts_with("/global/") {
+        json_pointer.to_owned()
+    } else {
+        format!("{prefix}{json_pointer}")
+    }
 }
 
 /// Whether a field only names or labels something.
-fn is_name(at: &str) -> bool {
-    let at = at.to_lowercase();
-    if at.starts_with("/data/") || at.starts_with("/stringdata/") {
+fn is_name(json_pointer: &str) -> bool {
+    let json_pointer = json_pointer.to_lowercase();
+    if json_pointer.starts_with("/data/") || json_pointer.starts_with("/stringdata/") {
         return false;
     }
-    at.contains("/metadata/") || at.contains("selector") || at.ends_with("name")
+    json_pointer.contains("/metadata/")
+        || json_pointer.contains("selector")
+        || json_pointer.ends_with("name")
 }
 
 /// Returns the JSON pointer and the text of each string in an object.
 fn texts_by_pointer(object: &Object) -> Vec<(String, &str)> {
     let mut texts = Vec::new();
     let mut pending = vec![(String::new(), &object.json)];
-    while let Some((at, value)) = pending.pop() {
+    while let Some((json_pointer, value)) = pending.pop() {
         for (key, field) in json::map(value, "") {
-            pending.push((pointer::join(&at, key), field));
+            pending.push((pointer::join(&json_pointer, key), field));
         }
         for (index, item) in json::list(value, "").iter().enumerate() {
-            pending.push((pointer::item(&at, index), item));
+            pending.push((pointer::item(&json_pointer, index), item));
         }
         if let Some(text) = value.as_str() {
-            texts.push((at, text));
+            texts.push((json_pointer, text));
         }
     }
     texts

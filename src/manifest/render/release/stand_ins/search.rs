@@ -1,4 +1,6 @@
-//! Finds the value that an error of Helm is about, and proposes stand-ins for it.
+//! Finds the value that an error of Helm is about, and proposes stand-ins for it. A stand-in is a
+//! made-up value for a key that the chart requires and no file sets. A "marker" is a stand-in whose
+//! text can be found again in the rendered objects.
 //!
 //! The error comes either from the chart's `values.schema.json` or from a template. The caller adds
 //! the proposed stand-in and runs Helm again, until the chart renders or no proposal is left.
@@ -27,7 +29,8 @@ const MAX_TRIALS: usize = 40;
 const LONG_MARKER_LENGTH: usize = 32;
 /// A marker is not longer than this, whatever `minLength` the schema has.
 const MAX_MARKER_LENGTH: u64 = 256;
-/// A shorter part of a message may be in an error by chance.
+/// The shortest part of a check's message that counts as quoted in an error. A shorter one may be
+/// there by chance.
 const MIN_QUOTED_LENGTH: usize = 4;
 
 /// The state of the search for the stand-ins of one chart.
@@ -39,15 +42,17 @@ pub(in crate::manifest::render::release) struct StandInSearch<'c> {
     schemas: Vec<(String, Value)>,
     /// The documents in which the chart shows example values.
     examples: Vec<Value>,
-    /// The actions that call `required` or `fail`.
+    /// The template actions, `{{ … }}`, that call `required` or `fail`.
     checks: Vec<TemplateAction<'c>>,
     /// The proposals that are still to be tried, for each value that has got a stand-in.
     untried: BTreeMap<String, std::vec::IntoIter<StandInProposal>>,
+    /// The number of stand-ins that were asked for so far.
     trials: usize,
 }
 
 /// A value that an error may be about.
 struct SuspectValue {
+    /// The JSON pointer to the value.
     at: String,
     /// Whether the chart needs exactly this value, so that no other would do.
     is_required: bool,
@@ -64,7 +69,7 @@ impl StandInProposal {
         Self { value, is_marker: false }
     }
 
-    /// Pads the text with `x` up to this length.
+    /// Proposes a marker: `text`, padded with `x` up to `length`.
     fn marker(text: &str, length: usize) -> Self {
         Self { value: json!(format!("{text:x<length$}")), is_marker: true }
     }
@@ -115,23 +120,24 @@ impl<'c> StandInSearch<'c> {
         // least.
         suspects.sort_by_key(|suspect| (!suspect.is_required, !is_password_at(&suspect.at)));
 
-        for SuspectValue { at, is_required } in suspects {
-            let proposals = self.proposals(&at).into_iter();
-            let untried = self.untried.entry(at.clone()).or_insert(proposals);
+        for SuspectValue { at: json_pointer, is_required } in suspects {
+            let proposals = self.proposals(&json_pointer).into_iter();
+            let untried = self.untried.entry(json_pointer.clone()).or_insert(proposals);
             if let Some(StandInProposal { value, is_marker }) = untried.next() {
-                return Some(ValueStandIn { at, value, is_marker, is_required });
+                return Some(ValueStandIn { at: json_pointer, value, is_marker, is_required });
             }
         }
         None
     }
 
     /// Whether a value is missing or empty, and can be set without replacing a value above it.
-    fn is_unset(&self, at: &str) -> bool {
-        if pointer::get(&self.values, at).is_some_and(is_given) {
+    fn is_unset(&self, json_pointer: &str) -> bool {
+        if pointer::get(&self.values, json_pointer).is_some_and(is_given) {
             return false;
         }
 
-        let ancestors = std::iter::successors(pointer::parent(at), |at| pointer::parent(at));
+        let ancestors =
+            std::iter::successors(pointer::parent(json_pointer), |child| pointer::parent(child));
         ancestors
             .filter_map(|ancestor| pointer::get(&self.values, ancestor))
             .all(|value| value.is_object() || value.is_null())
@@ -169,15 +175,17 @@ impl<'c> StandInSearch<'c> {
         for word in error.split(|letter: char| !letter.is_alphanumeric() && !"._-".contains(letter))
         {
             let key = word.trim_matches('.').trim_start_matches("Values.");
-            let at = in_top_chart(&prefix, &key_to_pointer(key));
-            if pointer::get(&self.values, &at).is_some() {
-                suspects.push(SuspectValue { at, is_required: false });
+            let json_pointer = in_top_chart(&prefix, &key_to_pointer(key));
+            if pointer::get(&self.values, &json_pointer).is_some() {
+                suspects.push(SuspectValue { at: json_pointer, is_required: false });
             }
         }
         suspects
     }
 
-    /// `is_failed_check` means that the error comes from a call of `required` or `fail`.
+    /// Returns the values that a template action uses and that may get a stand-in. `prefix` is the
+    /// JSON pointer to the values of its subchart. `is_failed_check` means that the error comes
+    /// from a call of `required` or `fail`.
     fn suspects_in_action(
         &self,
         action: &TemplateAction<'_>,
@@ -188,11 +196,14 @@ impl<'c> StandInSearch<'c> {
         let is_demanded = is_failed_check || is_required;
 
         let mut suspects = Vec::new();
-        for used_at in &action.values {
-            let at = in_top_chart(prefix, used_at);
+        for pointer_in_subchart in &action.values {
+            let json_pointer = in_top_chart(prefix, pointer_in_subchart);
             // Any other error about a missing value is a mistake in the chart.
-            if is_demanded || is_password_at(used_at) || self.untried.contains_key(&at) {
-                suspects.push(SuspectValue { at, is_required });
+            if is_demanded
+                || is_password_at(pointer_in_subchart)
+                || self.untried.contains_key(&json_pointer)
+            {
+                suspects.push(SuspectValue { at: json_pointer, is_required });
             }
         }
         suspects
@@ -203,22 +214,26 @@ impl<'c> StandInSearch<'c> {
         let refused = refused_by_schema(error);
         let mut suspects = Vec::new();
         for (prefix, _) in &self.schemas {
+            // Skip the subcharts that the error does not list. The top chart has an empty prefix.
             if let Some((_, subchart)) = prefix.rsplit_once('/')
                 && !error.contains(&format!(" {subchart}: - "))
             {
                 continue;
             }
-            for at in &refused {
-                suspects.push(SuspectValue { at: format!("{prefix}{at}"), is_required: true });
+            for json_pointer in &refused {
+                suspects.push(SuspectValue {
+                    at: format!("{prefix}{json_pointer}"),
+                    is_required: true,
+                });
             }
         }
         suspects
     }
 
     /// Returns the stand-ins to try for a value, the best first.
-    fn proposals(&self, at: &str) -> Vec<StandInProposal> {
-        let schema = self.schema_for(at);
-        let example = self.example_for(at, schema).map(StandInProposal::plain);
+    fn proposals(&self, json_pointer: &str) -> Vec<StandInProposal> {
+        let schema = self.schema_for(json_pointer);
+        let example = self.example_for(json_pointer, schema).map(StandInProposal::plain);
 
         if let Some(value) = value_from_schema(schema) {
             let mut proposals = vec![StandInProposal::plain(value)];
@@ -226,7 +241,7 @@ impl<'c> StandInSearch<'c> {
             return proposals;
         }
 
-        let text = if is_password_at(at) {
+        let text = if is_password_at(json_pointer) {
             STAND_IN_PASSWORD.to_owned()
         } else {
             format!("{MARKER}{:02}", self.untried.len())
@@ -241,17 +256,17 @@ impl<'c> StandInSearch<'c> {
     }
 
     /// Returns the part of a schema that describes a value, or null if there is none.
-    fn schema_for(&self, at: &str) -> &Value {
-        let described = self
-            .schemas
-            .iter()
-            .find_map(|(prefix, schema)| subschema(schema, at.strip_prefix(prefix.as_str())?));
+    fn schema_for(&self, json_pointer: &str) -> &Value {
+        let described = self.schemas.iter().find_map(|(prefix, schema)| {
+            subschema(schema, json_pointer.strip_prefix(prefix.as_str())?)
+        });
         described.unwrap_or(&Value::Null)
     }
 
     /// Returns an example for a value from the chart's example files, or else from its schema.
-    fn example_for(&self, at: &str, schema: &Value) -> Option<Value> {
-        let in_files = self.examples.iter().filter_map(|example| pointer::get(example, at));
+    fn example_for(&self, json_pointer: &str, schema: &Value) -> Option<Value> {
+        let in_files =
+            self.examples.iter().filter_map(|example| pointer::get(example, json_pointer));
         let in_schema = list(schema, "/examples").iter().chain(schema.get("default"));
         in_files.chain(in_schema).find(|value| is_given(value)).cloned()
     }
@@ -262,9 +277,9 @@ fn is_given(value: &Value) -> bool {
 }
 
 /// Follows a JSON pointer to a value through the `properties` and `$ref` fields of a schema.
-fn subschema<'s>(schema: &'s Value, at: &str) -> Option<&'s Value> {
+fn subschema<'s>(schema: &'s Value, json_pointer: &str) -> Option<&'s Value> {
     let mut current = schema;
-    for key in at.strip_prefix('/')?.split('/') {
+    for key in json_pointer.strip_prefix('/')?.split('/') {
         current = current["properties"].get(pointer::unescape(key))?;
         if let Some(target) = current["$ref"].as_str() {
             current = pointer::get(schema, target.strip_prefix('#')?)?;
@@ -296,13 +311,15 @@ fn value_from_schema(schema: &Value) -> Option<Value> {
 fn values_prefix(template: &Path) -> String {
     let components: Vec<_> = template.iter().collect();
     let mut prefix = String::new();
+    // Each subchart adds the two components `charts/NAME` to the path.
     for pair in components.chunks_exact(2).take_while(|pair| pair[0] == "charts") {
         prefix = pointer::join(&prefix, &pair[1].to_string_lossy());
     }
     prefix
 }
 
-/// Whether an error has a literal part of a message, which may have placeholders and escapes.
+/// Whether an error contains a literal part of a check's message, which may also have placeholders
+/// and escapes.
 fn is_quoted_in(error: &str, message: &str) -> bool {
     message
         .split(['%', '\\', '\n'])
@@ -330,19 +347,19 @@ fn refused_by_schema(error: &str) -> Vec<String> {
 /// * since: `at '/auth': missing property 'password'`
 fn refused_in_entry(entry: &str) -> Vec<String> {
     let Some((subject, reason)) = entry.split_once(": ") else { return Vec::new() };
-    let at = match subject.strip_prefix("at '") {
+    let json_pointer = match subject.strip_prefix("at '") {
         Some(quoted) => quoted.trim_end_matches('\'').to_owned(),
         None if subject == "(root)" => String::new(),
         None => key_to_pointer(subject),
     };
 
     if let Some((key, _)) = reason.split_once(" is required") {
-        vec![pointer::join(&at, key)]
+        vec![pointer::join(&json_pointer, key)]
     } else if reason.starts_with("missing propert") {
         let quoted_keys = reason.split('\'').skip(1).step_by(2);
-        quoted_keys.map(|key| pointer::join(&at, key)).collect()
+        quoted_keys.map(|key| pointer::join(&json_pointer, key)).collect()
     } else {
-        vec![at]
+        vec![json_pointer]
     }
 }
 
@@ -361,20 +378,20 @@ fn read_examples(chart: &Chart, trust: &Trust) -> Vec<Value> {
 }
 
 /// Returns the files in which a chart shows values for its users or for its tests, sorted.
-fn example_files(chart: &Path) -> Vec<PathBuf> {
-    let chart = Path::new(".").join(chart);
+fn example_files(chart_folder: &Path) -> Vec<PathBuf> {
+    let chart_folder = Path::new(".").join(chart_folder);
     let mut examples: Vec<PathBuf> = Vec::new();
     for folder in ["", "examples", "example", "ci"] {
-        let Ok(entries) = fs::read_dir(chart.join(folder)) else { continue };
+        let Ok(entries) = fs::read_dir(chart_folder.join(folder)) else { continue };
         let paths = entries.flatten().map(|entry| entry.path());
-        examples.extend(paths.filter(|file| is_example(file, &chart)));
+        examples.extend(paths.filter(|file| is_example(file, &chart_folder)));
     }
     examples.sort();
     examples
 }
 
-fn is_example(file: &Path, chart: &Path) -> bool {
-    let name = file.strip_prefix(chart).unwrap_or(file).to_string_lossy();
+fn is_example(file: &Path, chart_folder: &Path) -> bool {
+    let name = file.strip_prefix(chart_folder).unwrap_or(file).to_string_lossy();
     let is_in_example_folder = name.contains('/') && files::is_manifest_name(file);
     let is_named_example =
         name.contains("values") && (name.contains("example") || name.contains("sample"));

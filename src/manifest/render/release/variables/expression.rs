@@ -1,6 +1,7 @@
 //! Expands `${NAME}` and its string functions, such as `${NAME:=default}`, as Flux does.
 //!
-//! The syntax is that of a shell, except that `$NAME` stays as it is and `$$` is one `$`.
+//! The syntax is that of a shell, except that `$NAME` stays as it is and `$$` is one `$`. A
+//! [`Guard`] limits how deep references nest and how much text they produce.
 
 use super::{Unknown, UnresolvedVariables, Variables};
 use crate::manifest::object::guard::{Cost, Guard, GuardError};
@@ -35,7 +36,8 @@ pub(super) fn expand(
 
         let Some(end) = closing_brace(rest) else { break };
         let reference = &rest[..=end];
-        let expression = expand(&rest[2..end], variables, &guard.nest()?, unresolved, unset)?;
+        let between_braces = &rest[2..end];
+        let expression = expand(between_braces, variables, &guard.nest()?, unresolved, unset)?;
         let value = match evaluate(&expression, variables, guard, unset) {
             Ok(value) => value,
             Err(unknown) => {
@@ -108,6 +110,7 @@ pub(super) fn split_name(expression: &str) -> (&str, &str) {
     expression.split_at(name_end.unwrap_or(expression.len()))
 }
 
+/// Returns the reason for an expression that this module cannot evaluate.
 fn unsupported_form() -> Unknown {
     Unknown::because("this form is not substituted here; write `$${` if it is meant for a shell")
 }
@@ -130,7 +133,7 @@ fn apply_string_function(function: &str, value: &str, guard: &Guard) -> Option<S
     }
 }
 
-/// The argument is `start` or `start:length`, counted in characters.
+/// Returns a part of the value. The argument is `start` or `start:length`, counted in characters.
 fn substring(argument: &str, value: &str) -> Option<String> {
     let (start, length) = match argument.split_once(':') {
         Some((start, length)) => (start, length.parse().ok()?),

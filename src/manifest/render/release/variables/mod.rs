@@ -34,11 +34,13 @@ const SUBSTITUTE_SWITCH: &str = "kustomize.toolkit.fluxcd.io/substitute";
 pub(in crate::manifest) struct Variables {
     /// The value of each variable, or why it is unknown.
     values: BTreeMap<String, Result<String, Unknown>>,
-    /// Set if a source cannot be read. Any variable that is not in `values` may be in that source.
+    /// Why all variables that are not in `values` are unknown. It is set if a ConfigMap or Secret
+    /// cannot be read, because that source may have any variable.
     others: Option<Unknown>,
     /// Whether Flux fills in defaults even if there is no variable.
     pub(super) is_always_used: bool,
-    /// The hashes of the sources that other folders build. Nested Kustomizations may use them.
+    /// The hashes of the ConfigMaps and Secrets that are built from other folders. Nested
+    /// Kustomizations may use those as sources.
     pub(in crate::manifest) supplied: Vec<String>,
     /// The Secrets that values come from.
     pub(in crate::manifest) secrets: Vec<Value>,
@@ -49,7 +51,8 @@ pub(in crate::manifest) struct Variables {
 struct Unknown {
     /// Why the value is unknown, and what the user can do about it.
     reason: String,
-    /// A text that changes when the value does, as far as the files show it.
+    /// A fingerprint that changes when the value does, as far as the files show it. An example is
+    /// the encrypted text.
     version: String,
 }
 
@@ -73,6 +76,7 @@ impl Variables {
             .map(|(name, _)| name.as_str())
     }
 
+    /// Sets a variable. Line breaks are removed from its value.
     pub(super) fn set(&mut self, name: &str, value: &Value) {
         self.values.insert(name.into(), Ok(as_text(value).replace('\n', "")));
     }
@@ -113,7 +117,8 @@ impl Variables {
         self.others.is_none() && !self.values.contains_key(name)
     }
 
-    /// Returns the value of a variable, which is empty if the variable is unset.
+    /// Returns the value of a variable, which is empty if the variable is unset. An unknown
+    /// password gets a made-up value.
     fn get(&self, name: &str) -> Result<&str, Unknown> {
         let unknown = match (self.values.get(name), &self.others) {
             (Some(Ok(value)), _) => return Ok(value.as_str()),
@@ -154,8 +159,8 @@ impl Variables {
         substitution.replace_in_value(&mut object.json, "")?;
         let Substitution { retyped, unset, .. } = substitution;
 
-        for UnsetVariableUse { name, at } in unset {
-            unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at));
+        for UnsetVariableUse { name, at: json_pointer } in unset {
+            unresolved.unset.entry(name).or_insert_with(|| object.place_of(&json_pointer));
         }
         if !retyped.is_empty() {
             restore_refused_fields(object, retyped, unresolved);
@@ -170,7 +175,8 @@ fn disables_substitution(object: &Object) -> bool {
 }
 
 /// Puts the reference back into each field that the API server refuses because it is no longer a
-/// string, and records the reference as unresolved.
+/// string, and records the reference as unresolved. `retyped` has the original text of each field
+/// whose type has changed, by its JSON pointer.
 fn restore_refused_fields(
     object: &mut Object,
     mut retyped: BTreeMap<String, String>,
@@ -245,26 +251,34 @@ struct UnsetVariableUse {
 }
 
 impl Substitution<'_> {
-    fn replace_in_value(&mut self, value: &mut Value, at: &str) -> Result<(), GuardError> {
+    fn replace_in_value(
+        &mut self,
+        value: &mut Value,
+        json_pointer: &str,
+    ) -> Result<(), GuardError> {
         if !has_dollar(value) {
             return Ok(());
         }
 
         match value {
-            Value::String(written) => *value = self.replace_in_scalar(written, at)?,
-            Value::Array(items) => self.replace_in_list(items, at)?,
-            Value::Object(fields) => self.replace_in_map(fields, at)?,
+            Value::String(written) => *value = self.replace_in_scalar(written, json_pointer)?,
+            Value::Array(items) => self.replace_in_list(items, json_pointer)?,
+            Value::Object(fields) => self.replace_in_map(fields, json_pointer)?,
             _ => {}
         }
         Ok(())
     }
 
-    fn replace_in_list(&mut self, items: &mut [Value], at: &str) -> Result<(), GuardError> {
+    fn replace_in_list(
+        &mut self,
+        items: &mut [Value],
+        json_pointer: &str,
+    ) -> Result<(), GuardError> {
         for (index, item) in items.iter_mut().enumerate() {
             if item.is_null() {
                 continue;
             }
-            self.replace_in_value(item, &pointer::item(at, index))?;
+            self.replace_in_value(item, &pointer::item(json_pointer, index))?;
             // The API server reads a null among strings as an empty string.
             if item.is_null() {
                 *item = "".into();
@@ -276,13 +290,13 @@ impl Substitution<'_> {
     fn replace_in_map(
         &mut self,
         fields: &mut Map<String, Value>,
-        at: &str,
+        json_pointer: &str,
     ) -> Result<(), GuardError> {
         for (mut key, mut field) in std::mem::take(fields) {
             if key.contains('$') {
-                key = self.expand(&key, &pointer::join(at, &key))?;
+                key = self.expand(&key, &pointer::join(json_pointer, &key))?;
             }
-            self.replace_in_value(&mut field, &pointer::join(at, &key))?;
+            self.replace_in_value(&mut field, &pointer::join(json_pointer, &key))?;
             fields.insert(key, field);
         }
         Ok(())
@@ -292,8 +306,12 @@ impl Substitution<'_> {
     ///
     /// Flux writes the object as YAML with only the quotes that are needed, substitutes in that
     /// text, and parses the result.
-    fn replace_in_scalar(&mut self, written: &str, at: &str) -> Result<Value, GuardError> {
-        let expanded = self.expand(written, at)?;
+    fn replace_in_scalar(
+        &mut self,
+        written: &str,
+        json_pointer: &str,
+    ) -> Result<Value, GuardError> {
+        let expanded = self.expand(written, json_pointer)?;
         if expanded == written || needs_quotes(written) {
             return Ok(expanded.into());
         }
@@ -305,17 +323,17 @@ impl Substitution<'_> {
             return Ok(written.into());
         };
         if !value.is_string() {
-            self.retyped.insert(at.to_owned(), written.to_owned());
+            self.retyped.insert(json_pointer.to_owned(), written.to_owned());
         }
         Ok(value)
     }
 
-    fn expand(&mut self, written: &str, at: &str) -> Result<String, GuardError> {
+    fn expand(&mut self, written: &str, json_pointer: &str) -> Result<String, GuardError> {
         let mut unset = Vec::new();
         let expanded =
             expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
         for name in unset {
-            self.unset.push(UnsetVariableUse { name, at: at.to_owned() });
+            self.unset.push(UnsetVariableUse { name, at: json_pointer.to_owned() });
         }
         Ok(expanded)
     }

@@ -1,7 +1,8 @@
-//! Keeps a Redis from being tested with a reference to a Flux variable in place of its value.
+//! Keeps a Redis from being tested with a reference to a Flux variable, such as `${NAME}`, in place
+//! of its value.
 //!
-//! The references that could not be substituted are collected here. A server that depends on one
-//! gets an obstacle, which is the reason why it cannot run.
+//! The references that could not be substituted are collected here. A server (a Redis or a
+//! Sentinel) that depends on one gets an "obstacle": a recorded reason why it cannot run.
 
 use super::{Unknown, expression::split_name};
 use crate::{
@@ -14,13 +15,15 @@ use crate::{
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
-/// The annotation that changes with the unknown values of a workload.
+/// The JSON pointer to an annotation that holds a hash of a workload's unknown values, so that the
+/// object differs whenever they do.
 const VERSION_ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1unknown-values";
 
 /// The Flux variables of a manifest set that did not get a value.
 #[derive(Debug, Default)]
 pub(in crate::manifest) struct UnresolvedVariables {
-    /// The references that stayed in the objects, as they are written.
+    /// The references that stayed in the objects, as they are written, each with why its value is
+    /// unknown.
     references: BTreeMap<String, Unknown>,
     /// The variables that became empty, each with its first use.
     pub(in crate::manifest) unset: BTreeMap<String, Place>,
@@ -44,6 +47,7 @@ struct ReferenceUse<'u> {
 /// A string somewhere in an object.
 struct StringField<'o> {
     object: &'o Object,
+    /// The JSON pointer to the string.
     at: String,
     text: &'o str,
 }
@@ -60,13 +64,13 @@ impl UnresolvedVariables {
 
     /// Gives an obstacle to each server whose workload, configuration or claim has an unresolved
     /// reference.
-    pub(in crate::manifest) fn add_obstacles(&self, set: &mut ManifestSet) {
+    pub(in crate::manifest) fn add_obstacles(&self, manifests: &mut ManifestSet) {
         if self.references.is_empty() {
             return;
         }
 
-        let mut obstacles = self.obstacles_by_workload(set);
-        for object in &mut set.objects {
+        let mut obstacles = self.obstacles_by_workload(manifests);
+        for object in &mut manifests.objects {
             if let Some(obstacle) = obstacles.remove(&object.key()) {
                 object.set_obstacle(obstacle.place, obstacle.reason);
                 pointer::set(&mut object.json, VERSION_ANNOTATION, obstacle.version.into());
@@ -74,8 +78,11 @@ impl UnresolvedVariables {
         }
     }
 
-    fn obstacles_by_workload(&self, set: &ManifestSet) -> BTreeMap<ObjectKey, VariableObstacle> {
-        let index = ObjectIndex::new(set);
+    fn obstacles_by_workload(
+        &self,
+        manifests: &ManifestSet,
+    ) -> BTreeMap<ObjectKey, VariableObstacle> {
+        let index = ObjectIndex::new(manifests);
         let roles = Roles::from_index(&index);
 
         let mut obstacles = BTreeMap::new();
@@ -89,7 +96,8 @@ impl UnresolvedVariables {
         obstacles
     }
 
-    /// `None` if the workload depends on no unresolved reference.
+    /// Returns the obstacle for a workload's first unresolved reference, or `None` if it depends on
+    /// none.
     fn obstacle(&self, workload: &Object, index: &ObjectIndex<'_>) -> Option<VariableObstacle> {
         let uses = self.uses_by(workload, index);
         let first = uses.first()?;
@@ -165,17 +173,17 @@ impl StringField<'_> {
 fn string_fields(object: &Object) -> Vec<StringField<'_>> {
     let mut fields = Vec::new();
     let mut pending = vec![(String::new(), &object.json)];
-    while let Some((at, value)) = pending.pop() {
+    while let Some((json_pointer, value)) = pending.pop() {
         for (key, child) in json::map(value, "") {
             if key != "annotations" {
-                pending.push((pointer::join(&at, key), child));
+                pending.push((pointer::join(&json_pointer, key), child));
             }
         }
         for (index, item) in json::list(value, "").iter().enumerate() {
-            pending.push((pointer::item(&at, index), item));
+            pending.push((pointer::item(&json_pointer, index), item));
         }
         if let Some(text) = value.as_str() {
-            fields.push(StringField { object, at, text });
+            fields.push(StringField { object, at: json_pointer, text });
         }
     }
     fields
