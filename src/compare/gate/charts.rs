@@ -9,11 +9,7 @@
 //! version. A candidate is a path that may be a deployment.
 
 use super::{
-    diff::Diff,
-    set::ComparedSet,
-    side::ComparedSide,
-    state::DeploymentState,
-    version::{BASE, CHANGE},
+    diff::Diff, set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side,
 };
 use crate::{
     base::root::{BaseFolder, Under as _},
@@ -69,7 +65,7 @@ pub(super) async fn add_variants(
 ) -> Result<(), CommandError> {
     let charts = bare_charts(sides);
     for chart in &charts {
-        let files = &sides[CHANGE].inputs[&chart.name].files;
+        let files = &sides[Side::Change].inputs[&chart.name].files;
         let is_tested = sets.iter().chain(system_sets).any(|set| tests_files(set, files));
         if is_tested || !sides.iter().all(|side| is_rendered(side, chart)) {
             continue;
@@ -83,14 +79,14 @@ pub(super) async fn add_variants(
         }
     }
 
-    if charts.is_empty() || !sides[CHANGE].request.selection.values.is_empty() {
+    if charts.is_empty() || !sides[Side::Change].request.selection.values.is_empty() {
         return Ok(());
     }
     for ValuesFile { file, chart: folder } in
-        unnamed_values_files(&sides[CHANGE], diff, tested_files)?
+        unnamed_values_files(&sides[Side::Change], diff, tested_files)?
     {
         let Some(chart) = charts.iter().find(|chart| chart.folder == folder) else { continue };
-        let path = path_from_folder(&sides[CHANGE], &file);
+        let path = path_from_folder(&sides[Side::Change], &file);
         let Some(mut set) = render_variant(sides, &chart.name, &[], Some(&path)).await? else {
             continue;
         };
@@ -135,13 +131,13 @@ async fn render_variant(
 ) -> Result<Option<ComparedSet>, CommandError> {
     let mut set =
         ComparedSet { name: name.trim_start_matches("./").to_owned(), ..ComparedSet::default() };
-    for index in [BASE, CHANGE] {
-        if index == CHANGE {
+    for which_side in Side::BOTH {
+        if which_side == Side::Change {
             // The change is not trusted, but it may use whatever rendering the base has just used.
             let [before, after] = &mut *sides;
             after.version.trust.admit_as(&before.version.trust);
         }
-        let side = &sides[index];
+        let side = &sides[which_side];
         if values_file.is_some_and(|file| !side.version.folder.join(file).exists()) {
             continue;
         }
@@ -156,7 +152,7 @@ async fn render_variant(
             state.needs_arguments = true;
         }
 
-        set.set_state(index, state);
+        set.set_state(which_side, state);
         set.sources.extend(side.inputs[name].files.iter().cloned());
     }
     Ok(Some(set))

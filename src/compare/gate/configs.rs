@@ -13,7 +13,7 @@ use super::{
     diff::{objects_in, reads},
     request::GateRequest,
     set::ComparedSet,
-    version::{CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     config_file::{Acceptance, Config, FILE},
@@ -77,7 +77,7 @@ pub(super) fn choose(
         }
     }
 
-    if let Some(used) = versions[CHANGE].in_repository(request.config_file()) {
+    if let Some(used) = versions[Side::Change].in_repository(request.config_file()) {
         files.remove(&used);
     }
     UnusedConfigs { files, is_whole_repository }
@@ -107,7 +107,7 @@ fn covers_change(
     config_file: &Path,
     changed_files: &[PathBuf],
 ) -> bool {
-    let mut covered = files_of_systems(&versions[CHANGE], config_file);
+    let mut covered = files_of_systems(&versions[Side::Change], config_file);
     if !is_example_path(config_file) {
         covered.push(config_file.with_file_name(""));
     }
@@ -153,7 +153,7 @@ impl UnusedConfigs {
                 continue;
             }
 
-            let change = &versions[CHANGE];
+            let change = &versions[Side::Change];
             let name = relative(&change.folder, &change.top.join(file));
             let text = format!(
                 "the guarantees of {0} were not tested; run gate with --config {0}",

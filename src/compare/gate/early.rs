@@ -6,16 +6,14 @@
 //!
 //! A Rule is a Gherkin `Rule`, which states one guarantee. A case is one scenario under one Rule.
 
-use super::{rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState};
+use super::{
+    rules::is_result_of, runs::SetResults, set::ComparedSet, state::DeploymentState, version::Side,
+};
 use crate::{
     scenario::case::Case,
     verdicts::{Outcome, ScenarioResult},
 };
 use std::collections::BTreeMap;
-
-/// The `side` of the version before the change, and of the version after it.
-const BEFORE: usize = 0;
-const AFTER: usize = 1;
 
 /// The results that the runs of both sides have sent so far.
 pub(super) struct EarlyResults {
@@ -41,8 +39,8 @@ impl EarlyResults {
         let mut scenarios = BTreeMap::<String, AwaitedScenario>::new();
         let Some(rules) = &set.rules else { return Self { scenarios } };
 
-        for (side, state) in set.states.iter().enumerate() {
-            for case in state.iter().flat_map(DeploymentState::cases) {
+        for side in Side::BOTH {
+            for case in set.states[side].iter().flat_map(DeploymentState::cases) {
                 let scenario = scenarios.entry(case.scenario.fingerprint()).or_default();
                 scenario.by_side[side].push(AwaitedCase { case, result: None });
             }
@@ -55,7 +53,7 @@ impl EarlyResults {
     }
 
     /// Records a result, and returns whether it completes a regression.
-    pub(super) fn add(&mut self, side: usize, result: &ScenarioResult) -> bool {
+    pub(super) fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
         let mut is_new_regression = false;
         for scenario in self.scenarios.values_mut() {
             if scenario.add(side, result) && scenario.is_regression() {
@@ -70,9 +68,8 @@ impl EarlyResults {
     pub(super) fn regressions(&self) -> SetResults {
         let mut regressions = SetResults::default();
         for scenario in self.scenarios.values().filter(|scenario| scenario.is_regression()) {
-            for side in [BEFORE, AFTER] {
-                regressions.results[side].scenarios.extend(scenario.results(side).cloned());
-            }
+            regressions.base.scenarios.extend(scenario.results(Side::Base).cloned());
+            regressions.change.scenarios.extend(scenario.results(Side::Change).cloned());
         }
         regressions
     }
@@ -80,7 +77,7 @@ impl EarlyResults {
 
 impl AwaitedScenario {
     /// Gives the result to each case that waits for it, and returns whether there was one.
-    fn add(&mut self, side: usize, result: &ScenarioResult) -> bool {
+    fn add(&mut self, side: Side, result: &ScenarioResult) -> bool {
         let mut was_awaited = false;
         for awaited in &mut self.by_side[side] {
             if awaited.result.is_none()
@@ -93,19 +90,21 @@ impl AwaitedScenario {
         was_awaited
     }
 
-    fn results(&self, side: usize) -> impl Iterator<Item = &ScenarioResult> {
+    fn results(&self, side: Side) -> impl Iterator<Item = &ScenarioResult> {
         self.by_side[side].iter().filter_map(|awaited| awaited.result.as_ref())
     }
 
     /// Whether this version has the scenario, and all its cases have a result.
-    fn has_ended(&self, side: usize) -> bool {
+    fn has_ended(&self, side: Side) -> bool {
         let cases = &self.by_side[side];
         !cases.is_empty() && cases.iter().all(|awaited| awaited.result.is_some())
     }
 
     fn is_regression(&self) -> bool {
-        let has_ended = self.has_ended(BEFORE) && self.has_ended(AFTER);
-        has_ended && self.results(BEFORE).all(is_clean_pass) && self.results(AFTER).any(is_violated)
+        let has_ended = self.has_ended(Side::Base) && self.has_ended(Side::Change);
+        has_ended
+            && self.results(Side::Base).all(is_clean_pass)
+            && self.results(Side::Change).any(is_violated)
     }
 }
 

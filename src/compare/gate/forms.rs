@@ -14,7 +14,7 @@ use super::{
     side::{ComparedSide, RenderedDeployment},
     state::DeploymentState,
     systems::{SystemNames, label},
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::{
     manifest::inventory::DeploymentCandidate,
@@ -66,15 +66,16 @@ fn paired_variants<'s>(
     sides: &'s [ComparedSide<'_>; 2],
     names: &SystemNames,
 ) -> Vec<VariantNames<'s>> {
-    let old = declared_variants(&sides[BASE], names);
-    let new = declared_variants(&sides[CHANGE], names);
+    let old = declared_variants(&sides[Side::Base], names);
+    let new = declared_variants(&sides[Side::Change], names);
     let removed: Vec<&str> = old.difference(&new).copied().collect();
     let added: Vec<&str> = new.difference(&old).copied().collect();
 
     if let (&[before], &[after]) = (removed.as_slice(), added.as_slice()) {
         let renamed = VariantNames { before, after };
         let form = SystemForm { names, variant: Some(renamed) };
-        let old_files_are_gone = form.borrowed_selection(&sides[CHANGE], &sides[BASE]).is_none();
+        let old_files_are_gone =
+            form.borrowed_selection(&sides[Side::Change], &sides[Side::Base]).is_none();
         if old_files_are_gone {
             let kept = old.intersection(&new).copied().map(VariantNames::unchanged);
             return kept.chain([renamed]).collect();
@@ -113,7 +114,7 @@ impl<'n> VariantNames<'n> {
     }
 
     fn in_version(self, side: &ComparedSide<'_>) -> &'n str {
-        if side.version.side == BASE { self.before } else { self.after }
+        if side.version.side == Side::Base { self.before } else { self.after }
     }
 }
 
@@ -128,9 +129,9 @@ impl SystemForm<'_> {
         sides: &[ComparedSide<'_>; 2],
     ) -> Result<Option<ComparedSet>, CommandError> {
         let mut set = ComparedSet { name: self.set_name(), ..ComparedSet::default() };
-        for (index, side) in sides.iter().enumerate() {
-            let is_base = index == BASE;
-            let other = if is_base { &sides[CHANGE] } else { &sides[BASE] };
+        for side in sides {
+            let is_base = side.version.side == Side::Base;
+            let other = &sides[side.version.side.other()];
 
             let declared = self.selection(side, side);
             let is_declared = declared.is_some();
@@ -142,14 +143,14 @@ impl SystemForm<'_> {
                 Ok(state) => {
                     let form =
                         state.map(|state| state.into_form(&set.name, selection.for_path_events()));
-                    set.set_state(index, form);
+                    set.set_state(side.version.side, form);
                 }
                 Err(problem) if is_base => {
                     let shows_redis = true;
                     let gap = CoverageGap::for_unreadable(side, &set.name, &problem, shows_redis);
-                    set.gaps[BASE].push(gap);
+                    set.gaps[Side::Base].push(gap);
                 }
-                Err(problem) if is_declared && set.states[BASE].is_some() => {
+                Err(problem) if is_declared && set.states[Side::Base].is_some() => {
                     return Err(side.version.reworded(&problem));
                 }
                 // The guarantees of the system report this error.
@@ -157,8 +158,9 @@ impl SystemForm<'_> {
             }
         }
 
-        let change = &sides[CHANGE];
-        let is_dropped = set.states[CHANGE].is_none() && self.selection(change, change).is_none();
+        let change = &sides[Side::Change];
+        let is_dropped =
+            set.states[Side::Change].is_none() && self.selection(change, change).is_none();
         if is_dropped { Ok(None) } else { Ok(Some(set)) }
     }
 

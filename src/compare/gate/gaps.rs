@@ -9,7 +9,7 @@
 
 use super::{
     side::{ComparedSide, RenderedDeployment},
-    version::BASE,
+    version::Side,
 };
 use crate::{
     config_file::{Acceptance, Config},
@@ -112,7 +112,7 @@ impl CoverageGap {
         shows_redis: bool,
     ) -> Self {
         let label = name.trim_start_matches("./");
-        let is_base = side.version.side == BASE;
+        let is_base = side.version.side == Side::Base;
         let failure = if is_base { "could not be read as it was before" } else { "cannot be read" };
         let reason = format!("{label} {failure}: {}", side.version.describe(problem));
 
@@ -221,7 +221,7 @@ pub(super) fn compare(
     sides: &[ComparedSide<'_>; 2],
     changes: &mut Changes,
 ) {
-    let base = &sides[BASE];
+    let base = &sides[Side::Base];
     let configs = sides.each_ref().map(|side| &side.config);
 
     let mut only_before: Vec<&CoverageGap> = gaps_before.iter().collect();

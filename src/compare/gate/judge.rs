@@ -17,7 +17,7 @@ use super::{
     state::DeploymentState,
     unguarded,
     uses::JudgedUses,
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::{
     config_file::Config,
@@ -25,7 +25,7 @@ use crate::{
     rules::{Category, category},
     scenario::{
         case::Case,
-        protocol::{Remark, RemarkKind, RunResults},
+        protocol::{Remark, RemarkKind},
         run::mark_untried,
         selection::EventChoice,
     },
@@ -88,7 +88,7 @@ impl<'j> ChangeJudge<'j> {
 
     /// Adds the results of some or all jobs of a set.
     pub(super) fn add(&self, set: &ComparedSet, set_results: &SetResults, changes: &mut Changes) {
-        add_remarks(set, &set_results.results, changes);
+        add_remarks(set, set_results, changes);
         self.compare(set, set_results.clone(), changes);
         if set.rules.is_none() {
             add_uses(set, self.configs, changes);
@@ -96,8 +96,7 @@ impl<'j> ChangeJudge<'j> {
 
         // Find the scenarios that could not run, although the change edits what they check.
         let [old_config, _] = self.configs;
-        let [_before, after, _upgrade] = &set_results.results;
-        for result in unguarded::find_results(set, &after.scenarios) {
+        for result in unguarded::find_results(set, &set_results.change.scenarios) {
             if old_config.systems.exemption(&set.name, &result.guarantee).is_none() {
                 changes.add_unguarded(&set.name, result);
             }
@@ -106,8 +105,9 @@ impl<'j> ChangeJudge<'j> {
 
     /// Compares the events and the guarantees of both versions, and judges the upgrade.
     fn compare(&self, set: &ComparedSet, set_results: SetResults, changes: &mut Changes) {
-        let [mut before, mut after, mut upgrade] =
-            set_results.results.map(RunResults::into_verdict);
+        let mut before = set_results.base.into_verdict();
+        let mut after = set_results.change.into_verdict();
+        let mut upgrade = set_results.upgrade.into_verdict();
         let mut replaced = set_results.replaced.into_verdict();
 
         let pairs = redis_pairs(set);
@@ -140,7 +140,7 @@ impl<'j> ChangeJudge<'j> {
     /// Whether a Rule that the change adds must pass. The first Rules of a new system may fail,
     /// unless the change may be the cause: it alters a Redis, or the files of a built-in system.
     fn new_rules_must_hold(&self, set: &ComparedSet) -> bool {
-        let existed_before = set.states[BASE].is_some();
+        let existed_before = set.states[Side::Base].is_some();
         let may_be_the_cause =
             self.sets.iter().any(ComparedSet::alters_redis) || set.edits_undeclared_built_in;
         set.rules.is_some() && (existed_before || may_be_the_cause)
@@ -153,7 +153,7 @@ impl<'j> ChangeJudge<'j> {
         set_results: &SetResults,
         changes: &mut Changes,
     ) {
-        add_untested_rules(set, &set_results.results, self.request, changes);
+        add_untested_rules(set, set_results, self.request, changes);
 
         let is_only_upgrade =
             set.rules.is_none() && self.request.events == [EventChoice::One(Event::Upgrade)];
@@ -234,7 +234,7 @@ fn aliases(set_name: &str, config: &Config) -> Vec<PathBuf> {
 /// changed Redis.
 fn add_untested_rules(
     set: &ComparedSet,
-    [_before, after, _upgrade]: &[RunResults; 3],
+    set_results: &SetResults,
     request: &GateRequest<'_>,
     changes: &mut Changes,
 ) {
@@ -260,10 +260,10 @@ fn add_untested_rules(
     }
 
     let runs_events = set.rules.is_some() && request.selection.guarantees.is_empty();
-    let has_no_verdict = after
-        .scenarios
-        .iter()
-        .all(|result| matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Broken { .. }));
+    let has_no_verdict =
+        set_results.change.scenarios.iter().all(|result| {
+            matches!(result.outcome, Outcome::Skipped { .. } | Outcome::Broken { .. })
+        });
     if set.alters_redis() && has_no_verdict && !runs_events {
         changes
             .undecided
@@ -427,7 +427,7 @@ fn is_error_or_about_client(finding: &Finding) -> bool {
 
 /// Adds a finding for each thing that the change takes away, unless a run has reported the same.
 fn add_losses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
-    let Some(state) = &set.states[CHANGE] else { return };
+    let Some(state) = &set.states[Side::Change] else { return };
     let run_findings = new_findings(set, changes);
     let has_one_redis = redis_pairs(set).len() == 1;
 
@@ -481,11 +481,8 @@ fn reports_loss(run_finding: &Finding, loss: &Finding, has_one_redis: bool) -> b
 
 /// Copies the remarks of the runs into `changes`. The change is undecided if a run refused
 /// something because the change is not trusted, or if a new image cannot be pulled.
-fn add_remarks(
-    set: &ComparedSet,
-    [before, after, upgrade]: &[RunResults; 3],
-    changes: &mut Changes,
-) {
+fn add_remarks(set: &ComparedSet, set_results: &SetResults, changes: &mut Changes) {
+    let SetResults { base: before, change: after, upgrade, .. } = set_results;
     let remarks = if after.scenarios.is_empty() { &upgrade.remarks } else { &after.remarks };
 
     for refusal in remarks.iter().filter(|remark| remark.kind == RemarkKind::Refusal) {
@@ -549,6 +546,7 @@ fn add_uses(set: &ComparedSet, configs: &[Config; 2], changes: &mut Changes) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scenario::protocol::RunResults;
 
     #[rstest::rstest]
     #[case::a_note(RemarkKind::Note, 0, 0)]
@@ -566,11 +564,13 @@ mod tests {
         };
         let (results, mut changes) =
             (RunResults { remarks: vec![remark], ..RunResults::default() }, Changes::default());
-        add_remarks(
-            &ComparedSet::default(),
-            &[results.clone(), results.clone(), results],
-            &mut changes,
-        );
+        let set_results = SetResults {
+            base: results.clone(),
+            change: results.clone(),
+            upgrade: results,
+            replaced: RunResults::default(),
+        };
+        add_remarks(&ComparedSet::default(), &set_results, &mut changes);
         assert_eq!((changes.remarks.len(), changes.undecided.len()), (shown, undecided));
     }
 }

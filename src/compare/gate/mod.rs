@@ -70,7 +70,7 @@ use std::{
 };
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-use version::{BASE, CHANGE, VersionCheckout};
+use version::{Side, VersionCheckout};
 
 /// How many characters of a commit id the report shows.
 const SHORT_ID_LENGTH: usize = 9;
@@ -214,8 +214,8 @@ fn write_versions(
     let write =
         |side, id: &str| VersionCheckout::write(repository, id, side, scratch, subfolder, trust);
     thread::scope(|scope| {
-        let base_thread = scope.spawn(|| write(BASE, &commits.base));
-        let change = write(CHANGE, &commits.head);
+        let base_thread = scope.spawn(|| write(Side::Base, &commits.base));
+        let change = write(Side::Change, &commits.head);
         let base = base_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         Ok([base?, change?])
     })
@@ -237,9 +237,15 @@ fn test_versions(
     select_systems_by_guarantee(request, &configs, &versions)?;
 
     let request = &*request;
-    systems::refuse_examples(request, &configs, &versions[CHANGE])?;
+    systems::refuse_examples(request, &configs, &versions[Side::Change])?;
     if !request.trust_change {
-        untrusted::confine(&mut versions, request, &configs[BASE], request.variables, changes)?;
+        untrusted::confine(
+            &mut versions,
+            request,
+            &configs[Side::Base],
+            request.variables,
+            changes,
+        )?;
     }
 
     let rendering = Box::pin(sets::build_sets(request, &mut versions, changed_files, changes));

@@ -7,11 +7,7 @@
 //! A deployment whose files only moved still has its data, so it must be tested as an upgrade and
 //! not as a removal and a new installation.
 
-use super::{
-    set::ComparedSet,
-    side::ComparedSide,
-    version::{BASE, CHANGE},
-};
+use super::{set::ComparedSet, side::ComparedSide, version::Side};
 use crate::manifest::inventory::CandidateKind;
 use std::{cmp::Reverse, path::Path};
 
@@ -42,8 +38,9 @@ impl PossibleMove {
         if self.likeness != other.likeness || !self.shares_a_set_with(other) {
             return false;
         }
-        fingerprints(&sets[self.from], BASE) != fingerprints(&sets[other.from], BASE)
-            || fingerprints(&sets[self.to], CHANGE) != fingerprints(&sets[other.to], CHANGE)
+        fingerprints(&sets[self.from], Side::Base) != fingerprints(&sets[other.from], Side::Base)
+            || fingerprints(&sets[self.to], Side::Change)
+                != fingerprints(&sets[other.to], Side::Change)
     }
 }
 
@@ -68,13 +65,13 @@ pub(super) fn merge_moved_sets(
             ));
         }
 
-        sets[best.to].states[BASE] = sets[best.from].states[BASE].take();
-        sets[best.to].names[BASE] = sets[best.from].names[BASE].take();
-        sets[best.to].gaps[BASE] = std::mem::take(&mut sets[best.from].gaps[BASE]);
+        sets[best.to].states[Side::Base] = sets[best.from].states[Side::Base].take();
+        sets[best.to].names[Side::Base] = sets[best.from].names[Side::Base].take();
+        sets[best.to].gaps[Side::Base] = std::mem::take(&mut sets[best.from].gaps[Side::Base]);
         moves.retain(|other| !best.shares_a_set_with(*other));
     }
 
-    sets.retain(|set| set.exists(BASE) || set.exists(CHANGE));
+    sets.retain(|set| set.exists(Side::Base) || set.exists(Side::Change));
     sets
 }
 
@@ -98,8 +95,8 @@ fn likeness_of(
     added: &ComparedSet,
     base_folder: &Path,
 ) -> Option<MoveLikeness> {
-    let is_removed = removed.exists(BASE) && !removed.exists(CHANGE);
-    let is_added = !added.exists(BASE) && added.exists(CHANGE);
+    let is_removed = removed.exists(Side::Base) && !removed.exists(Side::Change);
+    let is_added = !added.exists(Side::Base) && added.exists(Side::Change);
     if !is_removed || !is_added {
         return None;
     }
@@ -111,8 +108,8 @@ fn likeness_of(
 
     let same_folder_name =
         Path::new(&removed.name).file_name() == Path::new(&added.name).file_name();
-    let same_content = fingerprints(removed, BASE) == fingerprints(added, CHANGE);
-    let same_redis_names = redis_names(removed, BASE) == redis_names(added, CHANGE);
+    let same_content = fingerprints(removed, Side::Base) == fingerprints(added, Side::Change);
+    let same_redis_names = redis_names(removed, Side::Base) == redis_names(added, Side::Change);
     if same_folder_name || same_content || same_redis_names {
         Some(MoveLikeness { same_folder_name, same_content, same_redis_names })
     } else {
@@ -121,13 +118,13 @@ fn likeness_of(
 }
 
 /// Returns the digests of a set's content in one version, including the parts that cannot run.
-fn fingerprints(set: &ComparedSet, side: usize) -> Vec<&String> {
+fn fingerprints(set: &ComparedSet, side: Side) -> Vec<&String> {
     let from_gaps = set.gaps[side].iter().map(|gap| &gap.fingerprint);
     set.contents()[side].into_iter().chain(from_gaps).collect()
 }
 
 /// Returns the Redis workloads of a set in one version, and the names of the parts that cannot run.
-fn redis_names(set: &ComparedSet, side: usize) -> Vec<&String> {
+fn redis_names(set: &ComparedSet, side: Side) -> Vec<&String> {
     let from_gaps = set.gaps[side].iter().map(|gap| &gap.subject);
     set.states[side].iter().flat_map(|state| &state.redis).chain(from_gaps).collect()
 }
@@ -185,11 +182,11 @@ pub(super) fn pair_overlays(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>;
         let Some(overlay_index) = position_of(sets, &names.overlay) else { continue };
         let Some(base_index) = position_of(sets, &names.base) else { continue };
         let [None, Some(overlay_state)] = &sets[overlay_index].states else { continue };
-        let Some(base_state) = &sets[base_index].states[BASE] else { continue };
+        let Some(base_state) = &sets[base_index].states[Side::Base] else { continue };
 
         if !base_state.redis.is_disjoint(&overlay_state.redis) {
             let base_state = base_state.clone();
-            sets[overlay_index].set_state(BASE, Some(base_state));
+            sets[overlay_index].set_state(Side::Base, Some(base_state));
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     runs::{GateRuns, JobRun, SetResults},
     set::ComparedSet,
     state::DeploymentState,
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::{
     scenario::{case::Case, problem::CommandError, selection::EventChoice},
@@ -133,7 +133,7 @@ fn find_suspects<'s>(
 
 /// Returns the indices in [`Changes::changes`] of the regressions of this set that may be races.
 fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes) -> Vec<usize> {
-    let after = set.states[CHANGE].as_ref();
+    let after = set.states[Side::Change].as_ref();
     let has_single_pod = |subject: &str| after.is_none_or(|state| state.is_single(Some(subject)));
     let mut races = changes.possible_races(&set.name, has_single_pod);
 
@@ -153,7 +153,7 @@ fn possible_races(set: &ComparedSet, set_results: &SetResults, changes: &Changes
 /// in the base.
 fn fails_on_files(set: &ComparedSet, set_results: &SetResults, guarantee: &str) -> bool {
     let passed = passed_in_base(set, set_results);
-    let violated = scenarios_where(set, set_results, CHANGE, |case, result| {
+    let violated = scenarios_where(set, set_results, Side::Change, |case, result| {
         case.guarantee == guarantee
             && result.outcome.standing() == Standing::Violated
             && case.reads_only_files()
@@ -171,8 +171,7 @@ fn job_of_event(set_results: &SetResults, change: &Change) -> Option<TimedJob> {
         events.push(EventChoice::One(Event::Rollout));
     }
 
-    let [_before, after, upgrade] = &set_results.results;
-    let results = after.scenarios.iter().chain(&upgrade.scenarios);
+    let results = set_results.change.scenarios.iter().chain(&set_results.upgrade.scenarios);
     let results_of_event = results
         .filter(|result| result.survival.as_ref().is_some_and(|survival| survival.event == event));
     let took = results_of_event.map(|result| result.took).max().unwrap_or_default();
@@ -187,7 +186,8 @@ fn jobs_of_guarantee(
     guarantee: &str,
 ) -> Vec<TimedJob> {
     let guarantee_scenarios = rules.scenarios_of(&[guarantee.to_owned()]);
-    let mut suspects = scenarios_where(set, set_results, CHANGE, |_, result| may_be_worse(result));
+    let mut suspects =
+        scenarios_where(set, set_results, Side::Change, |_, result| may_be_worse(result));
     suspects.retain(|scenario, _| guarantee_scenarios.contains(scenario));
 
     // An edited Rule can be judged only with both versions of all its scenarios.
@@ -224,7 +224,7 @@ fn job_of_scenarios(scenarios: BTreeSet<String>, took: Duration) -> TimedJob {
 }
 
 fn passed_in_base(set: &ComparedSet, set_results: &SetResults) -> BTreeMap<String, Duration> {
-    scenarios_where(set, set_results, BASE, |_, result| result.outcome == Outcome::Passed)
+    scenarios_where(set, set_results, Side::Base, |_, result| result.outcome == Outcome::Passed)
 }
 
 /// Returns the fingerprint and the duration of each scenario whose result in one version meets the
@@ -232,12 +232,13 @@ fn passed_in_base(set: &ComparedSet, set_results: &SetResults) -> BTreeMap<Strin
 fn scenarios_where(
     set: &ComparedSet,
     set_results: &SetResults,
-    side: usize,
+    side: Side,
     condition: impl Fn(&Case, &ScenarioResult) -> bool,
 ) -> BTreeMap<String, Duration> {
     let mut scenarios = BTreeMap::new();
     for case in set.states[side].iter().flat_map(DeploymentState::cases) {
-        let mut results = set_results.results[side]
+        let mut results = set_results
+            .of_side(side)
             .scenarios
             .iter()
             .filter(|result| is_result_of(result, &case.guarantee, &case.scenario));

@@ -10,7 +10,7 @@ use super::{
     diff::{Diff, differing},
     moved::first_overlays,
     side::ComparedSide,
-    version::BASE,
+    version::Side,
 };
 use crate::{
     base::root::{BaseFolder, Under as _},
@@ -253,7 +253,7 @@ impl<'r> ReleaseTexts<'r> {
 /// Returns the volume claims and namespaces that a tool such as Flux deletes because of the change.
 /// Their manifests may be equal in both versions.
 fn deleted_data_holders(sides: &mut [ComparedSide<'_>; 2]) -> Vec<ChangedObject> {
-    let deployments: Vec<String> = sides[BASE]
+    let deployments: Vec<String> = sides[Side::Base]
         .releases()
         .filter(|(_, releases)| !releases.declared.is_empty())
         .map(|(name, _)| name.clone())

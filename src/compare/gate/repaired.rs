@@ -11,7 +11,7 @@ use super::{
     set::ComparedSet,
     side::ComparedSide,
     systems::is_feature,
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     manifest::{inventory::DeploymentCandidate, is_kustomization_file},
@@ -41,7 +41,7 @@ pub(super) fn treat_as_new(
 ) {
     let mut repaired_sources = BTreeSet::new();
     for set in sets.iter_mut().filter(|set| is_repaired(set, sides, diff)) {
-        set.gaps[BASE].clear();
+        set.gaps[Side::Base].clear();
         repaired_sources.extend(set.sources.iter().cloned());
         changes.leave_out(format!(
             "{} could not be read before the change, so no upgrade was tested",
@@ -55,7 +55,7 @@ pub(super) fn treat_as_new(
 /// Whether the set was a part of a repaired kustomization. The parts count as deployments of their
 /// own only while the kustomization is broken.
 fn is_part_of_repaired(set: &ComparedSet, repaired_sources: &BTreeSet<PathBuf>) -> bool {
-    let is_gone = !set.exists(CHANGE) && set.is_unpaired;
+    let is_gone = !set.exists(Side::Change) && set.is_unpaired;
     is_gone && !set.sources.is_empty() && set.sources.is_subset(repaired_sources)
 }
 
@@ -78,7 +78,7 @@ pub(super) fn check_features(
     let [base, change] = versions;
     let readable_in_base: BTreeSet<PathBuf> = sets
         .iter()
-        .flat_map(|set| &set.states[BASE])
+        .flat_map(|set| &set.states[Side::Base])
         .flat_map(|state| &state.rendered.subject.system.documents)
         .filter_map(|document| base.in_repository(&document.path))
         .collect();
@@ -147,12 +147,12 @@ impl Heading {
 /// or by editing one place of one file.
 fn is_repaired(set: &ComparedSet, sides: &[ComparedSide<'_>; 2], diff: &Diff) -> bool {
     let [None, Some(state)] = &set.states else { return false };
-    let [gap] = set.gaps[BASE].as_slice() else { return false };
+    let [gap] = set.gaps[Side::Base].as_slice() else { return false };
 
     // A release or a remote part that cannot be pulled here may still be deployed, so the base may
     // not be broken at all.
     let paths: Vec<PathBuf> = state.paths.iter().map(PathBuf::from).collect();
-    let listing = &sides[BASE].listing;
+    let listing = &sides[Side::Base].listing;
     let is_gap_of_release = !gap.subject.is_empty();
     if is_gap_of_release
         || DeploymentCandidate::from_paths(&paths, listing).has_remote_part(listing)

@@ -5,7 +5,7 @@
 //! draft is a Rule that has no steps yet. A scenario is recognised by the fingerprint of its
 //! expanded steps, so it stays the same scenario if it moves or if its Rule is renamed.
 
-use super::version::{BASE, CHANGE};
+use super::version::Side;
 use crate::{
     base::redact::Redactor,
     plan::spec::{Document, Scenario},
@@ -187,7 +187,7 @@ impl RuleVersions {
 
     /// Returns the number of drafts after the change.
     pub(super) fn draft_count(&self) -> usize {
-        self.drafts[CHANGE].len()
+        self.drafts[Side::Change].len()
     }
 
     /// Gives each scenario the same name in all three verdicts, so that its results can be paired.
@@ -288,9 +288,9 @@ impl RuleVersions {
 
         if has_id(&self.old, &rule.id) {
             Some(EditKind::Moved)
-        } else if !has_id(&self.drafts[BASE], &rule.id) {
+        } else if !has_id(&self.drafts[Side::Base], &rule.id) {
             Some(EditKind::DraftAdded)
-        } else if !has_id(&self.drafts[CHANGE], &rule.id) {
+        } else if !has_id(&self.drafts[Side::Change], &rule.id) {
             Some(EditKind::DraftRemoved)
         } else {
             None

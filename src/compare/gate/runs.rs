@@ -15,7 +15,7 @@ use super::{
     state::DeploymentState,
     uses::JudgedUses,
     verdict_cache::{DockerImages, VerdictCache, digest_of_programs, is_confirmed_by},
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     config_file::Config,
@@ -67,9 +67,8 @@ pub(super) struct JobRun<'r> {
     pub(super) stop: &'r CancellationToken,
     /// Whether the job is repeated to rule out a race. Then no cached verdict is used.
     pub(super) is_repeat: bool,
-    /// Receives the version ([`BASE`] or [`CHANGE`]) and the result of each scenario that ends
-    /// before the job does.
-    pub(super) on_scenario: &'r dyn Fn(usize, ScenarioResult),
+    /// Receives the side and the result of each scenario that ends before the job does.
+    pub(super) on_scenario: &'r dyn Fn(Side, ScenarioResult),
 }
 
 /// The input of a run apart from the manifests.
@@ -101,19 +100,30 @@ struct VersionVerdict {
 /// The results of a set. Those of a run that was not needed are empty.
 #[derive(Clone, Default)]
 pub(super) struct SetResults {
-    /// The results of the base, of the change, and of the upgrade, in that order.
-    pub(super) results: [RunResults; 3],
+    /// The results of the manifests before the change.
+    pub(super) base: RunResults,
+    /// The results of the manifests after the change.
+    pub(super) change: RunResults,
+    /// The results of applying the changed manifests over the running base.
+    pub(super) upgrade: RunResults,
     /// The results of the base's scenarios that the change edits or removes, run on the changed
     /// manifests.
     pub(super) replaced: RunResults,
 }
 
 impl SetResults {
+    pub(super) fn of_side(&self, side: Side) -> &RunResults {
+        match side {
+            Side::Base => &self.base,
+            Side::Change => &self.change,
+        }
+    }
+
     /// Adds the results of another job of the same set.
     pub(super) fn extend(&mut self, other: &Self) {
-        for (results, more) in self.results.iter_mut().zip(&other.results) {
-            merge_results(results, more);
-        }
+        merge_results(&mut self.base, &other.base);
+        merge_results(&mut self.change, &other.change);
+        merge_results(&mut self.upgrade, &other.upgrade);
         merge_results(&mut self.replaced, &other.replaced);
     }
 }
@@ -137,8 +147,8 @@ impl<'r> GateRuns<'r> {
         let budget = PodBudget::new(if request.selection.is_local { request.jobs } else { 1 });
 
         // Without trust, the change runs the programs of the base.
-        let programs_of_change = if request.trust_change { CHANGE } else { BASE };
-        let programs = [BASE, programs_of_change]
+        let programs_of_change = if request.trust_change { Side::Change } else { Side::Base };
+        let programs = [Side::Base, programs_of_change]
             .map(|side| digest_of_programs(&configs[side], &versions[side], request.config_file()));
 
         Self {
@@ -166,7 +176,12 @@ impl JobRun<'_> {
         self.cache_if_new(&after, &before);
 
         let mut results = match (before, after, upgrade) {
-            (Ok(before), Ok(after), Ok(upgrade)) => [before.results, after.results, upgrade],
+            (Ok(before), Ok(after), Ok(upgrade)) => SetResults {
+                base: before.results,
+                change: after.results,
+                upgrade,
+                replaced: RunResults::default(),
+            },
             (before, after, upgrade) => {
                 // A run that fails interrupts the others, so report its error and not theirs.
                 let mut problems = [before.err(), after.err(), upgrade.err()].into_iter().flatten();
@@ -175,9 +190,9 @@ impl JobRun<'_> {
             }
         };
 
-        let replaced = self.run_replaced(&results[BASE]).await?;
+        results.replaced = self.run_replaced(&results.base).await?;
         drop_unchanged_redis(&mut results, self.set);
-        Ok(SetResults { results, replaced })
+        Ok(results)
     }
 
     /// Caches the `verdict` of one version if it comes from a new run.
@@ -245,7 +260,7 @@ impl JobRun<'_> {
     }
 
     /// Passes the result of a scenario on while its run continues.
-    fn forward_result(&self, message: RunMessage, state: &DeploymentState, side: usize) {
+    fn forward_result(&self, message: RunMessage, state: &DeploymentState, side: Side) {
         if let RunMessage::Scenario(result) = message
             && belongs_to(&result, state)
         {
@@ -274,7 +289,7 @@ impl JobRun<'_> {
             set.name
         ));
         let [base, change] = self.runs.versions;
-        let features = base.features_of(&old.name, &self.runs.configs[BASE])?;
+        let features = base.features_of(&old.name, &self.runs.configs[Side::Base])?;
         let mut options = self.options_with_events(change);
         options.comparison.scenarios = Some(scenarios);
         options
@@ -310,14 +325,14 @@ impl JobRun<'_> {
         // events, the upgrade must do that.
         let running_hashes = [old, new].map(|state| state.running.hashes());
         let objects_differ = old.objects_digest != new.objects_digest
-            || running_hashes[BASE] != running_hashes[CHANGE];
+            || running_hashes[Side::Base] != running_hashes[Side::Change];
         let is_needed = objects_differ || self.is_only_upgrade();
         let has_redis_in_both = !old.redis.is_empty() && !new.redis.is_empty();
         if !is_needed || !has_redis_in_both {
             return Ok(RunResults::default());
         }
 
-        let version = &self.runs.versions[CHANGE];
+        let version = &self.runs.versions[Side::Change];
         let mut options = self.options(version, &self.selection(version).for_path_events());
         options.flags.extend(["--event".into(), Event::Upgrade.to_string()]);
         // The file of `--from` already holds the base's version of the objects of `--with`.
@@ -326,7 +341,7 @@ impl JobRun<'_> {
         let images = [old, new].map(|state| self.runs.docker_images.ids_for(state));
         let key_content =
             (&self.set.name, &old.content_digest, &new.cache_digest, &running_hashes, images);
-        let key = self.cache_key(CHANGE, key_content, &options);
+        let key = self.cache_key(Side::Change, key_content, &options);
         if let Some(results) = self.cached(&key) {
             return Ok(results);
         }
@@ -343,7 +358,7 @@ impl JobRun<'_> {
         new: &DeploymentState,
         options: &VerifyOptions,
     ) -> Result<RunResults, CommandError> {
-        let version = &self.runs.versions[CHANGE];
+        let version = &self.runs.versions[Side::Change];
         let old_file = write_running_objects(old, version)?;
         let old_path = old_file.display().to_string();
 
@@ -360,7 +375,7 @@ impl JobRun<'_> {
         let mut results: RunResults =
             serde_json::from_value(report).context("the report of the upgrade cannot be read")?;
         for scenario in &mut results.scenarios {
-            scenario.system = self.set.names[CHANGE].clone().unwrap_or_default();
+            scenario.system = self.set.names[Side::Change].clone().unwrap_or_default();
         }
         Ok(results)
     }
@@ -371,7 +386,9 @@ impl JobRun<'_> {
         let has_event =
             events.is_empty() || events.iter().any(|choice| choice.includes(Event::Upgrade));
         has_event
-            && self.selection(&self.runs.versions[CHANGE]).includes_guarantee(UPGRADE_GUARANTEE)
+            && self
+                .selection(&self.runs.versions[Side::Change])
+                .includes_guarantee(UPGRADE_GUARANTEE)
     }
 
     fn is_only_upgrade(&self) -> bool {
@@ -440,7 +457,7 @@ impl JobRun<'_> {
     /// The key includes the `limits` of the config file, because the failover time of an operator
     /// can decide a verdict. It includes whether the change is trusted, because that decides what
     /// may run.
-    fn cache_key(&self, side: usize, content: impl Hash, options: &VerifyOptions) -> String {
+    fn cache_key(&self, side: Side, content: impl Hash, options: &VerifyOptions) -> String {
         let request = self.runs.request;
         digest((
             content,
@@ -483,7 +500,7 @@ impl JobRun<'_> {
             Some((results, _)) if !results.interrupted => results,
             None if !self.stop.is_cancelled() && ended.exit != Some(Exit::Interrupted) => {
                 self.stop.cancel();
-                let when = if version.side == BASE { "before" } else { "after" };
+                let when = if version.side == Side::Base { "before" } else { "after" };
                 return Err(anyhow::anyhow!(
                     "the manifests could not be tested as they were {when} the change\n{}",
                     ended.failure()
@@ -561,9 +578,9 @@ async fn load_of_events(state: &DeploymentState, event_count: usize) -> PodLoad 
 
 /// Removes the events of each Redis that the change does not affect. They decide nothing, even if
 /// they ran.
-fn drop_unchanged_redis(all_results: &mut [RunResults; 3], set: &ComparedSet) {
+fn drop_unchanged_redis(set_results: &mut SetResults, set: &ComparedSet) {
     let unchanged = set.unchanged_redis();
-    for results in all_results {
+    for results in [&mut set_results.base, &mut set_results.change, &mut set_results.upgrade] {
         results.scenarios.retain(|scenario| {
             scenario.survival.as_ref().is_none_or(|survival| !unchanged.contains(&survival.redis))
         });

@@ -15,6 +15,7 @@ use super::{
     runs::{GateRuns, JobRun, SetResults},
     set::ComparedSet,
     sharing,
+    version::Side,
 };
 use crate::{
     scenario::{problem::CommandError, selection::EventChoice},
@@ -87,8 +88,8 @@ struct EarlyResult {
     /// The index of its set.
     index: usize,
     kind: JobKind,
-    /// The version that the scenario ran on: `BASE` or `CHANGE`.
-    side: usize,
+    /// The version that the scenario ran on.
+    side: Side,
     result: ScenarioResult,
 }
 
@@ -151,10 +152,9 @@ impl SetProgress<'_> {
         let mut cases = self.set.cases();
         cases.retain(|case| self.open.iter().any(|job| job.runs_case(case)));
         for early in self.early.values() {
-            let ended =
-                early.regressions().results.into_iter().flat_map(|results| results.scenarios);
-            for result in ended {
-                cases.retain(|case| !is_result_of(&result, &case.guarantee, &case.scenario));
+            let regressions = early.regressions();
+            for result in regressions.base.scenarios.iter().chain(&regressions.change.scenarios) {
+                cases.retain(|case| !is_result_of(result, &case.guarantee, &case.scenario));
             }
         }
 

@@ -1,6 +1,6 @@
 //! The unit that the gate compares, called a set: one deployment or system in both versions.
 //!
-//! The versions are the base and the change; a `side` is the index of one of them. A system is a
+//! The versions are the base and the change; a [`Side`] names one of them. A system is a
 //! named deployment with guarantees, which are Gherkin Rules. It has one set for its guarantees,
 //! and further sets for its events, which are disruptions such as a deleted pod.
 
@@ -10,7 +10,7 @@ use super::{
     loss::PredictedLoss,
     rules::RuleVersions,
     state::{DeploymentState, claims},
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::{manifest::ObjectKey, scenario::case::Case};
 use std::{
@@ -47,13 +47,13 @@ pub(super) struct ComparedSet {
 
 impl ComparedSet {
     /// Sets the rendered deployment of one version, and its name.
-    pub(super) fn set_state(&mut self, side: usize, state: Option<DeploymentState>) {
+    pub(super) fn set_state(&mut self, side: Side, state: Option<DeploymentState>) {
         self.names[side] = state.as_ref().map(|state| state.name.clone());
         self.states[side] = state;
     }
 
     /// Whether the set has a Redis in that version, or may have one.
-    pub(super) fn exists(&self, side: usize) -> bool {
+    pub(super) fn exists(&self, side: Side) -> bool {
         self.states[side].is_some() || !self.gaps[side].is_empty()
     }
 
@@ -151,11 +151,13 @@ impl ComparedSet {
 
     /// Returns the images that the change brings into a set that existed before.
     pub(super) fn new_images(&self) -> impl Iterator<Item = &str> {
-        let old = self.images(BASE);
-        self.images(CHANGE).into_iter().filter(move |image| !old.is_empty() && !old.contains(image))
+        let old = self.images(Side::Base);
+        self.images(Side::Change)
+            .into_iter()
+            .filter(move |image| !old.is_empty() && !old.contains(image))
     }
 
-    fn images(&self, side: usize) -> BTreeSet<&str> {
+    fn images(&self, side: Side) -> BTreeSet<&str> {
         self.states[side]
             .iter()
             .flat_map(|state| state.needed.workloads())

@@ -22,7 +22,7 @@ use super::{
     summary,
     systems::{self, SystemNames},
     unread,
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     base::root::Under as _,
@@ -67,13 +67,14 @@ pub(super) async fn build_sets(
 
     // Track which files were read, so that edits of other files can be reported below.
     let mut files_read = unread::files_in_use(&mut sides, &sets);
-    files_read.extend(forms::sole_values_files(&sides[CHANGE], &system_names));
+    files_read.extend(forms::sole_values_files(&sides[Side::Change], &system_names));
     charts::add_variants(&mut sides, &diff, &mut sets, &system_sets, &mut files_read).await?;
     files_read.extend(system_sets.iter().flat_map(|set| &set.sources).cloned());
-    report_names_without_redis(sets.iter().chain(&system_sets), &sides[CHANGE], changes);
+    report_names_without_redis(sets.iter().chain(&system_sets), &sides[Side::Change], changes);
 
     // Pair up what was moved or repaired, and find what the change takes away.
-    let mut sets = merge_moved_sets(sets, &sides[BASE].version.folder, &mut changes.undecided);
+    let mut sets =
+        merge_moved_sets(sets, &sides[Side::Base].version.folder, &mut changes.undecided);
     pair_overlays(&mut sets, &sides);
     sets.retain(|set| !is_only_regrouped(set, &diff));
     add_systems(&mut sets, system_sets);
@@ -82,7 +83,7 @@ pub(super) async fn build_sets(
 
     report_untested_edits(&sets, &sides, &diff, changes);
     unread::report(&sides, &diff, &files_read, changes);
-    add_rendering_remarks(&sides[CHANGE], changes);
+    add_rendering_remarks(&sides[Side::Change], changes);
     changes.undecided.sort();
     changes.undecided.dedup();
 
@@ -188,10 +189,10 @@ async fn add_rendered_version(set: &mut ComparedSet, side: &mut ComparedSide<'_>
     let candidate = side.survey.candidates.get(name);
     let is_kustomization =
         candidate.is_some_and(|candidate| candidate.kind == CandidateKind::Kustomization);
-    let side_index = side.version.side;
-    set.set_state(side_index, DeploymentState::from_rendered(side, &rendered, candidate).await);
-    set.gaps[side_index] = CoverageGap::find_all(side, &rendered);
-    side.version.untested.extend(set.gaps[side_index].iter().map(|gap| gap.subject.clone()));
+    let which_side = side.version.side;
+    set.set_state(which_side, DeploymentState::from_rendered(side, &rendered, candidate).await);
+    set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
+    side.version.untested.extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
 
     let has_releases =
         rendered.subject.releases().is_some_and(|releases| !releases.declared.is_empty());
@@ -208,7 +209,7 @@ fn add_unreadable_version(
     name: &str,
 ) -> Result<(), CommandError> {
     let Some(Err(problem)) = side.rendered.get(name) else { return Ok(()) };
-    if set.states[BASE].is_some() {
+    if set.states[Side::Base].is_some() {
         return Err(side.version.reworded(problem));
     }
 
@@ -217,7 +218,7 @@ fn add_unreadable_version(
         || side.request.names_set(&set.name)
         || candidate.is_none_or(|candidate| candidate.may_have_redis(&side.listing));
     let may_have_redis = shows_redis
-        || set.exists(BASE)
+        || set.exists(Side::Base)
         || candidate.is_some_and(|candidate| candidate.has_remote_part(&side.listing));
     if may_have_redis {
         set.gaps[side.version.side].push(CoverageGap::for_unreadable(
@@ -258,7 +259,10 @@ fn report_names_without_redis<'s>(
     }
 
     for set in sets {
-        if change.request.names_set(&set.name) && !set.exists(BASE) && !set.exists(CHANGE) {
+        if change.request.names_set(&set.name)
+            && !set.exists(Side::Base)
+            && !set.exists(Side::Change)
+        {
             changes.undecided.push(format!("{} has no Redis that could be tested", set.name));
         }
     }
@@ -267,7 +271,7 @@ fn report_names_without_redis<'s>(
 /// Whether the set appears or disappears although none of its files changes. Then the files are
 /// only grouped in another way, or another deployment has taken them over or left them behind.
 fn is_only_regrouped(set: &ComparedSet, diff: &Diff) -> bool {
-    let is_in_one_version = set.exists(BASE) != set.exists(CHANGE) && set.is_unpaired;
+    let is_in_one_version = set.exists(Side::Base) != set.exists(Side::Change) && set.is_unpaired;
     is_in_one_version && !set.sources.iter().any(|file| diff.changes(file))
 }
 

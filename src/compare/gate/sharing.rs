@@ -12,7 +12,7 @@ use super::{
     set::ComparedSet,
     state::{DeploymentState, strip_image_tags},
     uses::JudgedUses,
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::{
     config_file::Config,
@@ -88,9 +88,13 @@ pub(super) fn copy_results(
     follower: &ComparedSet,
 ) -> SetResults {
     let mut copy = set_results.clone();
-    // The results are those of the base, of the change and of the upgrade. The upgrade uses the
-    // names after the change.
-    for (results, side) in copy.results.iter_mut().zip([BASE, CHANGE, CHANGE]) {
+    let runs = [
+        (&mut copy.base, Side::Base),
+        (&mut copy.change, Side::Change),
+        // The upgrade uses the names after the change.
+        (&mut copy.upgrade, Side::Change),
+    ];
+    for (results, side) in runs {
         let Some(leader_state) = &leader.states[side] else { continue };
         let Some(follower_state) = &follower.states[side] else { continue };
 

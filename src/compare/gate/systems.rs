@@ -15,7 +15,7 @@ use super::{
     set::ComparedSet,
     side::ComparedSide,
     state::DeploymentState,
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     base::redact::Redactor,
@@ -48,14 +48,15 @@ struct RenameLikeness {
 
 /// Selects the systems to compare in both versions, and returns their names.
 pub(super) fn select_systems(sides: &mut [ComparedSide<'_>; 2]) -> Vec<SystemNames> {
-    let mut systems = pair_names(&sides[BASE].config, &sides[CHANGE].config);
-    let given_names = sides[BASE].request.selection.names_given();
+    let mut systems = pair_names(&sides[Side::Base].config, &sides[Side::Change].config);
+    let given_names = sides[Side::Base].request.selection.names_given();
     if !given_names.is_empty() {
         systems.retain(|names| names.iter().flatten().any(|name| given_names.contains(name)));
     }
 
-    for (index, side) in sides.iter_mut().enumerate() {
-        for name in systems.iter().flat_map(|names| &names[index]) {
+    for side in sides {
+        let which_side = side.version.side;
+        for name in systems.iter().flat_map(|names| &names[which_side]) {
             side.select(name);
         }
     }
@@ -180,7 +181,7 @@ pub(super) fn check_guarantees(
             match &side.rendered[name] {
                 Ok(rendered) => readable_systems.push(&rendered.subject.system),
                 // The guarantee may be in this system, which is reported as unreadable.
-                Err(_) if side.version.side == CHANGE => return Ok(()),
+                Err(_) if side.version.side == Side::Change => return Ok(()),
                 Err(_) => {}
             }
         }
@@ -190,7 +191,7 @@ pub(super) fn check_guarantees(
     }
 
     let labels: Vec<String> = systems.iter().map(label).collect();
-    let mut selection = sides[BASE].request.selection.clone();
+    let mut selection = sides[Side::Base].request.selection.clone();
     let has_only_systems =
         !selection.names.is_empty() && selection.names.iter().all(|name| labels.contains(name));
     if !has_only_systems {
@@ -218,32 +219,44 @@ pub(super) async fn set_of_guarantees(
     let mut set = ComparedSet { name: label(names), ..ComparedSet::default() };
     // An entry stays `None` if that version does not have the system.
     let mut is_readable = [None, None];
-    for (index, side) in sides.iter_mut().enumerate() {
-        let Some(name) = &names[index] else { continue };
+    for side in sides.iter_mut() {
+        let which_side = side.version.side;
+        let Some(name) = &names[which_side] else { continue };
         check_definitions(side, name, diff);
         set.sources.extend(side.inputs[name].files.iter().cloned());
-        is_readable[index] = Some(side.rendered[name].is_ok());
+        is_readable[which_side] = Some(side.rendered[name].is_ok());
 
         match &side.rendered[name] {
             Ok(rendered) => {
                 let rendered = rendered.clone();
-                set.set_state(index, DeploymentState::from_rendered(side, &rendered, None).await);
-                set.gaps[index] = CoverageGap::find_all(side, &rendered);
-                side.version.untested.extend(set.gaps[index].iter().map(|gap| gap.subject.clone()));
+                set.set_state(
+                    which_side,
+                    DeploymentState::from_rendered(side, &rendered, None).await,
+                );
+                set.gaps[which_side] = CoverageGap::find_all(side, &rendered);
+                side.version
+                    .untested
+                    .extend(set.gaps[which_side].iter().map(|gap| gap.subject.clone()));
             }
-            Err(problem) if is_readable[BASE] == Some(true) => {
+            Err(problem) if is_readable[Side::Base] == Some(true) => {
                 return Err(side.version.reworded(problem));
             }
             Err(problem) => {
                 let shows_redis = true;
-                set.gaps[index].push(CoverageGap::for_unreadable(side, name, problem, shows_redis));
+                set.gaps[which_side].push(CoverageGap::for_unreadable(
+                    side,
+                    name,
+                    problem,
+                    shows_redis,
+                ));
             }
         }
     }
 
-    let is_repaired = is_readable[BASE] == Some(false) && is_readable[CHANGE] != Some(false);
+    let is_repaired =
+        is_readable[Side::Base] == Some(false) && is_readable[Side::Change] != Some(false);
     if is_repaired {
-        set.gaps[BASE].clear();
+        set.gaps[Side::Base].clear();
         changes.leave_out(format!(
             "the guarantees of {} could not run before the change, so their results are new",
             set.name
@@ -324,8 +337,8 @@ fn compare_rules(
     set: &ComparedSet,
     changes: &mut Changes,
 ) -> RuleVersions {
-    let [old, new] = [BASE, CHANGE].map(|index| match &names[index] {
-        Some(name) => read_features(&sides[index], name),
+    let [old, new] = Side::BOTH.map(|side| match &names[side] {
+        Some(name) => read_features(&sides[side], name),
         None => Some(Vec::new()),
     });
     let are_readable = old.is_some() && new.is_some();
@@ -349,7 +362,7 @@ fn compare_rules(
     }
 
     let mut edits = rules.edits(&set.name, &redactor);
-    edits.retain(|edit| sides[BASE].request.selection.includes_guarantee(&edit.id));
+    edits.retain(|edit| sides[Side::Base].request.selection.includes_guarantee(&edit.id));
     changes.rules.extend(edits);
     rules
 }
@@ -361,7 +374,7 @@ fn features_of_other_systems(
     names: &SystemNames,
     own_name: &str,
 ) -> Vec<Document> {
-    let Some(old_name) = &names[BASE] else { return Vec::new() };
+    let Some(old_name) = &names[Side::Base] else { return Vec::new() };
     let old_source = &base.config.systems.sources[old_name];
 
     let mut documents = Vec::new();

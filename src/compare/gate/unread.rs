@@ -14,7 +14,7 @@ use super::{
     set::ComparedSet,
     side::ComparedSide,
     state::DeploymentState,
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     manifest::{
@@ -241,8 +241,8 @@ struct ServiceBuild<'s> {
 /// Whether the base builds this service too, and does so in another way.
 fn has_other_build(service: &Object, old: &DeploymentState, sides: &[ComparedSide<'_>; 2]) -> bool {
     let Some(old_service) = old.rendered.set.get(&service.key()) else { return false };
-    let old_build = build_of(old_service, sides[BASE].version);
-    old_build.is_some() && old_build != build_of(service, sides[CHANGE].version)
+    let old_build = build_of(old_service, sides[Side::Base].version);
+    old_build.is_some() && old_build != build_of(service, sides[Side::Change].version)
 }
 
 fn build_of<'s>(service: &'s Object, version: &VersionCheckout) -> Option<ServiceBuild<'s>> {

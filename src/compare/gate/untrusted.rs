@@ -11,7 +11,7 @@ use super::{
     request::GateRequest,
     set::ComparedSet,
     used_files::has_shebang,
-    version::{BASE, CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     base::trust::{Confinement, REMEDY, Trust},
@@ -49,8 +49,8 @@ pub(super) fn confine(
         return Ok(());
     }
 
-    let old_settings = keys_in(&config_files[BASE]);
-    let mut new_settings = keys_in(&config_files[CHANGE]);
+    let old_settings = keys_in(&config_files[Side::Base]);
+    let mut new_settings = keys_in(&config_files[Side::Change]);
     for key in hold_back_settings(&old_settings, &mut new_settings, base_config) {
         changes.undecided.push(format!(
             "the change to `{key}` in {} was not used; {REMEDY}",
@@ -59,7 +59,7 @@ pub(super) fn confine(
     }
 
     for (mut config, file) in [old_settings, new_settings].into_iter().zip(&config_files) {
-        use_programs_of_base(&mut config, &config_files[BASE]);
+        use_programs_of_base(&mut config, &config_files[Side::Base]);
         write_config(config, file).context("the config file cannot be copied")?;
     }
     Ok(())
@@ -70,7 +70,7 @@ fn confined_trust(version: &VersionCheckout, base_config: &Config, variables: &[
         base_config.clients.iter().filter_map(|client| client.password_env.clone());
     let confinement = Confinement {
         top: version.top.clone(),
-        is_base: version.side == BASE,
+        is_base: version.side == Side::Base,
         compose_variables: variables.iter().cloned().collect(),
         variables: password_variables.collect(),
         ..Confinement::default()
@@ -241,7 +241,7 @@ fn report_outdated_files(outdated: &[&Path], sets: &mut [ComparedSet], changes: 
 
     // The verdict is not that of the merged files, so the next change must not find it in the
     // cache.
-    for state in sets.iter_mut().flat_map(|set| &mut set.states[CHANGE]) {
+    for state in sets.iter_mut().flat_map(|set| &mut set.states[Side::Change]) {
         if state.has_guarantees {
             state.cache_digest.push_str(" held back");
         }

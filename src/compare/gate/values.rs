@@ -6,7 +6,7 @@
 
 use super::{
     set::ComparedSet,
-    version::{CHANGE, VersionCheckout},
+    version::{Side, VersionCheckout},
 };
 use crate::{
     manifest::{Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative},
@@ -41,7 +41,7 @@ pub(super) fn point_at_edits(
     changed_files: &[PathBuf],
     changes: &mut Changes,
 ) {
-    let Some(state) = &set.states[CHANGE] else { return };
+    let Some(state) = &set.states[Side::Change] else { return };
     if !state.needed.objects.iter().any(Object::is_of_chart) {
         return;
     }
@@ -60,7 +60,7 @@ pub(super) fn point_at_edits(
             continue;
         }
         let Some(template) = reported.finding.place.clone() else { continue };
-        let Some(line) = unchanged_template_line(&versions[CHANGE], &template, changed_files)
+        let Some(line) = unchanged_template_line(&versions[Side::Change], &template, changed_files)
         else {
             continue;
         };

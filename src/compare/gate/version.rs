@@ -1,8 +1,8 @@
 //! Writes one of the two versions that `gate` compares into a temporary folder: the base, which is
 //! the repository before the change, or the change.
 //!
-//! Values that exist once for each version are kept in arrays of two, indexed by [`BASE`] and
-//! [`CHANGE`]. Such an index is called a side.
+//! A [`Side`] says which of the two is meant. Values that exist once for each version are kept in
+//! arrays of two, with the base first, and are indexed by it.
 
 use super::request::GateRequest;
 use crate::{
@@ -17,13 +17,52 @@ use crate::{
 };
 use std::{
     collections::BTreeSet,
+    ops::{Index, IndexMut},
     path::{Path, PathBuf},
 };
 
-/// The index of the version before the change.
-pub(super) const BASE: usize = 0;
-/// The index of the version after the change.
-pub(super) const CHANGE: usize = 1;
+/// One of the two compared versions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    /// The version before the change.
+    Base,
+    /// The version after the change.
+    Change,
+}
+
+impl Side {
+    /// Both sides, in the order of the arrays that they index.
+    pub(super) const BOTH: [Self; 2] = [Self::Base, Self::Change];
+
+    pub(super) fn other(self) -> Self {
+        match self {
+            Self::Base => Self::Change,
+            Self::Change => Self::Base,
+        }
+    }
+}
+
+impl<T> Index<Side> for [T; 2] {
+    type Output = T;
+
+    fn index(&self, side: Side) -> &T {
+        let [base, change] = self;
+        match side {
+            Side::Base => base,
+            Side::Change => change,
+        }
+    }
+}
+
+impl<T> IndexMut<Side> for [T; 2] {
+    fn index_mut(&mut self, side: Side) -> &mut T {
+        let [base, change] = self;
+        match side {
+            Side::Base => base,
+            Side::Change => change,
+        }
+    }
+}
 
 /// A temporary copy of all files of the repository in one version.
 pub(super) struct VersionCheckout {
@@ -47,8 +86,8 @@ pub(super) struct VersionCheckout {
     /// The kinds and names of the releases and resources that cannot run, such as
     /// `HelmRelease jobs`.
     pub(super) untested: BTreeSet<String>,
-    /// Which version this is: [`BASE`] or [`CHANGE`].
-    pub(super) side: usize,
+    /// Whether this is the base or the change.
+    pub(super) side: Side,
 }
 
 impl VersionCheckout {
@@ -56,7 +95,7 @@ impl VersionCheckout {
     pub(super) fn write(
         repository: &Repository,
         id: &str,
-        side: usize,
+        side: Side,
         scratch: &Path,
         subfolder: &Path,
         trust: &Trust,
@@ -66,7 +105,6 @@ impl VersionCheckout {
         let repository_name = repository.top.file_name().unwrap_or_default().to_string_lossy();
         let project = compose::project_name(&repository_name);
         let top_folders = ["~", "+"].map(|suffix| scratch.join(format!("{project}{suffix}")));
-        let other_side = if side == BASE { CHANGE } else { BASE };
 
         let top = top_folders[side].clone();
         let left_out = repository.write(id, &top)?;
@@ -80,9 +118,9 @@ impl VersionCheckout {
         let trust = trust.rooted_at(&folder);
         Ok(Self {
             top,
-            top_of_base: top_folders[BASE].clone(),
+            top_of_base: top_folders[Side::Base].clone(),
             folder,
-            other_folder: top_folders[other_side].join(subfolder),
+            other_folder: top_folders[side.other()].join(subfolder),
             trust,
             built_in_folder: scratch.join("program"),
             left_out,

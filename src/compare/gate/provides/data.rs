@@ -10,7 +10,7 @@ use super::view::DeploymentPair;
 use crate::{
     compare::gate::{
         applied_objects::AppliedObjects, loss::PredictedLoss, set::ComparedSet, state::claims,
-        version::BASE,
+        version::Side,
     },
     manifest::{ObjectKey, ObjectRemoval, Place, compose::in_compose_words, roles::Redis},
     verdicts::{finding::Severity, rule_ids::VOLUME_REPLACED},
@@ -93,7 +93,7 @@ pub(super) fn record_deletions(
     set: &mut ComparedSet,
     mut deletions: BTreeMap<ObjectKey, Option<String>>,
 ) {
-    let Some(state) = &mut set.states[BASE] else { return };
+    let Some(state) = &mut set.states[Side::Base] else { return };
     for object in &mut state.running.objects {
         if let Some(deletion) = deletions.remove(&object.key()) {
             object.record_claim_deletion(deletion);

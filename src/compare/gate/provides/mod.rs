@@ -19,7 +19,7 @@ use super::{
     set::ComparedSet,
     side::ComparedSide,
     uses::JudgedUses,
-    version::{BASE, CHANGE},
+    version::Side,
 };
 use crate::manifest::{ManifestSet, Object, ObjectKey, inventory::is_example, roles::ServicePort};
 use routes::{ComparedRedis, routes_to};
@@ -33,8 +33,8 @@ pub(super) fn compare(sets: &mut [ComparedSet], sides: &mut [ComparedSide<'_>; 2
     // A set with `rules` compares the guarantees of a system. Its manifests are in other sets.
     for set in sets.iter_mut().filter(|set| set.rules.is_none()) {
         let [Some(old), Some(new)] = &set.states else { continue };
-        let old = DeploymentView::new(&mut sides[BASE], old);
-        let new = DeploymentView::new(&mut sides[CHANGE], new);
+        let old = DeploymentView::new(&mut sides[Side::Base], old);
+        let new = DeploymentView::new(&mut sides[Side::Change], new);
         let pair = DeploymentPair::new(old, new, JudgedUses::for_set(set, &configs).caches, &added);
 
         let losses = distinct_losses(&pair);

@@ -1,13 +1,10 @@
 //! Finds the fields in which two versions of an object differ, for the summary at the top of the
 //! report of `gate`.
 //!
-//! Each array of two holds the old version at the index [`BASE`] and the new one at [`CHANGE`].
+//! Each array of two holds the old version at [`Side::Base`] and the new one at [`Side::Change`].
 //! Items of a list are matched by their names, because overlays shift their positions.
 
-use crate::{
-    compare::gate::version::{BASE, CHANGE},
-    manifest::pointer,
-};
+use crate::{compare::gate::version::Side, manifest::pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -78,7 +75,7 @@ impl<'v> FieldEdit<'v> {
             [Some(Value::Array(old)), Some(Value::Array(new))] => self.items(old, new),
             _ => Vec::new(),
         };
-        children.retain(|child| child.values[BASE] != child.values[CHANGE]);
+        children.retain(|child| child.values[Side::Base] != child.values[Side::Change]);
         children
     }
 
@@ -106,14 +103,14 @@ impl<'v> FieldEdit<'v> {
 
     /// Returns the item of this list that has these positions in the two versions.
     fn item(&self, positions: [Option<usize>; 2]) -> Self {
-        let values = [BASE, CHANGE].map(|version| self.values[version]?.get(positions[version]?));
-        let any_position = positions[BASE].or(positions[CHANGE]).unwrap_or_default();
-        let name = values[BASE].or(values[CHANGE]).and_then(name_of);
+        let values = Side::BOTH.map(|side| self.values[side]?.get(positions[side]?));
+        let any_position = positions[Side::Base].or(positions[Side::Change]).unwrap_or_default();
+        let name = values[Side::Base].or(values[Side::Change]).and_then(name_of);
         let label = name.map_or_else(|| any_position.to_string(), str::to_owned);
 
-        let pointers = [BASE, CHANGE].map(|version| {
-            let position = positions[version].unwrap_or(any_position);
-            format!("{}/{position}", self.pointers[version])
+        let pointers = Side::BOTH.map(|side| {
+            let position = positions[side].unwrap_or(any_position);
+            format!("{}/{position}", self.pointers[side])
         });
         Self {
             path: format!("{}[{label}]", self.path),

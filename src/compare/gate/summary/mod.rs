@@ -12,7 +12,7 @@ mod fields;
 mod objects;
 mod text;
 
-use super::{set::ComparedSet, side::ComparedSide, state::DeploymentState, version::CHANGE};
+use super::{set::ComparedSet, side::ComparedSide, state::DeploymentState, version::Side};
 use crate::{
     base::redact::Redactor,
     manifest::{ManifestSet, Object, ObjectIndex},
@@ -102,7 +102,9 @@ fn edits_of_set(set: &ComparedSet, redactor: &Redactor) -> Vec<ObjectEdit> {
         // Only a system has `rules`. A change may declare a system without editing its manifests.
         _ if set.rules.is_some() => Vec::new(),
         // A gap is a part that cannot be rendered or run. Without one, the Redis is really gone.
-        [Some(old), None] if set.gaps[CHANGE].is_empty() => edit_for_each_redis(old, "removed"),
+        [Some(old), None] if set.gaps[Side::Change].is_empty() => {
+            edit_for_each_redis(old, "removed")
+        }
         [Some(old), None] => {
             edit_for_each_redis(old, "no longer rendered; see what was not tested")
         }
@@ -203,7 +205,7 @@ fn add_edit(
 /// Returns the name of a set, followed by the `--set` arguments if it is a variant of a chart.
 fn name_with_switches(set: &ComparedSet) -> String {
     let mut name = set.name.clone();
-    for switch in set.states[CHANGE].iter().flat_map(|state| &state.switches) {
+    for switch in set.states[Side::Change].iter().flat_map(|state| &state.switches) {
         name = format!("{name} --set={switch}");
     }
     name

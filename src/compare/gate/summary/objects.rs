@@ -4,14 +4,14 @@
 //! The descriptions show no secrets. They leave out the differences that a tool derives from an
 //! edit, such as checksums and generated names.
 //!
-//! Each array of two holds the old version at the index [`BASE`] and the new one at [`CHANGE`]. A
+//! Each array of two holds the old version at [`Side::Base`] and the new one at [`Side::Change`]. A
 //! Compose project arrives here as Kubernetes objects, so its edits are translated back into the
 //! terms of Compose.
 
 use super::{fields::FieldEdit, text};
 use crate::{
     base::redact::{Redactor, is_switch, names::resembles},
-    compare::gate::version::{BASE, CHANGE},
+    compare::gate::version::Side,
     manifest::{
         ManifestSet, Object, ObjectIndex, ObjectKey, Place,
         compose::{BOUND_PATH, CONTAINER_LAYER},
@@ -94,17 +94,16 @@ pub(super) fn edits(
     let mut ranked = Vec::new();
     for key in &keys {
         let objects = indexes.each_ref().map(|index| index.get(key));
-        let Some(object) = objects[CHANGE].or(objects[BASE]) else { continue };
+        let Some(object) = objects[Side::Change].or(objects[Side::Base]) else { continue };
         let Some(subject) = subject_of(object, is_compose_project) else { continue };
 
         for field in written_fields(objects, hides_checksums) {
             let rank = EditRank {
-                is_of_metadata: field.pointers[CHANGE].contains("/metadata/"),
+                is_of_metadata: field.pointers[Side::Change].contains("/metadata/"),
                 is_outside_redis: !redis_workloads.contains(&key.to_string()),
             };
             for text in describe(object, &field, is_compose_project, redactor) {
-                let places =
-                    [BASE, CHANGE].map(|version| place_of_field(&field, objects[version], version));
+                let places = Side::BOTH.map(|side| place_of_field(&field, objects[side], side));
                 let origin = Some((key.kind.clone(), object.place.clone()));
                 ranked.push((rank, ObjectEdit { subject: subject.clone(), text, origin, places }));
             }
@@ -123,9 +122,9 @@ fn differing_keys([old, new]: &[ObjectIndex<'_>; 2]) -> BTreeSet<ObjectKey> {
 }
 
 /// Returns where a field is written in one version, or `None` if that version lacks it.
-fn place_of_field(field: &FieldEdit<'_>, object: Option<&Object>, version: usize) -> Option<Place> {
-    match (object, field.values[version]) {
-        (Some(object), Some(_)) => Some(object.place_of(&field.pointers[version])),
+fn place_of_field(field: &FieldEdit<'_>, object: Option<&Object>, side: Side) -> Option<Place> {
+    match (object, field.values[side]) {
+        (Some(object), Some(_)) => Some(object.place_of(&field.pointers[side])),
         _ => None,
     }
 }
@@ -249,7 +248,7 @@ fn describe(
         return vec![format!(" {verb}")];
     }
 
-    let pointer = &field.pointers[CHANGE];
+    let pointer = &field.pointers[Side::Change];
     let name = match compose_field(object, pointer) {
         Some(name @ ("image" | "command" | "entrypoint")) => name.to_owned(),
         Some(name) => return vec![format!(": {name} changed")],
@@ -297,7 +296,7 @@ fn short_path(path: &str) -> &str {
 }
 
 fn may_be_secret(object: &Object, field: &FieldEdit<'_>) -> bool {
-    let pointer = &field.pointers[CHANGE];
+    let pointer = &field.pointers[Side::Change];
     let is_opaque = pointer.contains("/annotations") || pointer.starts_with("/binaryData");
     if object.kind().contains("Secret") || is_opaque || resembles(field.name) {
         return true;
@@ -393,7 +392,8 @@ mod tests {
             .expect("written");
             sets.push(ManifestSet::load(&file).await.expect("a set"));
         }
-        let lines = differences(&sets[0], &sets[1], &Redactor::default());
+        let [old, new] = sets.as_slice() else { unreachable!() };
+        let lines = differences(old, new, &Redactor::default());
         assert!(
             lines.iter().any(|found| found == line) && !lines.concat().contains(['[', '/']),
             "{lines:?}"
@@ -415,7 +415,8 @@ mod tests {
             std::fs::write(&file, format!("services:\n  kv: {service}\n")).expect("written");
             sets.push(ManifestSet::load(&file).await.expect("a set"));
         }
-        let lines = differences(&sets[0], &sets[1], &Redactor::default());
+        let [old, new] = sets.as_slice() else { unreachable!() };
+        let lines = differences(old, new, &Redactor::default());
         assert!(lines.is_empty(), "{lines:?}");
     }
 }

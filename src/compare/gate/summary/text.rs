@@ -137,9 +137,11 @@ mod tests {
 
         #[test]
         fn texts_have_edits_if_their_lines_differ(old in "[aé# \n-]{0,12}", new in "[aé# \n-]{0,12}") {
-            let mut both = [lines(&old), lines(&new)];
-            both.iter_mut().for_each(|lines| lines.sort());
-            prop_assert_eq!(edits(&old, &new).is_empty(), both[0] == both[1]);
+            let mut old_lines = lines(&old);
+            let mut new_lines = lines(&new);
+            old_lines.sort();
+            new_lines.sort();
+            prop_assert_eq!(edits(&old, &new).is_empty(), old_lines == new_lines);
         }
     }
 }
