@@ -1,7 +1,12 @@
-//! The general step that checks an answer, a setting, a log or the manifests.
+//! The general Gherkin step that checks an answer, a setting, a log or the manifests, such as
+//! `Then the answer is "PONG" within 5 seconds`.
 //!
-//! It gets the answers, and repeats the request if the step says `within` or `for`. The module
-//! `judge` compares each round of answers with the check.
+//! An [`Exchange`] is a request with its answers. This step takes the exchange of the step before
+//! it, or reads the setting, log or object itself. It repeats the request if the step says `within`
+//! or `for`. The module `judge` compares each round of answers with the check.
+//!
+//! A "violated" failure means that the deployment is wrong. A "broken" one means that the step
+//! could not decide.
 
 use super::{
     Exchange, Requests,
@@ -56,12 +61,15 @@ async fn check(
     }
 
     let mut exchange = match &check.subject {
-        CheckSubject::Answers(which) => current_exchange(world, *which)?,
+        CheckSubject::Answers(selection) => current_exchange(world, *selection)?,
         CheckSubject::Reading(reading) => read_subject(world, reading, &check).await?,
     };
+    // The request could not foresee a check that a step in Rust runs, so it has waited through any
+    // outage. That would hide the outage from a check that must not wait.
     if exchange.precedes_rust_step && timeout_for_connection(world, Some(&check)).is_zero() {
         return Err(Failure::unprepared_by("the request"));
     }
+    // Record where the answers may differ from production, because a substitute ran for an image.
     super::stand_in::record(world, &exchange.answers, Some(&check));
 
     let outcome = match wait {
@@ -74,6 +82,7 @@ async fn check(
     if wait != Wait::No && checks_answers {
         exchange.record(world);
     }
+    // Add a caveat if the check selects a status whose counter is 0.
     super::unused_status::record(world, &exchange.answers, &check);
     let summary = outcome.map_err(|failure| weigh_other_causes(world, &check, failure))?;
 
@@ -117,7 +126,7 @@ fn weigh_other_causes(world: &World, check: &StepCheck, mut failure: Failure) ->
 
 /// Returns the exchange of the last `Given` or `When`, and fails if that step sent no request. An
 /// older answer, such as one from before a restart, says nothing about the present.
-pub(super) fn current_exchange(world: &World, which: AnswerSelection) -> StepResult<Exchange> {
+pub(super) fn current_exchange(world: &World, selection: AnswerSelection) -> StepResult<Exchange> {
     let steps = &world.stage.case.scenario.steps;
     let last_exchange = world.state.get::<Requests>().last.clone();
     let Some(exchange) = last_exchange.filter(|exchange| is_current(world, exchange)) else {
@@ -125,7 +134,7 @@ pub(super) fn current_exchange(world: &World, which: AnswerSelection) -> StepRes
         return Err(no_answer(last_action));
     };
 
-    require_order(which, &exchange.request.repetition)?;
+    require_order(selection, &exchange.request.repetition)?;
     Ok(exchange)
 }
 
@@ -143,11 +152,11 @@ fn is_self_fulfilling(check: &StepCheck, answer: &RequestAnswer) -> bool {
         CheckComparison::Absent => {
             "BLPOP BRPOP GETDEL LMOVE LPOP RPOP RPOPLPUSH SET SPOP XREADGROUP ZPOPMAX ZPOPMIN"
         }
-        CheckComparison::Is(wanted) if wanted.text == "0" => {
+        CheckComparison::Is(expected) if expected.text == "0" => {
             "DECR DEL HDEL LREM SADD SETNX SREM UNLINK XACK ZREM"
         }
-        // Only its expiry takes a counter back to 1.
-        CheckComparison::Is(wanted) if wanted.text != "1" => COUNTING,
+        // Repeating cannot take a counter back to 1. Only its expiry can.
+        CheckComparison::Is(expected) if expected.text != "1" => COUNTING,
         CheckComparison::Range(Some(_), None) => COUNTING,
         _ => return false,
     };
@@ -299,7 +308,7 @@ impl Exchange {
     async fn repeat_for(
         &mut self,
         check: &StepCheck,
-        time: Duration,
+        duration: Duration,
         world: &mut World,
     ) -> StepResult<String> {
         let began = Instant::now();
@@ -312,7 +321,7 @@ impl Exchange {
 
         let mut rounds = 0;
         let summary = poll(REPEAT_INTERVAL, async || {
-            let is_last_round = began.elapsed() >= time;
+            let is_last_round = began.elapsed() >= duration;
             if rounds > 0 {
                 self.answers = self.request.send(world, Duration::ZERO).await?;
                 for answer in &mut self.answers {
@@ -326,7 +335,7 @@ impl Exchange {
             if is_last_round {
                 return StepResult::Ok(Poll::Ready(summary));
             }
-            let time_left = time.saturating_sub(began.elapsed());
+            let time_left = duration.saturating_sub(began.elapsed());
             StepResult::Ok(Poll::Pending("the time to pass".into(), time_left))
         })
         .await?;

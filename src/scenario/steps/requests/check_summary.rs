@@ -1,4 +1,5 @@
-//! Summarizes, in one short line, the values that a passed check has compared.
+//! Summarizes, in one short line, the values that a passed check has compared. A check is a Gherkin
+//! step such as `Then the answer is "PONG"`.
 //!
 //! The report shows the line, so that a reader can recognize a check that passed on an empty
 //! answer. Values that may be secret are shown only by their size.
@@ -49,18 +50,18 @@ pub(super) fn summary<'a>(
     redactor: &Redactor,
 ) -> String {
     let mut counts: Vec<(String, usize)> = Vec::new();
-    let mut others = 0;
-    for (answer, seen) in compared {
-        let text = match seen {
-            Some(seen) => describe_value(check, answer, seen),
+    let mut omitted_count = 0;
+    for (answer, actual) in compared {
+        let text = match actual {
+            Some(actual) => describe_value(check, answer, actual),
             None => describe_without_value(check, answer),
         };
-        if let Some((_, count)) = counts.iter_mut().find(|(known, _)| *known == text) {
+        if let Some((_, count)) = counts.iter_mut().find(|(listed, _)| *listed == text) {
             *count += 1;
         } else if counts.len() < MAX_DISTINCT_VALUES {
             counts.push((text, 1));
         } else {
-            others += 1;
+            omitted_count += 1;
         }
     }
 
@@ -69,8 +70,8 @@ pub(super) fn summary<'a>(
         let text = to_short_line(&text, redactor);
         parts.push(if count == 1 { text } else { format!("{text} ({count} times)") });
     }
-    if others > 0 {
-        parts.push(format!("and {others} more"));
+    if omitted_count > 0 {
+        parts.push(format!("and {omitted_count} more"));
     }
     parts.join("; ")
 }
@@ -102,19 +103,19 @@ fn describe_without_value(check: &StepCheck, answer: &RequestAnswer) -> String {
     }
 }
 
-fn describe_value(check: &StepCheck, answer: &RequestAnswer, seen: &SelectedValue) -> String {
-    let shape = &seen.value.shape;
-    let text = &seen.value.text;
+fn describe_value(check: &StepCheck, answer: &RequestAnswer, actual: &SelectedValue) -> String {
+    let shape = &actual.value.shape;
+    let text = &actual.value.text;
     let size = describe_size(shape, text);
-    if must_hide_value(check, &answer.origin.kind, seen) {
+    if must_hide_value(check, &answer.origin.kind, actual) {
         return size;
     }
 
     let has_several_lines = text.contains('\n');
     match (shape, &check.comparison) {
         (Shape::Nothing | Shape::Flag | Shape::Number, _) => text.clone(),
-        (Shape::Text, CheckComparison::Contains(wanted)) if has_several_lines => {
-            let line = text.lines().find(|line| line.contains(wanted)).unwrap_or(wanted);
+        (Shape::Text, CheckComparison::Contains(expected)) if has_several_lines => {
+            let line = text.lines().find(|line| line.contains(expected)).unwrap_or(expected);
             format!("{size}, with \"{line}\"")
         }
         (Shape::Text, _) if !has_several_lines => format!("\"{text}\""),
@@ -124,7 +125,7 @@ fn describe_value(check: &StepCheck, answer: &RequestAnswer, seen: &SelectedValu
 }
 
 /// Whether the value may be a secret.
-fn must_hide_value(check: &StepCheck, kind: &AnswerKind, seen: &SelectedValue) -> bool {
+fn must_hide_value(check: &StepCheck, kind: &AnswerKind, actual: &SelectedValue) -> bool {
     if kind.document().is_some_and(|object| object.kind() == "Secret") {
         return true;
     }
@@ -137,11 +138,11 @@ fn must_hide_value(check: &StepCheck, kind: &AnswerKind, seen: &SelectedValue) -
     );
     let source_may_hold_secret = match kind {
         AnswerKind::File(_) => true,
-        AnswerKind::Object(_) => seen.value.has_parts(),
+        AnswerKind::Object(_) => actual.value.has_parts(),
         _ => false,
     };
     let is_header = matches!(check.part, AnswerPart::Header(_));
-    let may_be_secret = mentions(&seen.name, ANY) || source_may_hold_secret || is_header;
+    let may_be_secret = mentions(&actual.name, ANY) || source_may_hold_secret || is_header;
     may_be_secret && !is_named_by_step
 }
 

@@ -20,7 +20,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+/// The advice if a cookie was not sent because the scenario does not keep cookies.
 const KEEP_COOKIES: &str = "add: Given the client keeps cookies";
+/// The advice if a cookie was not sent because it belongs to another host.
 const SAME_HOST: &str =
     "if both Services are behind one host name, give both requests the same Host header";
 
@@ -57,15 +59,16 @@ impl Cookies {
     }
 }
 
-/// Adds a caveat to a passing step if a cookie was not sent. That can lead to any status, such as
-/// 200 with an empty cart.
+/// Adds a caveat to a passing step if a cookie was not sent. A missing cookie can lead to any
+/// status, such as 200 with an empty cart.
 pub(super) fn qualify_pass(world: &mut World) {
     let Some(answer) = Cookies::for_scenario(world).jar().doubtful.clone() else { return };
     let summary = format!("although a cookie was not sent ({})", answer.cookie.remedy);
     caveat::add(world, summary, answer.describe());
 }
 
-/// Turns a violation into a skip if a request that lacked a cookie was refused or redirected.
+/// Turns a violation into "not tested" if a request that lacked a cookie was refused or redirected.
+/// The missing cookie may then explain the failure.
 pub(super) fn downgrade_failure(world: &World, failure: Failure) -> Failure {
     let refusal = Cookies::for_scenario(world).jar().refusal.clone();
     let assumption = refusal.map(|refusal| {
@@ -112,8 +115,8 @@ struct CookieJar {
     stored: Vec<StoredCookie>,
     /// The first refusal or redirect of a request that lacked a cookie.
     refusal: Option<AnswerWithoutCookie>,
-    /// The first answer that was such a refusal or redirect, or whose request lacked a cookie of
-    /// its own host.
+    /// The first answer that casts doubt on a pass: such a refusal or redirect, or any answer to a
+    /// request that lacked a cookie of its own host.
     doubtful: Option<AnswerWithoutCookie>,
 }
 
@@ -209,7 +212,7 @@ struct StoredCookie {
     /// goes to every Service.
     host: Option<String>,
     path: String,
-    /// In milliseconds since 1970.
+    /// The expiry in milliseconds since 1970, or `None` for a cookie that does not expire.
     expires: Option<i64>,
 }
 
@@ -217,7 +220,7 @@ impl StoredCookie {
     /// Parses the value of a `Set-Cookie` header.
     fn parse(line: &str, scope: &CookieScope, now: Timestamp) -> Option<Self> {
         let mut parts = line.split(';');
-        let pair = Cookie::parse(parts.next()?).ok()?;
+        let name_and_value = Cookie::parse(parts.next()?).ok()?;
 
         // The parser refuses a whole line for one wrong attribute, which a browser only skips. So
         // each attribute is parsed alone, on a dummy cookie. They are reversed, so the last wins.
@@ -238,8 +241,8 @@ impl StoredCookie {
         };
 
         Some(Self {
-            name: pair.name().to_owned(),
-            value: pair.value().to_owned(),
+            name: name_and_value.name().to_owned(),
+            value: name_and_value.value().to_owned(),
             host: (!has_domain).then(|| scope.host.clone()),
             path: path.unwrap_or_else(|| scope.default_path()).to_owned(),
             expires,

@@ -1,6 +1,8 @@
-//! Derives the edit that would make a failed check pass.
+//! Derives the edit of the manifests that would make a failed check pass, so that the report can
+//! suggest it. A check is a Gherkin step that compares a setting of Redis, or a field of an object,
+//! with an expected value.
 //!
-//! The value that the check asks for is spelled as Redis or Kubernetes accepts it.
+//! The expected value is spelled as Redis or Kubernetes accepts it.
 
 use super::{answer::AnswerKind, part::SelectedValue};
 use crate::{
@@ -26,13 +28,13 @@ const STRING_MAPS: [&str; 3] = ["/data/", "abels/", "/annotations/"];
 pub(super) fn for_failed_check(
     check: &StepCheck,
     kind: &AnswerKind,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
 ) -> Option<Correction> {
     match (kind, check.compared_part()) {
         (AnswerKind::Object(object), AnswerPart::Field(pointer)) => {
-            correct_field(object, pointer, &check.comparison, seen)
+            correct_field(object, pointer, &check.comparison, actual)
         }
-        (_, AnswerPart::Whole) => correct_setting(&kind.setting()?, &check.comparison, seen?),
+        (_, AnswerPart::Whole) => correct_setting(&kind.setting()?, &check.comparison, actual?),
         _ => None,
     }
 }
@@ -41,7 +43,7 @@ fn correct_field(
     object: &Object,
     pointer: String,
     comparison: &CheckComparison,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
 ) -> Option<Correction> {
     // The fields of a Compose service have other names in its file.
     if object.kind() == "Secret" || object.is_of_compose() || !pointer.starts_with('/') {
@@ -51,8 +53,8 @@ fn correct_field(
     let value = if matches!(comparison, CheckComparison::Absent) {
         None
     } else {
-        let wanted = wanted_value(comparison, seen)?;
-        Some(field_value(object, &pointer, wanted)?)
+        let expected = wanted_value(comparison, actual)?;
+        Some(field_value(object, &pointer, expected)?)
     };
     Some(Correction::Field { object: object.key(), pointer, value })
 }
@@ -60,15 +62,15 @@ fn correct_field(
 fn correct_setting(
     name: &str,
     comparison: &CheckComparison,
-    seen: &SelectedValue,
+    actual: &SelectedValue,
 ) -> Option<Correction> {
     if mentions(name, CREDENTIALS) {
         return None;
     }
 
     let name = name.replace("slave", "replica");
-    let wanted = wanted_value(comparison, Some(seen))?;
-    let value = setting_value(&name, &seen.value.text, wanted)?;
+    let expected = wanted_value(comparison, Some(actual))?;
+    let value = setting_value(&name, &actual.value.text, expected)?;
     Some(Correction::Setting { name, value })
 }
 
@@ -76,11 +78,13 @@ fn correct_setting(
 /// to the actual value.
 fn wanted_value<'c>(
     comparison: &'c CheckComparison,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
 ) -> Option<&'c ExpectedValue> {
     match comparison {
         CheckComparison::Is(value) | CheckComparison::HasAt(value, _) => Some(value),
-        CheckComparison::Range(Some(low), _) if seen.is_some_and(|seen| is_below(seen, low)) => {
+        CheckComparison::Range(Some(low), _)
+            if actual.is_some_and(|actual| is_below(actual, low)) =>
+        {
             Some(low)
         }
         CheckComparison::Range(low, high) => high.as_ref().or(low.as_ref()),
@@ -88,21 +92,22 @@ fn wanted_value<'c>(
     }
 }
 
-fn is_below(seen: &SelectedValue, bound: &ExpectedValue) -> bool {
-    bound.compare(&seen.value.text, seen.meaning.unit, seen.units) == Ok(Ordering::Less)
+fn is_below(actual: &SelectedValue, bound: &ExpectedValue) -> bool {
+    bound.compare(&actual.value.text, actual.meaning.unit, actual.units) == Ok(Ordering::Less)
 }
 
 /// Spells the wanted value for `redis.conf`. Returns `None` unless Redis is known to accept it.
-fn setting_value(name: &str, current: &str, wanted: &ExpectedValue) -> Option<String> {
+fn setting_value(name: &str, current: &str, expected: &ExpectedValue) -> Option<String> {
     let meaning = ValueMeaning::for_setting(name);
     if current.parse::<i64>().is_ok() {
-        let number = wanted.format_for_unit(meaning.unit, SuffixConvention::Redis)?;
+        let number = expected.format_for_unit(meaning.unit, SuffixConvention::Redis)?;
+        // Zero or a negative number is valid only if it has a special meaning for this setting.
         let is_special = meaning.specials.iter().any(|(special, _)| *special == number);
         let is_positive = !number.starts_with(['0', '-']);
         return (is_special || is_positive).then_some(number);
     }
 
-    let text = &wanted.text;
+    let text = &expected.text;
     let is_valid = match name {
         "save" => {
             let has_pairs = text.split(' ').count().is_multiple_of(2);
@@ -118,14 +123,14 @@ fn setting_value(name: &str, current: &str, wanted: &ExpectedValue) -> Option<St
 
 /// Converts the wanted value to JSON of the type that the field has. Returns `None` if that is not
 /// possible.
-fn field_value(object: &Object, pointer: &str, wanted: &ExpectedValue) -> Option<Json> {
+fn field_value(object: &Object, pointer: &str, expected: &ExpectedValue) -> Option<Json> {
     let field_name = pointer.rsplit('/').next()?;
     let unit = ValueMeaning::for_resource(field_name).unit;
-    let is_amount = wanted.is_number || matches!(unit, ImplicitUnit::Size(_));
-    let text = if is_amount && wanted.has_unit() {
-        wanted.format_for_unit(unit, SuffixConvention::Kubernetes)?
+    let is_amount = expected.is_number || matches!(unit, ImplicitUnit::Size(_));
+    let text = if is_amount && expected.has_unit() {
+        expected.format_for_unit(unit, SuffixConvention::Kubernetes)?
     } else {
-        wanted.text.clone()
+        expected.text.clone()
     };
 
     let must_be_string =
@@ -138,7 +143,7 @@ fn field_value(object: &Object, pointer: &str, wanted: &ExpectedValue) -> Option
         Some(Json::Array(_)) => parsed.filter(Json::is_array),
         Some(Json::Object(_)) => parsed.filter(Json::is_object),
         Some(Json::Bool(_)) => parsed.filter(Json::is_boolean),
-        Some(Json::String(_)) if !wanted.is_number => Some(text.into()),
+        Some(Json::String(_)) if !expected.is_number => Some(text.into()),
         _ => Some(parsed.unwrap_or_else(|| text.into())),
     }
 }

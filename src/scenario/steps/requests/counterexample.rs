@@ -1,4 +1,5 @@
-//! Builds a change to the manifests under which a given step must fail.
+//! Builds a "counterexample" to a Gherkin step: a change to the manifests under which the step must
+//! fail.
 //!
 //! It changes the setting or field that the step checks to a value that the step rejects. A run
 //! with that change shows whether the step can fail at all.
@@ -47,6 +48,7 @@ impl Counterexample {
     /// Returns the counterexample to a step, or `None` if the step checks no setting and no field.
     /// `request` is the last earlier step that sent a request.
     pub(crate) fn for_step(step: &Step, request: Option<&Step>) -> Option<Self> {
+        // Some steps are short for a general check, which then takes their place.
         let text = Property::implied_by(step).unwrap_or_else(|| step.value.clone());
         let mut check = StepCheck::from_step_text(&text)?;
 
@@ -88,12 +90,14 @@ impl Counterexample {
         Some(Self(ManifestChange::Setting { name, value, is_of_sentinel }))
     }
 
-    /// Whether it changes a setting. Only a running server shows such a change.
+    /// Whether this changes a setting of Redis or Sentinel. Only a running server shows such a
+    /// change.
     pub(crate) fn is_of_setting(&self) -> bool {
         matches!(self.0, ManifestChange::Setting { .. })
     }
 
-    /// Whether the step only compares the name by which it has found its object.
+    /// Whether no change can make the step fail, because it only compares the name by which it has
+    /// found its object.
     pub(crate) fn is_impossible(&self) -> bool {
         match &self.0 {
             ManifestChange::Field { object: Some(_), pointer, .. } => pointer == "/metadata/name",
@@ -227,7 +231,8 @@ fn can_replace(changed: &Object, original: &Object) -> bool {
 
 /// Whether the check passes for this answer. Returns `None` if it is inconclusive.
 fn holds(check: &StepCheck, answer: RequestAnswer) -> Option<bool> {
-    match judge(check, &mut [answer], 1, &Redactor::default()) {
+    let answers_per_round = 1;
+    match judge(check, &mut [answer], answers_per_round, &Redactor::default()) {
         Ok(_) => Some(true),
         Err(failure) if failure.is_violation() => Some(false),
         Err(_) => None,

@@ -1,7 +1,8 @@
-//! Connects requests with faults.
+//! Handles the cases in which a scenario's request, such as a Redis command, meets a fault.
 //!
-//! A request such as `SHUTDOWN` is itself a fault. And if a request follows a fault, the outage
-//! counts towards the time limit for its answer.
+//! A request such as `SHUTDOWN` is itself a fault, here called an "operation". And if a request
+//! follows a fault, the outage counts towards the time limit that the check sets for its answer
+//! with `within`.
 
 use super::{
     answer::{AnswerStatus, RequestAnswer},
@@ -15,8 +16,9 @@ use crate::scenario::steps::{
 use cucumber::gherkin::StepType;
 use std::time::Duration;
 
-/// The commands for which the run prepares as it does for a fault. The actual effect of a command,
-/// listed or not, is found by watching the deployment.
+/// The Redis commands for which the run prepares as it does for a fault. Spaces separate them, and
+/// `|` precedes a subcommand. The actual effect of a command, listed or not, is found by watching
+/// the deployment.
 const DISRUPTIVE: &str = "CLIENT|KILL CLIENT|PAUSE CLUSTER|FAILOVER DEBUG|RESTART DEBUG|SEGFAULT \
                           DEBUG|SLEEP FAILOVER REPLICAOF SENTINEL|FAILOVER SHUTDOWN SLAVEOF";
 /// The exit code of a command whose container has ended.
@@ -40,8 +42,8 @@ pub(super) fn is_operation(
             return request.command.is(DISRUPTIVE) && !request.expects_refusal;
         }
         RequestAction::Shell { .. } => true,
-        RequestAction::Fixed(leg, _) => {
-            matches!(leg.call, RequestCall::Local(_) | RequestCall::Job(_))
+        RequestAction::Fixed(fixed, _) => {
+            matches!(fixed.call, RequestCall::Local(_) | RequestCall::Job(_))
         }
         RequestAction::Reading { .. } => false,
     };
@@ -69,9 +71,10 @@ pub(super) async fn has_ended_redis(world: &mut World, answer: &RequestAnswer) -
 
 /// Returns how long the receiver of this request was certainly down.
 fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) -> Duration {
-    let to = match &request.action {
+    let addressee = match &request.action {
         RequestAction::Redis(request) => &request.to,
-        RequestAction::Shell { to, .. } => to,
+        RequestAction::Shell { to: addressee, .. } => addressee,
+        // Any of these workloads can answer, so the shortest outage counts.
         RequestAction::Fixed(_, workloads) => {
             let outages = workloads
                 .iter()
@@ -81,7 +84,7 @@ fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) 
         RequestAction::Reading { .. } => return Duration::ZERO,
     };
 
-    match to {
+    match addressee {
         Addressee::Master | Addressee::EachMaster | Addressee::EachRedis => downtime.master,
         Addressee::Service(_) | Addressee::Named(_) if has_single_redis(world) => downtime.master,
         _ => Duration::ZERO,
@@ -90,7 +93,8 @@ fn receiver_downtime(world: &World, request: &StepRequest, downtime: &Downtime) 
 
 fn has_single_redis(world: &World) -> bool {
     let Some(run) = &world.engine.run else { return false };
-    run.plan.roles.servers().count() == 1 && run.expected_pods(false) == 1
+    let count_sentinels = false;
+    run.plan.roles.servers().count() == 1 && run.expected_pods(count_sentinels) == 1
 }
 
 /// Counts an outage that was over before the request towards the `limit` of `within`. `took` is

@@ -1,7 +1,8 @@
-//! Finds a field in a list or a map, by JSON pointer or by name.
+//! Finds the field that a Gherkin check names in a list or a map, by JSON pointer or by name.
 //!
 //! A failed search does not always prove that the field is absent: the step may have mistyped it.
-//! So a search that finds nothing also reports how far that result can be trusted.
+//! So a search that finds nothing returns a [`Truth`] for "the field is present". `No` means that
+//! it is really absent. `Vacuous` and `Unknown` carry the reason to doubt the search.
 
 use super::{
     spelling::is_alike,
@@ -27,8 +28,8 @@ pub(super) struct DeadEnd {
     missing: Vec<String>,
 }
 
-/// Follows a JSON pointer. If `root` is a reply of Redis, a map can also be indexed as a flat list
-/// of names and values.
+/// Follows a JSON pointer. `is_reply` says that `root` is a reply of Redis, in which a map can also
+/// be indexed as a flat list of names and values.
 pub(super) fn at_pointer(
     root: &TypedValue,
     pointer: &str,
@@ -50,7 +51,8 @@ fn descend(
     };
     // The pointer continues within a text that holds JSON.
     if let Some(inner) = value.embedded_json() {
-        return descend(&inner, name, tokens, false);
+        let is_inner_reply = false;
+        return descend(&inner, name, tokens, is_inner_reply);
     }
 
     match (&value.shape, token.parse::<usize>()) {
@@ -82,20 +84,20 @@ impl DeadEnd {
     /// pointer. `is_in_schema` says that the object's schema has this pointer, so it is not
     /// mistyped.
     pub(super) fn presence(&self, is_in_schema: bool) -> Truth {
-        let first = &self.missing[0];
-        let depth = self.missing.len();
+        let first_missing = &self.missing[0];
+        let missing_count = self.missing.len();
 
         match &self.parent.shape {
             Shape::Flag | Shape::Number | Shape::Text => Truth::vacuous(format!(
-                "what should hold {first} is no list and no map; correct the pointer"
+                "what should hold {first_missing} is no list and no map; correct the pointer"
             )),
-            Shape::List(_) | Shape::Set(_) if first.parse::<usize>().is_err() => {
+            Shape::List(_) | Shape::Set(_) if first_missing.parse::<usize>().is_err() => {
                 Truth::unknown(format!(
-                    "a list has no field {first}; write the number of an item, from 0, or write: \
-                     contains"
+                    "a list has no field {first_missing}; write the number of an item, from 0, or \
+                     write: contains"
                 ))
             }
-            Shape::List(_) | Shape::Set(_) if depth > 1 => Truth::vacuous(PARENTS_MISSING),
+            Shape::List(_) | Shape::Set(_) if missing_count > 1 => Truth::vacuous(PARENTS_MISSING),
             Shape::Map(_) if self.parent.get(&self.missing.join("/")).is_some() => {
                 Truth::unknown("write a / within a name as ~1")
             }
@@ -105,21 +107,27 @@ impl DeadEnd {
 
     /// Returns [`Truth::No`] unless the pointer looks misspelled, or seems to have a wrong parent.
     fn presence_unless_mistyped(&self, is_in_schema: bool) -> Truth {
-        let first = &self.missing[0];
-        let depth = self.missing.len();
+        let first_missing = &self.missing[0];
+        let missing_count = self.missing.len();
 
         // A schema accepts any name for a label, a resource or a key of a ConfigMap, so it does not
         // rule out a misspelling.
-        if has_similar_field(&self.parent, first) && (depth == 1 || is_in_schema) {
-            return Truth::vacuous(format!("it has {first} in another spelling; correct the name"));
+        if has_similar_field(&self.parent, first_missing) && (missing_count == 1 || is_in_schema) {
+            return Truth::vacuous(format!(
+                "it has {first_missing} in another spelling; correct the name"
+            ));
         }
         if is_in_schema {
             return Truth::No;
         }
 
         let exists_elsewhere =
-            depth == 2 && has_similar_field_at_any_depth(&self.parent, &self.missing[1]);
-        if depth > 2 || exists_elsewhere { Truth::vacuous(PARENTS_MISSING) } else { Truth::No }
+            missing_count == 2 && has_similar_field_at_any_depth(&self.parent, &self.missing[1]);
+        if missing_count > 2 || exists_elsewhere {
+            Truth::vacuous(PARENTS_MISSING)
+        } else {
+            Truth::No
+        }
     }
 }
 
@@ -139,7 +147,8 @@ pub(super) fn named(root: &TypedValue, name: &str) -> Result<Vec<TypedValue>, Tr
         .collect();
     let last_part = path.last().map_or(name, String::as_str);
     let is_path = last_part != name;
-    if is_path && let Ok(field) = descend(root, None, &path, false) {
+    let is_reply = false;
+    if is_path && let Ok(field) = descend(root, None, &path, is_reply) {
         return Ok(vec![field.value]);
     }
 

@@ -1,6 +1,9 @@
-//! Finds the mistakes in requests and checks that show in the text of the steps.
+//! Finds the mistakes in Gherkin steps that their text alone shows, such as a check that follows no
+//! request.
 //!
-//! A real run and a dry run both use these functions, so they refuse the same steps.
+//! A real run and a dry run both use these functions, so they refuse the same steps. A refused step
+//! is "broken": it says nothing about the deployment. A [`Property`] says what a step does, such as
+//! sending a request, whatever its wording is.
 
 use super::placeholders;
 use crate::{
@@ -30,8 +33,8 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
     }
     placeholders::validate(steps, index)?;
 
-    if let Some(which) = checked_answers(step) {
-        validate_check(earlier, which)
+    if let Some(selection) = checked_answers(step) {
+        validate_check(earlier, selection)
     } else if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
         validate_redis_command(steps, index, line)
     } else {
@@ -40,16 +43,16 @@ pub(crate) fn validate(steps: &[gherkin::Step], index: usize) -> StepResult {
 }
 
 /// A step that uses answers must follow a request that gives such answers.
-fn validate_check(earlier: &[gherkin::Step], which: AnswerSelection) -> StepResult {
+fn validate_check(earlier: &[gherkin::Step], selection: AnswerSelection) -> StepResult {
     let last_action =
         earlier.iter().rfind(|step| step.ty != StepType::Then && checked_answers(step).is_none());
     let Some(request) = last_action.filter(|step| Property::SendsRequest.applies_to(step)) else {
         return Err(no_answer(last_action));
     };
-    require_order(which, &repetition(request)?)
+    require_order(selection, &repetition(request)?)
 }
 
-/// `line` is the command that the step with this index sends.
+/// Checks the Redis command `line`, which the step with this index sends.
 fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> StepResult {
     let command: StepCommand = unescaped(line).parse().map_err(Failure::broken)?;
 
@@ -62,9 +65,12 @@ fn validate_redis_command(steps: &[gherkin::Step], index: usize, line: &str) -> 
         steps[..index].iter().any(|step| Property::SendsRedisCommand.applies_to(step));
 
     match command.scope() {
+        // Each command gets a new connection, so one that only changes its connection is useless
+        // unless its answer is checked.
         Some(CommandScope::Connection) if next_check.is_none() => {
             Err(Failure::broken(command.connection_state_error()))
         }
+        // A command such as `WAIT` is about an earlier write.
         Some(CommandScope::LastWrite) if !may_have_written && !checks_status => {
             Err(no_write_before(&command))
         }
@@ -91,11 +97,12 @@ fn checked_answers(step: &gherkin::Step) -> Option<AnswerSelection> {
         return Some(AnswerSelection::Each);
     }
     match StepCheck::from_step_text(&step.value)?.subject {
-        CheckSubject::Answers(which) => Some(which),
+        CheckSubject::Answers(selection) => Some(selection),
         CheckSubject::Reading(_) => None,
     }
 }
 
+/// Returns how often a request step is sent, such as `3 times` or for each key.
 fn repetition(request: &gherkin::Step) -> StepResult<Repetition> {
     let text = Property::SendsRequest.last_argument(request).unwrap_or_default();
     text.parse().map_err(Failure::broken)
@@ -127,8 +134,8 @@ pub(super) fn no_write_before(command: &StepCommand) -> Failure {
 }
 
 /// "The first answer" and "the last answer" need requests that are sent one after another.
-pub(super) fn require_order(which: AnswerSelection, repetition: &Repetition) -> StepResult {
-    let needs_order = matches!(which, AnswerSelection::First | AnswerSelection::Last);
+pub(super) fn require_order(selection: AnswerSelection, repetition: &Repetition) -> StepResult {
+    let needs_order = matches!(selection, AnswerSelection::First | AnswerSelection::Last);
     let has_order = matches!(repetition, Repetition::Times(_));
     if needs_order && !has_order {
         return Err(Failure::broken(

@@ -1,7 +1,7 @@
-//! Records how an ambiguous check was interpreted.
+//! Records how an ambiguous check, a Gherkin step that compares an answer, was interpreted.
 //!
-//! Some checks can be read in two ways. One interpretation decides the verdict, and the report
-//! shows it as an assumption beside the passed step.
+//! Some checks can be read in two ways, such as a number whose unit is unknown. One interpretation
+//! decides the verdict, and the report shows it as an assumption beside the passed step.
 
 use super::{
     answer::{AnswerStatus, ErrorOrigin, RequestAnswer},
@@ -30,6 +30,7 @@ fn assumption_for_answer(check: &StepCheck, answer: &RequestAnswer) -> Option<As
         ));
     }
 
+    // Look at `is` in place of `is not`, and so on.
     let positive = check.comparison.positive_form().unwrap_or_else(|| check.comparison.clone());
     if check.part == AnswerPart::Length && counts_name_and_value(answer, &positive) {
         return Some(interpreted(
@@ -52,13 +53,16 @@ fn assumption_for_answer(check: &StepCheck, answer: &RequestAnswer) -> Option<As
         return None;
     }
     let values = select(answer, &check.compared_part(), &positive).ok()?;
-    values.iter().find_map(|seen| assumption_for_number(&positive, seen))
+    values.iter().find_map(|actual| assumption_for_number(&positive, actual))
 }
 
 /// Returns an assumption if the number's unit was guessed, or if it may stand for "no limit".
-fn assumption_for_number(comparison: &CheckComparison, seen: &SelectedValue) -> Option<Assumption> {
-    if let Some(unit) = assumed_unit(comparison, seen) {
-        let name = if seen.name.is_empty() { "the number" } else { &seen.name };
+fn assumption_for_number(
+    comparison: &CheckComparison,
+    actual: &SelectedValue,
+) -> Option<Assumption> {
+    if let Some(unit) = assumed_unit(comparison, actual) {
+        let name = if actual.name.is_empty() { "the number" } else { &actual.name };
         let text = format!(
             "{name} has no known unit and was read as {unit}; if it has another, write the limit \
              without a unit"
@@ -66,7 +70,7 @@ fn assumption_for_number(comparison: &CheckComparison, seen: &SelectedValue) -> 
         return Some(interpreted(&format!("that {name} counts {unit}"), &text));
     }
 
-    let number = seen.value.text.as_str();
+    let number = actual.value.text.as_str();
     let is_at_most_zero =
         matches!(comparison, CheckComparison::Range(None, Some(high)) if high.text == "0");
     if is_at_most_zero && ["-1", "-2"].contains(&number) {
@@ -79,6 +83,8 @@ fn assumption_for_number(comparison: &CheckComparison, seen: &SelectedValue) -> 
     None
 }
 
+/// Creates the assumption for an interpretation. Its effect `Helps` means that a pass may depend on
+/// it, and that the report must say so.
 fn interpreted(subject: &str, text: &str) -> Assumption {
     Assumption::new(AssumptionKind::Interpreted, VerdictEffect::Helps, subject, text)
 }
@@ -86,20 +92,20 @@ fn interpreted(subject: &str, text: &str) -> Assumption {
 /// Returns `seconds` or `bytes` if a bare number of unknown unit is compared with a time or a size.
 pub(super) fn assumed_unit(
     comparison: &CheckComparison,
-    seen: &SelectedValue,
+    actual: &SelectedValue,
 ) -> Option<&'static str> {
-    let wanted = match comparison {
-        CheckComparison::Is(wanted)
-        | CheckComparison::IsNot(wanted)
-        | CheckComparison::HasAt(wanted, _) => wanted,
+    let expected = match comparison {
+        CheckComparison::Is(expected)
+        | CheckComparison::IsNot(expected)
+        | CheckComparison::HasAt(expected, _) => expected,
         CheckComparison::Range(low, high) => high.as_ref().or(low.as_ref())?,
         _ => return None,
     };
-    let first_value = match seen.value.items() {
+    let first_value = match actual.value.items() {
         Some([first, ..]) => first,
-        _ => &seen.value,
+        _ => &actual.value,
     };
-    wanted.assumed_unit(&first_value.text, seen.meaning.unit, seen.units)
+    expected.assumed_unit(&first_value.text, actual.meaning.unit, actual.units)
 }
 
 /// Whether Redis accepted the command, which then failed because of what its key holds.

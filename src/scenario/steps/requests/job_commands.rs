@@ -1,7 +1,8 @@
-//! Checks whether Redis really ran the commands in a job's scripts.
+//! Checks whether Redis really ran the commands in the scripts of a Job that a scenario starts.
 //!
 //! A script may discard what `redis-cli` prints, and succeed although Redis refused everything. So
-//! this compares Redis' command statistics from before and after the job.
+//! this compares Redis' command statistics from before and after the job. If they raise a doubt,
+//! the step still passes, but with a caveat in the report.
 
 use crate::{
     manifest::{
@@ -21,8 +22,9 @@ const UNCOUNTED: [&str; 8] =
 /// The Redis commands in the scripts of a job, and their counts before the job ran.
 pub(super) struct JobCommands {
     job: ObjectKey,
+    /// The names of the commands, in lower case.
     names: BTreeSet<String>,
-    /// `None` if Redis could not be asked.
+    /// The statistics before the job ran. `None` if Redis could not be asked.
     before: Option<CommandStats>,
 }
 
@@ -30,11 +32,12 @@ impl JobCommands {
     /// Finds the job's Redis commands and reads their current counts. Returns `None` if the job has
     /// no such commands, or sends them to another Redis.
     pub(super) async fn watch(world: &World, job: &ObjectKey) -> StepResult<Option<Self>> {
-        let set = world.stage.set()?;
-        let Some(workload) = set.get(job).and_then(Workload::of) else { return Ok(None) };
+        let manifests = world.stage.set()?;
+        let Some(workload) = manifests.get(job).and_then(Workload::of) else { return Ok(None) };
+        // Without a running Redis there are no statistics.
         let Some(run) = world.engine.run.clone() else { return Ok(None) };
 
-        let index = ObjectIndex::new(&set);
+        let index = ObjectIndex::new(&manifests);
         let roles = world.stage.roles()?;
         let servers: Vec<&Server> =
             run.deployment.servers.iter().map(|server| &server.role).collect();

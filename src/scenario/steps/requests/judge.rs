@@ -1,7 +1,13 @@
-//! Compares answers with a check. It sends no requests.
+//! Compares the answers to a request with a check, a Gherkin step such as
+//! `Then each answer is "OK"`. It sends no requests.
 //!
 //! Each answer is first judged alone, which gives a [`Truth`]. Then either all answers must fit, or
 //! as many as the step says, as in "at least 2 of the answers".
+//!
+//! `Truth` has more cases than yes and no, so that a negated check cannot pass by accident.
+//! `Neither` fails both the check and its negation. `Vacuous` is a "no" that could hardly have been
+//! a "yes", so its negation proves nothing. `Unknown` makes the step "broken", that is,
+//! inconclusive, whereas a "violated" step shows that the deployment is wrong.
 
 use super::{
     answer::{AnswerKind, AnswerSource, AnswerStatus, ErrorOrigin, RequestAnswer},
@@ -26,7 +32,8 @@ use crate::{
 const MAX_LISTED: usize = 5;
 /// An exit code is a single byte.
 const MAX_EXIT_CODE: usize = 255;
-/// Commands that return a list, whose items could be mistaken for separate answers.
+/// Commands that return a list, whose items could be mistaken for separate answers. Spaces separate
+/// them, and `|` precedes a subcommand.
 const LIST_COMMANDS: &str = "ACL|LIST ACL|LOG ACL|USERS CLIENT|LIST HGETALL HKEYS HSCAN HVALS \
                              KEYS LRANGE MGET PUBSUB|CHANNELS SCAN SLOWLOG|GET SMEMBERS SSCAN \
                              XINFO|CONSUMERS XINFO|GROUPS XPENDING XRANGE XREVRANGE ZRANGE \
@@ -43,12 +50,12 @@ pub(super) fn judge(
     redactor: &Redactor,
 ) -> StepResult<String> {
     let total = answers.len();
-    let which = if let CheckSubject::Answers(which) = check.subject {
-        which
+    let selection = if let CheckSubject::Answers(selection) = check.subject {
+        selection
     } else {
         AnswerSelection::Each
     };
-    let selected = match which {
+    let selected = match selection {
         AnswerSelection::First => &mut answers[..answers_per_round.min(total)],
         AnswerSelection::Last => &mut answers[total.saturating_sub(answers_per_round)..],
         AnswerSelection::Each | AnswerSelection::Count(..) => answers,
@@ -63,9 +70,9 @@ pub(super) fn judge(
 
     let judged: Vec<JudgedAnswer<'_>> =
         selected.iter().map(|answer| JudgedAnswer::new(check, answer)).collect();
-    match which {
-        AnswerSelection::Count(least, most) => {
-            require_count(check, &judged, least, most, redactor)?;
+    match selection {
+        AnswerSelection::Count(min_count, max_count) => {
+            require_count(check, &judged, min_count, max_count, redactor)?;
         }
         _ => require_all(check, &judged, redactor)?,
     }
@@ -117,16 +124,16 @@ fn require_all(check: &StepCheck, judged: &[JudgedAnswer<'_>], redactor: &Redact
     Failure::all(failures)
 }
 
-/// Fails unless between `least` and `most` answers fit.
+/// Fails unless between `min_count` and `max_count` answers fit.
 fn require_count(
     check: &StepCheck,
     judged: &[JudgedAnswer<'_>],
-    least: usize,
-    most: usize,
+    min_count: usize,
+    max_count: usize,
     redactor: &Redactor,
 ) -> StepResult {
     let total = judged.len();
-    if least == 0 && most >= total {
+    if min_count == 0 && max_count >= total {
         return Err(Failure::broken(format!(
             "there are only {total} answers, so this check cannot fail; lower its number"
         )));
@@ -138,7 +145,7 @@ fn require_count(
     let partial: Vec<_> = judged.iter().filter(|entry| entry.truth == Truth::Neither).collect();
 
     let is_one_list = matches!(judged, [only] if only.answer.value.items().is_some());
-    let seems_to_count_items = most > 0 && (least > 1 || !partial.is_empty());
+    let seems_to_count_items = max_count > 0 && (min_count > 1 || !partial.is_empty());
     if is_one_list && seems_to_count_items {
         return Err(Failure::broken(
             "this list is one answer; write: the answer contains, or: the length of the answer",
@@ -146,23 +153,24 @@ fn require_count(
     }
 
     // The count is wrong, whatever the unknown answers are.
-    let are_too_few = fitting + unknown.len() < least;
-    let are_too_many = fitting + partial.len() > most;
+    let are_too_few = fitting + unknown.len() < min_count;
+    let are_too_many = fitting + partial.len() > max_count;
     if are_too_few || are_too_many {
         let mut offenders = partial;
         if are_too_few {
             offenders.extend(judged.iter().filter(|entry| entry.is_mismatch()));
         }
 
-        let mut failures = vec![wrong_count(check, fitting, total, &describe_range(least, most))];
+        let mut failures =
+            vec![wrong_count(check, fitting, total, &describe_range(min_count, max_count))];
         for entry in offenders.iter().take(MAX_LISTED) {
             failures.push(entry.failure(check, redactor));
         }
         return Failure::all(failures);
     }
 
-    let may_be_too_few = fitting < least;
-    let may_be_too_many = fitting + partial.len() + unknown.len() > most;
+    let may_be_too_few = fitting < min_count;
+    let may_be_too_many = fitting + partial.len() + unknown.len() > max_count;
     if let Some(first_unknown) = unknown.first()
         && (may_be_too_few || may_be_too_many)
     {
@@ -172,11 +180,11 @@ fn require_count(
     if fitting == 0 { require_could_have_fit(check, judged, redactor) } else { Ok(()) }
 }
 
-fn describe_range(least: usize, most: usize) -> String {
-    match (least, most) {
-        (_, usize::MAX) => format!("at least {least}"),
-        (0, 1..) => format!("at most {most}"),
-        _ => least.to_string(),
+fn describe_range(min_count: usize, max_count: usize) -> String {
+    match (min_count, max_count) {
+        (_, usize::MAX) => format!("at least {min_count}"),
+        (0, 1..) => format!("at most {max_count}"),
+        _ => min_count.to_string(),
     }
 }
 
@@ -184,11 +192,13 @@ fn wrong_count(check: &StepCheck, fitting: usize, total: usize, range: &str) -> 
     let condition = describe_expected(check);
     Failure::violated(format!("{fitting} of {total} answers fit, and {range} should: {condition}"))
         .titled(&format!("{fitting} of {total} answers fit, expected {range}"))
+        // The longer title replaces the shorter one only if it is not too long.
         .titled(&format!("{fitting} of {total} answers are {condition}, expected {range}"))
 }
 
-/// An upper limit is a negated check. So if no answer fits, the check passes only if the answers
-/// could have fit. If some answers have the checked part, only these are considered.
+/// Fails as inconclusive if an answer could hardly have fit. It is called when no answer fits,
+/// which would otherwise pass any upper limit on their number. If some answers have the checked
+/// part, only these are considered.
 fn require_could_have_fit(
     check: &StepCheck,
     judged: &[JudgedAnswer<'_>],
@@ -217,7 +227,8 @@ struct JudgedAnswer<'a> {
 
 impl<'a> JudgedAnswer<'a> {
     fn new(check: &StepCheck, answer: &'a RequestAnswer) -> Self {
-        // A command that failed is not a success, whatever other error it hides.
+        // An error that the status does not show makes the answer inconclusive. But a command that
+        // has failed openly is not a success, whatever else it hides.
         let fails_anyway = check.comparison == CheckComparison::Success
             && answer.status.is_error()
             && !matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(..)));
@@ -232,7 +243,7 @@ impl<'a> JudgedAnswer<'a> {
         let positive = check.comparison.positive_form();
         let is_negated = positive.is_some();
         let comparison = positive.as_ref().unwrap_or(&check.comparison);
-        let PartVerdict { truth, seen } =
+        let PartVerdict { truth, seen: actual } =
             compare_part(comparison, is_negated, &check.compared_part(), answer);
 
         // A step may quote the error that `redis-cli` prints, since the exit code does not show it.
@@ -245,7 +256,7 @@ impl<'a> JudgedAnswer<'a> {
 
         if answer.status.is_success() || answer.is_expected_error || is_quoted_error {
             let truth = if is_negated { truth.denied() } else { truth };
-            return Self { answer, truth, seen, is_unexpected_error: false };
+            return Self { answer, truth, seen: actual, is_unexpected_error: false };
         }
         let truth = syntax_error(answer).unwrap_or(Truth::Neither);
         Self { answer, truth, seen: None, is_unexpected_error: true }
@@ -266,7 +277,7 @@ impl<'a> JudgedAnswer<'a> {
     /// Whether the value has the text of a `contains`, even if only within a longer word or number.
     fn has_substring(&self, check: &StepCheck) -> bool {
         match (&check.comparison, &self.seen) {
-            (CheckComparison::Contains(text), Some(seen)) => seen.value.text.contains(text),
+            (CheckComparison::Contains(text), Some(actual)) => actual.value.text.contains(text),
             _ => false,
         }
     }
@@ -274,12 +285,12 @@ impl<'a> JudgedAnswer<'a> {
     /// Describes the answer, with the special meaning or the assumed unit of its value.
     fn describe(&self, check: &StepCheck, redactor: &Redactor) -> String {
         let description = describe_actual(check, self.answer, self.seen.as_ref(), redactor);
-        let Some(seen) = &self.seen else { return description };
+        let Some(actual) = &self.seen else { return description };
 
-        if let Some(meaning) = seen.meaning.explain_special(&seen.value.text) {
+        if let Some(meaning) = actual.meaning.explain_special(&actual.value.text) {
             return format!("{description} ({meaning})");
         }
-        match assumed_unit(&check.comparison, seen) {
+        match assumed_unit(&check.comparison, actual) {
             Some(_) if self.truth == Truth::Neither => {
                 format!("{description} (a negative time or size is in no range)")
             }
@@ -300,7 +311,7 @@ impl<'a> JudgedAnswer<'a> {
 
         let has_upper_limit_only =
             matches!(check.subject, CheckSubject::Answers(AnswerSelection::Count(0, _)));
-        let wanted = match &self.truth {
+        let expected = match &self.truth {
             Truth::Unknown(reason) => return self.inconclusive(reason, check, redactor),
             Truth::Neither if check.comparison.is_about_status() => "an answer".into(),
             Truth::Neither if has_upper_limit_only => "that no part of it fits".into(),
@@ -311,7 +322,7 @@ impl<'a> JudgedAnswer<'a> {
             _ => describe_expected(check),
         };
 
-        let text = format!("{}; expected {wanted}", self.describe(check, redactor));
+        let text = format!("{}; expected {expected}", self.describe(check, redactor));
         let failure = violation(check, &self.answer.origin, self.seen.as_ref(), &text);
         title::add_for_check(failure, check, self.answer, self.seen.as_ref(), redactor)
     }
@@ -339,7 +350,7 @@ fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
 
     match &check.comparison {
         CheckComparison::NoAnswer => Truth::No,
-        CheckComparison::Status(wanted) => compare_code(status, *wanted),
+        CheckComparison::Status(expected) => compare_code(status, *expected),
         CheckComparison::Error(text) if text.is_empty() && is_about_content(answer) => Truth::Yes,
         CheckComparison::Error(text) if status.is_error() => {
             compare_error_text(text, check, answer)
@@ -353,19 +364,19 @@ fn compare_status(check: &StepCheck, answer: &RequestAnswer) -> Truth {
 }
 
 /// Compares an HTTP status or an exit code.
-fn compare_code(status: AnswerStatus, wanted: usize) -> Truth {
-    let is_possible = matches!(status, AnswerStatus::Http(_)) || wanted <= MAX_EXIT_CODE;
+fn compare_code(status: AnswerStatus, expected: usize) -> Truth {
+    let is_possible = matches!(status, AnswerStatus::Http(_)) || expected <= MAX_EXIT_CODE;
     match status.code() {
-        Some(code) if is_possible => (usize::try_from(code) == Ok(wanted)).into(),
+        Some(code) if is_possible => (usize::try_from(code) == Ok(expected)).into(),
         _ => Truth::unknown("it has no such status; write: is a success, or: is an error"),
     }
 }
 
 /// Judges whether an answer that is an error is the one with this text.
-fn compare_error_text(wanted: &str, check: &StepCheck, answer: &RequestAnswer) -> Truth {
-    if answer.text.contains(wanted) {
+fn compare_error_text(expected: &str, check: &StepCheck, answer: &RequestAnswer) -> Truth {
+    if answer.text.contains(expected) {
         // A vague text also matches errors that the step does not mean, such as a failed login.
-        let is_vague = ["", "ERR"].contains(&wanted.trim())
+        let is_vague = ["", "ERR"].contains(&expected.trim())
             || answer.status == AnswerStatus::Error(ErrorOrigin::Name);
         return match answer.status.doubt_about_refusal() {
             Some(doubt) if is_vague && !check.forbids_a_status() => Truth::unknown(doubt),
@@ -373,13 +384,13 @@ fn compare_error_text(wanted: &str, check: &StepCheck, answer: &RequestAnswer) -
         };
     }
 
-    if answer.text.to_lowercase().contains(&wanted.to_lowercase()) {
+    if answer.text.to_lowercase().contains(&expected.to_lowercase()) {
         return Truth::unknown("the error has this text with other capitals; write it as it is");
     }
     status_mismatch(answer)
 }
 
-/// Returns the result for an answer with another status than the wanted one. It is a plain "no"
+/// Returns the result for an answer with another status than the expected one. It is a plain "no"
 /// unless the error is one that does not prove a refusal.
 fn status_mismatch(answer: &RequestAnswer) -> Truth {
     if let Some(unknown) = syntax_error(answer) {
@@ -407,8 +418,8 @@ fn compare_part(
 
     let has_wrong_length = *part == AnswerPart::Length && verdict.truth == Truth::No && !is_negated;
     if has_wrong_length
-        && let Some(seen) = &verdict.seen
-        && let Some(doubt) = doubt_about_length(comparison, seen, answer)
+        && let Some(actual) = &verdict.seen
+        && let Some(doubt) = doubt_about_length(comparison, actual, answer)
     {
         verdict.truth = doubt;
         return verdict;
@@ -448,7 +459,8 @@ fn compare_selected_values(
         Err(presence) => return PartVerdict { truth: presence, seen: None },
     };
 
-    let truths: Vec<Truth> = values.iter().map(|seen| compare(comparison, seen, answer)).collect();
+    let truths: Vec<Truth> =
+        values.iter().map(|actual| compare(comparison, actual, answer)).collect();
     let passing = if is_negated { Truth::No } else { Truth::Yes };
     let decisive = truths.iter().position(|truth| *truth != passing).unwrap_or(0);
     PartVerdict { truth: Truth::combine_all(truths), seen: values.into_iter().nth(decisive) }
@@ -483,29 +495,28 @@ fn doubt_about_content(
 /// `redis-cli` numbers it. Then the step may be wrong, and not the manifests.
 fn doubt_about_length(
     comparison: &CheckComparison,
-    seen: &SelectedValue,
+    actual: &SelectedValue,
     answer: &RequestAnswer,
 ) -> Option<Truth> {
     let is_scan = answer.origin.kind.command()?.cursor().is_some();
-    let (wanted, counted) = match (&answer.value.shape, comparison) {
-        (_, CheckComparison::Is(wanted)) if is_scan => {
-            (wanted, "what the scan found, not its cursor and page")
+    let (expected, counted) = match (&answer.value.shape, comparison) {
+        (_, CheckComparison::Is(expected)) if is_scan => {
+            (expected, "what the scan found, not its cursor and page")
         }
-        (Shape::Map(_), CheckComparison::Is(wanted) | CheckComparison::Range(Some(wanted), _))
-            if !is_scan =>
-        {
-            (wanted, "a name and its value as one")
-        }
+        (
+            Shape::Map(_),
+            CheckComparison::Is(expected) | CheckComparison::Range(Some(expected), _),
+        ) if !is_scan => (expected, "a name and its value as one"),
         _ => return None,
     };
 
     let (_, raw_reply) = answer.reply.as_ref()?;
     let raw_length = raw_reply.as_array()?.len();
-    if answer.value.text.is_empty() || wanted.text != raw_length.to_string() {
+    if answer.value.text.is_empty() || expected.text != raw_length.to_string() {
         return None;
     }
 
-    let length = &seen.value.text;
+    let length = &actual.value.text;
     Some(Truth::unknown(format!(
         "the length counts {counted}; if nothing is missing, write: the length of the answer is \
          {length}, or count with HLEN, ZCARD or KEYS"

@@ -1,6 +1,7 @@
-//! The steps that keep a part of an answer under a name.
+//! The Gherkin steps that keep a part of an answer under a name, such as the id in an HTTP
+//! response.
 //!
-//! The module `placeholders` puts the kept value into later steps.
+//! The module `placeholders` puts the kept value into later steps, in place of `${name}`.
 
 use super::{
     Exchange, Requests,
@@ -91,6 +92,7 @@ fn keep(
     };
 
     world.state.get_mut::<KeptValues>().insert(name, value);
+    // Later checks can still use the same answers.
     world.state.get_mut::<Requests>().last = Some(Exchange { step: world.step, ..exchange });
     Ok(())
 }
@@ -114,7 +116,7 @@ fn texts_of(
     let selected = select(answer, part, &CheckComparison::Present).unwrap_or_default();
     Ok(selected
         .into_iter()
-        .filter(|seen| !matches!(seen.value.shape, Shape::Nothing))
-        .map(|seen| seen.value.text)
+        .filter(|selected_value| !matches!(selected_value.value.shape, Shape::Nothing))
+        .map(|selected_value| selected_value.value.text)
         .collect())
 }

@@ -14,6 +14,7 @@ use crate::{
 use cucumber::gherkin::{Step, StepType};
 use std::collections::HashSet;
 
+/// The keys that the scenario has seen so far.
 #[derive(Default)]
 struct KeyHistory {
     /// The key names of each command that changed or found something.
@@ -22,8 +23,9 @@ struct KeyHistory {
     removed: HashSet<String>,
 }
 
-/// Adds the keys of these answers to the history. Then marks each empty answer, depending on
-/// whether the scenario has seen its key before.
+/// Adds the keys of these answers to the history. Then marks each empty answer: as
+/// `is_of_unknown_key` if the scenario has never seen its key, and as `is_of_removed_key` if it
+/// has, and no fault can explain that the key is gone.
 pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer]) {
     let may_have_lost_data =
         world.stage.case.scenario.steps.iter().take(world.step).any(may_lose_data);
@@ -46,10 +48,10 @@ pub(super) fn mark_empty_answers(world: &mut World, answers: &mut [RequestAnswer
             && let Some(names) = command.as_ref().and_then(names_read_by)
         {
             // "The balance is not 0" must not pass because a restart has lost the balance.
-            let is_explained =
+            let is_removal_expected =
                 !may_have_lost_data || names.iter().any(|name| history.removed.contains(name));
             let was_known = names.iter().all(|name| history.known.contains(name));
-            answer.is_of_removed_key = is_explained && was_known;
+            answer.is_of_removed_key = is_removal_expected && was_known;
         }
     }
 }
@@ -125,6 +127,7 @@ fn is_nil_or_empty(answer: &RequestAnswer) -> bool {
 
 /// Whether the answer shows that the command changed or found something.
 fn has_content(answer: &RequestAnswer) -> bool {
+    // These are the ways in which commands answer that a key is missing, or that nothing changed.
     answer.status.is_success()
         && !["", "0", "-2", "none", "(nil)"].contains(&answer.value.text.as_str())
 }

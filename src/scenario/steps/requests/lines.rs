@@ -1,7 +1,9 @@
 //! Finds a field by its name in lines of text: `INFO`, `CLIENT LIST`, a `redis.conf`, or the
 //! metrics of Prometheus.
 //!
-//! If the field is not found, it decides whether the field is really absent, or may be mistyped.
+//! Gherkin checks such as `the field "role" of the answer is "master"` use this. If the field is
+//! not found, the result is a [`Truth`] for "the field is present". `No` means that it is really
+//! absent. `Vacuous` and `Unknown` carry the reason to suspect a mistake in the step.
 
 use super::{spelling, truth::Truth};
 use crate::scenario::steps::words::StepCommand;
@@ -163,7 +165,7 @@ pub(super) fn presence(text: &str, name: &str) -> Truth {
         ));
     }
 
-    // The names of commands are known, and many of them are alike.
+    // Do not suspect a typo in `cmdstat_…`: the names of commands are known, and many are alike.
     if !outer.starts_with("cmdstat_")
         && let Some(doubt) =
             spelling::suspected_typo(outer, content_lines(text).flat_map(field_names))
@@ -221,7 +223,7 @@ fn field_names(line: &str) -> impl Iterator<Item = &str> {
     first_word.chain(assigned_names)
 }
 
-/// Returns the section of a field that `INFO` does not always have, or `None` for any other name.
+/// Returns the section of `INFO` that an optional field belongs to, or `None` for any other name.
 pub(super) fn section_of(name: &str) -> Option<&'static str> {
     let name = outer_name(name);
     if let Some(command) = name.strip_prefix("cmdstat_") {
@@ -239,6 +241,7 @@ pub(super) fn section_of(name: &str) -> Option<&'static str> {
     None
 }
 
+/// Whether a name matches one pattern of [`OPTIONAL_FIELDS`].
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     let prefix = pattern.trim_end_matches(['*', '#']);
     match name.strip_prefix(prefix) {

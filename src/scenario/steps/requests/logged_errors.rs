@@ -1,6 +1,8 @@
-//! Finds the errors of Redis in the log of a job.
+//! Finds the errors of Redis in the log of a Job that a scenario has run.
 //!
-//! `redis-cli` prints such an error and exits with 0, so the job still succeeds.
+//! `redis-cli` prints such an error and exits with 0, so the job still succeeds. A permanent
+//! refusal counts as an error of the job. Any other error only adds a caveat to the passed step in
+//! the report.
 
 use super::{
     answer::{AnswerStatus, ErrorOrigin, RequestAnswer, excerpt_for_message},
@@ -16,13 +18,13 @@ const REPLY_PREFIXES: [&str; 3] = ["(error) ", "SYNC with master failed: -", "ER
 
 /// Returns the status of a job. Despite the exit code 0, it is an error if the log has a permanent
 /// refusal.
-pub(super) fn job_status(code: i32, log: &str) -> AnswerStatus {
+pub(super) fn job_status(exit_code: i32, log: &str) -> AnswerStatus {
     let refusal = log.lines().map(strip_reply_prefix).find(|reply| is_permanent_refusal(reply));
     match refusal {
-        Some(refusal) if code == 0 => {
+        Some(refusal) if exit_code == 0 => {
             AnswerStatus::PrintedError(ErrorOrigin::classify(refusal, None))
         }
-        _ => AnswerStatus::Exit(code),
+        _ => AnswerStatus::Exit(exit_code),
     }
 }
 

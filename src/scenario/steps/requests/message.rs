@@ -1,4 +1,8 @@
-//! Writes the message of a failed check: the actual value, the expected value, and the fix.
+//! Writes the message of a failed check: the actual value, the expected value, and the fix. A check
+//! is a Gherkin step that compares an answer, a setting or a field of the manifests with a value.
+//!
+//! A "violated" failure means that the deployment is wrong. A "broken" one means that the step
+//! could not decide.
 
 use super::{
     answer::{
@@ -28,15 +32,15 @@ pub(super) fn unexpected_error(answer: &RequestAnswer, redactor: &Redactor) -> F
     title::add_for_status(failure, answer, "a success").standing_at(answer.origin.place.clone())
 }
 
-/// Describes the value that the check has compared. `seen` is `None` if the answer lacks the part
+/// Describes the value that the check has compared. `actual` is `None` if the answer lacks the part
 /// that the check is about.
 pub(super) fn describe_actual(
     check: &StepCheck,
     answer: &RequestAnswer,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
     redactor: &Redactor,
 ) -> String {
-    let value = seen.map(|seen| excerpt_for_message(&seen.value.text, redactor));
+    let value = actual.map(|actual| excerpt_for_message(&actual.value.text, redactor));
     let value = value.as_deref();
 
     describe_by_kind(check, answer, value, redactor)
@@ -143,13 +147,14 @@ pub(super) fn describe_expected(check: &StepCheck) -> String {
 pub(super) fn violation(
     check: &StepCheck,
     origin: &AnswerSource,
-    seen: Option<&SelectedValue>,
+    actual: Option<&SelectedValue>,
     text: &str,
 ) -> Failure {
-    let edit = correction::for_failed_check(check, &origin.kind, seen);
+    let edit = correction::for_failed_check(check, &origin.kind, actual);
     let failure = Failure::violated(text).corrected_by(edit);
     let place = origin.place.clone();
 
+    // `pointing_to` names the line to edit. `standing_at` only records a related location.
     match (&origin.kind, check.compared_part(), &check.comparison) {
         (AnswerKind::Missing(None), ..) => {
             failure.standing_at(place).fixed_by(format!("Add the {}.", origin.title))

@@ -4,6 +4,10 @@
 //! This file has the steps that send a request: a Redis command, an HTTP request, a call of an MCP
 //! tool, a shell command or a Job. The answers are stored as an `Exchange`, which the `Then` steps
 //! in `check.rs` compare.
+//!
+//! The addressee is the receiver as the step names it, such as `the master`. `declare!` states the
+//! properties of a step, so that other code can tell what the step does before it runs. A "broken"
+//! failure means that a step could not decide whether the deployment is right.
 
 mod addressee;
 mod answer;
@@ -77,13 +81,14 @@ use send::{RequestAction, RequestCall, StepRequest};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// How long a request waits for a connection that is not expected to open: a Service learns of a
-/// ready pod with a delay.
+/// How long a request waits for a connection that is not expected to open. It waits at all because
+/// a Service learns of a ready pod with a delay.
 const ENDPOINT_DELAY: Duration = Duration::from_secs(3);
 /// The maximum number of answers to one request that are written to the timeline.
 const MAX_RECORDED_ANSWERS: usize = 50;
 
-/// The state that the request and check steps of one scenario share.
+/// The state that the request and check steps of one scenario share: the last request with its
+/// answers.
 #[derive(Default)]
 struct Requests {
     last: Option<Exchange>,
@@ -96,8 +101,8 @@ struct Exchange {
     answers: Vec<RequestAnswer>,
     /// The index of the last step that sent or checked the request.
     step: usize,
-    /// Whether a step written in Rust came next. Its checks cannot be known in advance, so the
-    /// request has waited through any outage.
+    /// Whether the next step is one that the user wrote in Rust. Its checks cannot be known in
+    /// advance, so the request has waited through any outage.
     precedes_rust_step: bool,
 }
 
@@ -277,11 +282,12 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     if is_operation {
         Box::pin(watch::prepare_operation(world)).await?;
     }
+    // If this step makes a backup, the snapshots of Redis are slowed down while it runs.
     let current_step = world.stage.case.scenario.steps.get(world.step);
     let step_text = current_step.map(|step| step.value.clone()).unwrap_or_default();
     let slow_snapshots = Box::pin(SlowSnapshots::start_if_backup(world, &step_text)).await?;
 
-    // If this request fails, the team's code must not get the answers to an earlier one.
+    // If this request fails, the user's code must not get the answers to an earlier one.
     world.state.get_mut::<Requests>().last = None;
     let request = StepRequest { action, repetition };
     let answers = Box::pin(request.send(world, timeout)).await?;
@@ -299,8 +305,8 @@ async fn exchange(world: &mut World, action: RequestAction, repetition: Repetiti
     Ok(())
 }
 
-/// Fails if an answer is an error or hides one. An operation on the deployment may fail because it
-/// has ended Redis.
+/// Fails if an answer is an error or hides one. `is_operation` marks a request that is sent for its
+/// effect, such as `SHUTDOWN`. That may go without an answer if it has ended Redis.
 async fn require_no_errors(
     world: &mut World,
     answers: &[RequestAnswer],
@@ -398,7 +404,7 @@ fn read_headers(world: &World, step: &gherkin::Step) -> StepResult<Vec<(String, 
     Ok(headers)
 }
 
-/// Returns the answers to the last request, for the team's own code.
+/// Returns the answers to the last request, for the user's own Rust code.
 pub(super) fn last_answers(world: &World) -> StepResult<Vec<RecordedAnswer>> {
     let last = match &world.state.get::<Requests>().last {
         Some(last) if !last.answers.is_empty() => last,
@@ -437,17 +443,20 @@ async fn prepare_route(
     path: &str,
 ) -> StepResult<ServiceRoute> {
     form::require_path(path)?;
-    let set = world.stage.set()?;
-    let (service, mut port) = names::service(&set, service_name)?;
+    let manifests = world.stage.set()?;
+    let (service, mut port) = names::service(&manifests, service_name)?;
     let key = service.key();
 
-    let backends = workloads_behind(&set, &key);
-    let first = backends.first().ok_or_else(|| {
+    let backends = workloads_behind(&manifests, &key);
+    let first_backend = backends.first().ok_or_else(|| {
         Failure::broken(format!("{key} selects no workload of the manifests ({})", service.place))
     })?;
     // The name of a headless Service leads straight to the pods.
     if service.json["spec"]["clusterIP"] == "None" {
-        port = container_ports_behind(&[service], first, port).first().copied().unwrap_or(port);
+        port = container_ports_behind(&[service], first_backend, port)
+            .first()
+            .copied()
+            .unwrap_or(port);
     }
 
     for workload in &backends {
@@ -458,7 +467,7 @@ async fn prepare_route(
         client,
         url: format!("http://{}:{port}{path}", key.name),
         workloads: backends.iter().map(|workload| workload.object.key()).collect(),
-        place: first.object.place.clone(),
+        place: first_backend.object.place.clone(),
     })
 }
 
@@ -466,7 +475,8 @@ async fn prepare_route(
 fn workloads_behind<'set>(set: &'set ManifestSet, service: &ObjectKey) -> Vec<Workload<'set>> {
     let mut backends = Vec::new();
     for workload in set.workloads() {
-        if workload.lasts() && services(set, &workload).any(|other| other.key() == *service) {
+        if workload.lasts() && services(set, &workload).any(|selecting| selecting.key() == *service)
+        {
             backends.push(workload);
         }
     }

@@ -1,7 +1,8 @@
-//! Turns an object of the manifests into a value that a check can compare: as it is written, or
-//! with the API server's defaults. The data of a Secret is decoded in both cases.
+//! Turns an object of the manifests into a value that a Gherkin check can compare: as it is
+//! written, or with the API server's defaults. The data of a Secret is decoded in both cases.
 //!
-//! Also decides whether the name of a missing object is probably a mistake.
+//! It also decides whether the name of a missing object is probably a mistake in the step, so that
+//! `is absent` cannot pass because of a typo.
 
 use super::{
     spelling,
@@ -27,7 +28,7 @@ pub(super) fn with_defaults(object: &Object) -> TypedValue {
     let mut json = object.json.clone();
     defaults::fill(&mut json);
 
-    // These defaults are added here because no controller of the local target reads them.
+    // `defaults::fill` leaves these out, because no controller of the simulated cluster reads them.
     if object.kind() == "CronJob" {
         let spec = json!({
             "concurrencyPolicy": "Allow",
@@ -80,8 +81,8 @@ pub(super) fn doubt_about_name(set: &ManifestSet, name: &str) -> Option<String> 
     let unknown_qualifier =
         qualifiers.iter().find(|word| !is_known_kind(set, word) && !is_namespace(set, word));
     if let Some(unknown) = unknown_qualifier {
-        // A variant may leave out a whole namespace. So with a known kind, the unknown word is a
-        // mistake only if the object exists in another namespace.
+        // A variant of the manifests may leave out a whole namespace. So with a known kind, the
+        // unknown word is a mistake only if the object exists in another namespace.
         let is_mistake = match kind {
             Some(kind) => has_object(set, &format!("{kind}/{bare_name}")),
             None => true,

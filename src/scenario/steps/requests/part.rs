@@ -1,8 +1,9 @@
-//! Selects the part of an answer that a check compares: the whole answer, a field, a header, the
-//! length or the duration.
+//! Selects the part of an answer that a Gherkin check compares: the whole answer, a field, a
+//! header, the length or the duration.
 //!
-//! Each selected value comes with its meaning, such as its unit. If the part is not found, a
-//! [`Truth`] says whether that proves its absence.
+//! Each selected value comes with its meaning, such as its unit. If the part is not found, the
+//! error is a [`Truth`] for "the part is present". `No` means that it is really absent. `Vacuous`
+//! and `Unknown` mean that the search proves nothing, and carry advice on how to correct the step.
 
 use super::{
     answer::{AnswerKind, AnswerStatus, RequestAnswer},
@@ -24,13 +25,16 @@ const COUNTERS: [&str; 6] =
     [".keys", ".expires", ".calls", ".failed_calls", ".rejected_calls", ".count"];
 /// A field whose name starts with one of these is read like a field of `INFO`.
 const REDIS_FIELD_PREFIXES: [&str; 3] = ["redis_", "maxmemory", "used_memory"];
+/// The advice for a check on an empty answer, which may come from a mistyped key.
 pub(super) const NOTHING_SEARCHED: &str =
     "nothing was searched; correct the key, or write: is absent";
 
 /// One value to compare.
 pub(super) struct SelectedValue {
     pub(super) value: TypedValue,
+    /// How to read the value: its unit, and which numbers are special.
     pub(super) meaning: ValueMeaning,
+    /// Whose rules apply to suffixes such as `m` or `Mi`.
     pub(super) units: SuffixConvention,
     /// The name of its field or setting; empty if it has none.
     pub(super) name: String,
@@ -42,8 +46,8 @@ pub(super) struct SelectedValue {
 /// whether the part is present.
 pub(super) type SelectedValues = Result<Vec<SelectedValue>, Truth>;
 
-/// Selects a part of an answer. `comparison` must be a positive one, such as `is`, and not its
-/// denial.
+/// Selects a part of an answer. `comparison` must be a positive one, such as `is`, and not a
+/// negation such as `is not`.
 pub(super) fn select(
     answer: &RequestAnswer,
     part: &AnswerPart,
@@ -103,8 +107,8 @@ fn whole_value(answer: &RequestAnswer, comparison: &CheckComparison) -> Selected
 
     // In a reply such as that of `ROLE`, one item is the answer and the others describe it.
     let main_item = match (layout, comparison) {
-        (Some(ReplyLayout::Record(index)), CheckComparison::Is(wanted))
-            if wanted.text != answer.text =>
+        (Some(ReplyLayout::Record(index)), CheckComparison::Is(expected))
+            if expected.text != answer.text =>
         {
             answer.value.items().and_then(|items| items.get(index))
         }
@@ -207,19 +211,21 @@ fn measure_text(
     }
 
     let is_in_bytes = match comparison {
-        CheckComparison::Is(wanted) => wanted.has_unit(),
+        CheckComparison::Is(expected) => expected.has_unit(),
         CheckComparison::Range(low, high) => low.iter().chain(high).any(ExpectedValue::has_unit),
         _ => false,
     };
     let text = &answer.value.text;
     let length = if is_in_bytes { text.len() } else { text.chars().count() };
-    Ok((length, ImplicitUnit::Size(1.0)))
+    let one_byte = ImplicitUnit::Size(1.0);
+    Ok((length, one_byte))
 }
 
-/// Whether a length is that of the reply to `CONFIG GET`, and not that of the value in it.
+/// Whether the step expects the length 2 of a reply to `CONFIG GET`. It then means the name and the
+/// value in the reply, and not the length of the value.
 pub(super) fn counts_name_and_value(answer: &RequestAnswer, comparison: &CheckComparison) -> bool {
     let is_of_one_setting = answer.reply.is_some() && answer.origin.kind.setting().is_some();
-    is_of_one_setting && matches!(comparison, CheckComparison::Is(wanted) if wanted.text == "2")
+    is_of_one_setting && matches!(comparison, CheckComparison::Is(expected) if expected.text == "2")
 }
 
 /// Returns the value of a field, with the meaning that its name has in this answer.
@@ -283,7 +289,9 @@ fn select_by_pointer(answer: &RequestAnswer, pointer: &str) -> SelectedValues {
             "the command did not ask for it; write: the setting \"…\" of Redis",
         ));
     }
-    Err(dead_end.presence(false))
+    // Only Kubernetes objects have a schema.
+    let is_in_schema = false;
+    Err(dead_end.presence(is_in_schema))
 }
 
 /// Whether the command has read a key that does not exist.
@@ -300,14 +308,15 @@ fn select_in_document(
     comparison: &CheckComparison,
 ) -> SelectedValues {
     let pointer = if is_pointer(name) { name.to_owned() } else { pointer::join("", name) };
-    let dead_end = match field::at_pointer(&answer.value, &pointer, false) {
+    let is_reply = false;
+    let dead_end = match field::at_pointer(&answer.value, &pointer, is_reply) {
         Ok(target) => {
             let is_null = matches!(target.value.shape, Shape::Nothing);
             if is_null && *comparison == CheckComparison::Present {
                 return Err(presence_of_null(&pointer, answer.origin.kind.units()));
             }
-            let seen = pointer_value(answer, target);
-            return Ok(vec![with_unit_of_variable(seen, document, &pointer)]);
+            let selected = pointer_value(answer, target);
+            return Ok(vec![with_unit_of_variable(selected, document, &pointer)]);
         }
         Err(dead_end) => dead_end,
     };
@@ -354,7 +363,8 @@ fn find_in_stored_object(
     if *comparison == CheckComparison::Present && !stored_pointer.starts_with("/data/") {
         return None;
     }
-    field::at_pointer(&object::with_defaults(document), &stored_pointer, false).ok()
+    let is_reply = false;
+    field::at_pointer(&object::with_defaults(document), &stored_pointer, is_reply).ok()
 }
 
 /// If the pointer leads into a Compose service through a field that Compose does not know, returns
@@ -373,16 +383,16 @@ fn unknown_compose_field<'p>(document: &Object, pointer: &'p str) -> Option<&'p 
 
 /// Gives the `value` of a container's environment variable the unit that its `name` implies.
 fn with_unit_of_variable(
-    mut seen: SelectedValue,
+    mut selected: SelectedValue,
     document: &Object,
     pointer: &str,
 ) -> SelectedValue {
     if let Some(variable) = pointer.strip_suffix("/value")
         && let Some(name) = document.str_at(&format!("{variable}/name"))
     {
-        seen.meaning.unit = ValueMeaning::for_field(name).unit;
+        selected.meaning.unit = ValueMeaning::for_field(name).unit;
     }
-    seen
+    selected
 }
 
 /// Whether a field whose value is null counts as present. Compose declares a volume, a network or a
@@ -455,7 +465,7 @@ fn find_in_lines(
 fn most_exact_values<'t>(text: &'t str, name: &str, comparison: &CheckComparison) -> Vec<&'t str> {
     let is_amount = match comparison {
         CheckComparison::Range(..) => true,
-        CheckComparison::Is(wanted) => wanted.is_number,
+        CheckComparison::Is(expected) => expected.is_number,
         _ => false,
     };
     if is_amount && let Some(exact_name) = name.strip_suffix("_human") {

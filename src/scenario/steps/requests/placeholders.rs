@@ -23,8 +23,8 @@ impl KeptValues {
     }
 }
 
-/// Whether a value can be kept under this name. A name in capitals is left to shells and Compose
-/// files.
+/// Whether a value can be kept under this name. It must begin with a small letter, because a name
+/// in capitals may be a variable of a shell or a Compose file.
 fn is_name(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_lowercase())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
@@ -81,8 +81,8 @@ fn fill_step(
         return Ok(filled);
     }
 
-    // In a scenario that keeps nothing, `${name}` is an ordinary text. The end of a range cannot be
-    // a text, so there it is always a placeholder.
+    // In a scenario that keeps nothing, `${name}` is an ordinary text. But the bound of a range,
+    // as in `is at least ${name}`, cannot be a text, so there it is always a placeholder.
     let is_range = StepCheck::from_step_text(&step.value)
         .is_some_and(|check| matches!(check.comparison, CheckComparison::Range(..)));
     if !keeps_values && !is_range {
@@ -104,6 +104,7 @@ fn fill_step(
     Ok(filled)
 }
 
+/// Replaces the placeholders in one text, and escapes each value for `position`.
 fn fill(text: &str, values: &BTreeMap<String, String>, position: Position) -> StepResult<String> {
     let mut pieces = text.split("${");
     let mut filled = pieces.next().unwrap_or_default().to_owned();
@@ -135,7 +136,7 @@ enum Position {
     /// The path of an HTTP request.
     Path,
     RedisCommand,
-    /// Any other step. It may be for a shell, which must not run an answer as code.
+    /// The text of any other step. It may be for a shell, which must not run an answer as code.
     Command,
 }
 

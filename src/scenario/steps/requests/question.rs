@@ -1,8 +1,9 @@
 //! Finds out whether a request and its check ask a server for its version or for a limit of the
-//! kernel. The wording of the step does not count.
+//! kernel. It looks at what is sent and compared, not at the wording of the Gherkin step.
 //!
-//! A stand-in for the image may answer such questions differently from production. `stand_in.rs`
-//! uses the result to qualify the verdict.
+//! If an image is not available, a program of this machine runs in its place, as its "stand-in".
+//! That may answer such questions differently from production. `stand_in.rs` uses the result to
+//! qualify the verdict.
 
 use super::answer::AnswerKind;
 use crate::{
@@ -18,11 +19,12 @@ const KERNEL_TOOLS: [&str; 3] = ["prlimit", "sysctl", "ulimit"];
 /// The fields of `INFO` that identify the server. Images and Lua have variables of these names.
 const VERSION_FIELDS: [&str; 4] =
     ["redis_version", "redis_version_num", "server_name", "valkey_version"];
-/// Major, minor and patch.
+/// A full version has three numbers: major, minor and patch.
 const NUMBERS_IN_FULL_VERSION: usize = 3;
 
 /// A request together with the check of its answer.
 pub(super) struct ServerQuestion<'q> {
+    /// The kind of the answer, which also holds the command, script or setting that was asked for.
     request: &'q AnswerKind,
     check: Option<&'q StepCheck>,
     /// The commands that the request runs, if it is a shell script.
@@ -105,7 +107,7 @@ impl<'q> ServerQuestion<'q> {
     }
 
     /// Whether the version is selected by name, searched for in the whole answer, or printed by a
-    /// program.
+    /// program. `numbers_in_check` is how many numbers the version in the check has.
     fn reads_version(&self, answer: &str, numbers_in_check: usize) -> bool {
         // `HELLO` and the log call it just `version`.
         let is_greeting = self.request.is_command("HELLO")
