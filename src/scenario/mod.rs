@@ -1,16 +1,17 @@
 //! Runs scenarios: selects them, gives each an environment, and runs their steps.
 //!
-//! A `Selection` is what the user chose to test. It gives `Subject`s: systems or paths with their
-//! manifests and features. A `Case` is one scenario on one subject. The `Runner` runs cases in
-//! rounds, and gives a `ScenarioResult` for each. Start at `run/case.rs`.
+//! A `Selection` is what the user chose to test. It gives `Subject`s. Each is a system under test,
+//! with its manifests and its Gherkin feature files. A `Case` is one scenario on one subject. The
+//! `Runner` runs the cases in rounds, and returns a `ScenarioResult` for each. Start reading at
+//! `run/case.rs`.
 //!
-//! The steps are in `steps/`, by topic. Those of one scenario share a `World`, whose
+//! The steps are in `steps/`, by topic. The steps of one scenario share a `World`, whose
 //! `ScenarioStage` holds the deployment. A step that does not pass returns a `Failure`, which ends
-//! the scenario. A step renders nothing and never asks which target it runs on: it asks for a
-//! capability.
+//! the scenario. A step renders nothing. It never asks which target (the kind of environment) it
+//! runs on, only whether the target has a capability.
 //!
 //! `runbook/` and `monitoring/` serve the steps about runbooks and alerts. `protocol/` connects a
-//! run in a child process to its caller, such as `gate` or a fixture.
+//! run in a child process to its caller, such as the `gate` command or a fixture in a user's test.
 
 pub(crate) mod case;
 pub(crate) mod monitoring;

@@ -1,4 +1,5 @@
-//! Finds the files and folders of the repository that the steps of a system refer to.
+//! Finds the files and folders of the repository that the Gherkin steps of a system refer to. A
+//! *system* is an entry of the config file, with manifests and feature files.
 //!
 //! A step can name a path in a file parameter, after `$REPOSITORY_ROOT` in a script, or as a word
 //! of a command.
@@ -25,7 +26,8 @@ impl Config {
         self.named_paths(system, folders_of_step).into_iter().collect()
     }
 
-    /// Collects the paths of every step. Empty unless the config file defines the system.
+    /// Collects the paths of every step. Empty unless the config file lists features for the
+    /// system.
     fn named_paths(
         &self,
         system: &str,
@@ -34,8 +36,9 @@ impl Config {
         let Some(system) = self.systems.own.get(system) else { return Vec::new() };
 
         // Broken features are ignored here, because a run reports them.
-        let (documents, _) = Document::read_all_with_remarks(&system.features, &self.root_of_paths)
-            .unwrap_or_default();
+        let (documents, _remarks) =
+            Document::read_all_with_remarks(&system.features, &self.root_of_paths)
+                .unwrap_or_default();
 
         let root = self.root();
         documents
@@ -48,14 +51,17 @@ impl Config {
     }
 }
 
+/// Returns the files that a step declares, that follow `$REPOSITORY_ROOT`, or that its command
+/// names.
 fn files_of_step(step: &Step, root: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         files_read_by(step).into_iter().map(|name| root.join(name)).collect();
     files.extend(root_relative_paths(step).map(|path| root.join(path)));
 
-    // A custom step in Rust does not declare its files. Like a command, it may read any file that
-    // its text names.
-    let command = if has_step_function(step) {
+    // A step that the user has written in Rust does not declare its files. Like a command, it may
+    // read any file that its text names.
+    let is_built_in_step = has_step_function(step);
+    let command = if is_built_in_step {
         Property::RunsLocalCommand.first_argument(step)
     } else {
         Some(step.value.as_str())

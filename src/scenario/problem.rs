@@ -1,8 +1,9 @@
-//! The error of a command that could not do its work, with its exit code.
+//! Defines [`CommandError`], which a subcommand returns if it could not do its work. It carries the
+//! exit code of the program.
 
 use crate::verdicts::Exit;
 
-/// A command failed before it had a verdict.
+/// A subcommand failed before it could say whether the manifests pass.
 #[derive(Debug)]
 pub(crate) struct CommandError {
     pub(crate) exit: Exit,
@@ -23,6 +24,7 @@ impl CommandError {
         self.exit == Exit::Interrupted
     }
 
+    /// Returns the text that is printed for the user.
     pub(crate) fn describe(&self) -> String {
         format!("error: {}", self.causes())
     }

@@ -1,6 +1,8 @@
 //! Detects a run that did not measure what the user asked for. Such a run must not pass.
 //!
-//! For example, `--max-outage` proves nothing if no event ran.
+//! For example, `--max-outage` proves nothing if no event ran. An *event* is a disruption that a
+//! scenario injects, such as the deletion of a pod. A [`Case`] is one scenario on one system under
+//! test. A run may be split into *shards*, each of which runs a part of the cases.
 
 use super::{case::Case, selection::Subjects};
 use crate::verdicts::{Verdict, survival::Event};
@@ -8,20 +10,21 @@ use crate::verdicts::{Verdict, survival::Event};
 /// The options of a run that require something to be measured, beyond its scenarios.
 #[derive(Default)]
 pub(crate) struct RunRequirements<'a> {
-    /// A flag that sets a limit for events, such as `--max-outage`.
+    /// A flag that was given and sets a limit for events, such as `--max-outage`.
     pub(crate) limit: Option<&'static str>,
-    /// Whether the upgrade from older manifests is among the events.
+    /// Whether the run must try the upgrade from the older manifests that `--from` names.
     pub(crate) upgrade: bool,
     pub(crate) applications: RequestedApplications<'a>,
-    /// Whether flags have left out guarantees or events.
+    /// Whether flags have limited the run to some of the guarantees or events.
     pub(crate) is_narrowed: bool,
-    /// Whether the filter of a test program has left out events.
+    /// Whether the run belongs to a test program whose name filter has left out events.
     pub(crate) has_skipped_events: bool,
     /// The reason why other shards may split the cases differently, if there is one.
     pub(crate) doubt_about_shards: Option<&'a str>,
 }
 
-/// The applications that the user asked to run, and where they were named. An empty list means all.
+/// The applications that the user asked to run beside Redis, and where they were named. An empty
+/// list means all.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum RequestedApplications<'a> {
     #[default]
@@ -74,7 +77,9 @@ impl RunRequirements<'_> {
         match self.applications {
             RequestedApplications::None => None,
             RequestedApplications::FromFlag(names) => Some(names),
-            // The config file also applies to runs of other events, and of systems.
+            // The config file also applies to runs that have no use for applications: those of
+            // selected events, and those of a system's own features. Only a full run of the generic
+            // features, which `verify PATH` runs on any manifests, must start them.
             RequestedApplications::FromConfigFile(names) => {
                 let is_full_generic_run = !self.is_narrowed && cases.iter().any(Case::is_generic);
                 is_full_generic_run.then_some(names)
@@ -85,8 +90,9 @@ impl RunRequirements<'_> {
 
 /// Whether this shard or another one has an event.
 fn has_events(verdict: &Verdict) -> bool {
-    verdict.events().next().is_some()
-        || verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty())
+    let other_shards_have_events =
+        verdict.shard.as_ref().is_some_and(|shard| !shard.elsewhere.is_empty());
+    verdict.events().next().is_some() || other_shards_have_events
 }
 
 fn has_upgrade(cases: &[Case]) -> bool {
@@ -96,11 +102,11 @@ fn has_upgrade(cases: &[Case]) -> bool {
 /// Returns why the named applications are not started, or `None` if they are.
 async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) -> Option<String> {
     let mut unknown_names = names.to_vec();
-    let mut has_workers = false;
+    let mut has_applications = false;
     for subject in &subjects.all {
-        let workers = subject.workers().await;
-        unknown_names.retain(|name| !workers.starts(name));
-        has_workers |= !workers.is_empty();
+        let runnable_applications = subject.workers().await;
+        unknown_names.retain(|name| !runnable_applications.starts(name));
+        has_applications |= !runnable_applications.is_empty();
     }
 
     if let Some(name) = unknown_names.first() {
@@ -110,7 +116,7 @@ async fn why_not_started(names: &[String], subjects: &Subjects, cases: &[Case]) 
         return None;
     }
 
-    let reason = if has_workers {
+    let reason = if has_applications {
         "it applies to pod-deleted, container-killed, failover and node-lost of a path"
     } else {
         "no workload has the address of a Redis; name one, such as --run-applications=worker"

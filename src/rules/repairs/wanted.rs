@@ -1,8 +1,13 @@
-//! Describes the goal of a repair, and checks whether a chart with other values achieves that goal
-//! and nothing else.
+//! Describes the goal of a repair, and checks whether a Helm chart with other values achieves that
+//! goal and nothing else.
 //!
-//! A rule repairs rendered objects, but the user of a chart can only change its values. So the
-//! repair is reduced to a list of wanted results, which any way of writing them may meet.
+//! A *repair* is the list of edits that a rule proposes for a problem that it has found. It edits
+//! rendered objects, but the user of a chart can only change its values. So the repair is reduced
+//! to a list of wanted results ([`Want`]), and the chart may write them in any way. The module
+//! `values` searches for values that give these results.
+//!
+//! A *server* is a container that runs Redis or Sentinel. A *setting* is a line of its
+//! configuration, and a *field* is a part of a Kubernetes object.
 
 use crate::manifest::{
     Difference, ManifestSet, ObjectIndex, ObjectKey, Roles,
@@ -17,14 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 const REPEATABLE_SETTINGS: [&str; 5] =
     ["save", "rename-command", "user", "loadmodule", "client-output-buffer-limit"];
 
-// A chart may put all of these settings and fields behind one switch for persistence. The guard
-// checks that none of them gets weaker.
+// One value that switches persistence on may change all of these settings and fields. The module
+// `guard` checks separately that none of them gets weaker.
 const PERSISTENCE_SETTINGS: [&str; 4] = ["appendonly", "appendfsync", "save", "dir"];
 const STORAGE_FIELDS: [&str; 4] =
     ["volumes", "volumeMounts", "volumeClaimTemplates", "persistentVolumeClaimRetentionPolicy"];
 const STORAGE_RELATED_FIELDS: [&str; 3] = ["strategy", "fsGroup", "initContainers"];
 
-/// A new claim is this many times as large as the memory that Redis may use.
+/// A new PersistentVolumeClaim is this many times as large as the memory that Redis may use.
 const CLAIM_SIZE_FACTOR: u64 = 3;
 const GIB: u64 = 1 << 30;
 
@@ -33,7 +38,7 @@ const GIB: u64 = 1 << 30;
 pub(super) struct SettingKey {
     workload: ObjectKey,
     container: String,
-    /// `maxmemory`, or `sentinel monitor`.
+    /// The name of the setting, such as `maxmemory` or `sentinel monitor`.
     pub(super) name: String,
 }
 
@@ -43,13 +48,14 @@ pub(super) enum Want {
     Claim { workload: ObjectKey, size: String },
     /// A setting has this value. `None` means that the setting is absent.
     Setting { key: SettingKey, value: Option<String> },
-    /// A field has the value that it has after the repair.
+    /// The field of this difference has the value that the repair gives it.
     Field(Difference),
 }
 
 /// Rendered objects, with the settings of their servers.
 pub(super) struct Rendering {
     pub(super) set: ManifestSet,
+    /// Which containers of `set` run Redis or Sentinel.
     pub(super) roles: Roles,
     settings: BTreeMap<SettingKey, String>,
 }
@@ -87,7 +93,8 @@ impl Rendering {
         match want {
             Want::Claim { workload, .. } => {
                 let Some(redis) = self.redis(workload) else { return false };
-                // An existing claim would be a guess, and several pods must not share one.
+                // The objects must define the claim: to name an existing one would be a guess.
+                // Several pods must not share one claim.
                 let defines_claim = redis.claim_size(&ObjectIndex::new(&self.set)).is_some();
                 let has_claim_per_pod = redis.server.replicas == Some(1)
                     || matches!(redis.data.volume, Volume::Template { .. });
@@ -120,10 +127,11 @@ impl Rendering {
     /// Returns the words that a field has in these objects, without comments.
     fn words_of_field(&self, field: &Difference) -> BTreeSet<String> {
         let Some(object) = self.set.get(&field.key) else { return BTreeSet::new() };
-        let text = object.text_at(&field.pointer).map(Value::from);
+        // `text_at` decodes the data of a Secret. It finds only strings.
+        let decoded_text = object.text_at(&field.pointer).map(Value::from);
 
         let mut texts = Vec::new();
-        if let Some(value) = text.as_ref().or(object.at(&field.pointer)) {
+        if let Some(value) = decoded_text.as_ref().or(object.at(&field.pointer)) {
             every_text(value, &mut texts);
         }
         texts
@@ -176,9 +184,9 @@ pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
                 _ => (name.to_owned(), line.values.join(" ")),
             };
 
-            let known = in_force.entry(full_name).or_default();
-            *known = if REPEATABLE_SETTINGS.contains(&name) && !known.is_empty() {
-                format!("{known}\n{value}")
+            let stored_value = in_force.entry(full_name).or_default();
+            *stored_value = if REPEATABLE_SETTINGS.contains(&name) && !stored_value.is_empty() {
+                format!("{stored_value}\n{value}")
             } else {
                 value
             };
@@ -192,68 +200,72 @@ fn is_within(field: &Difference, names: &[&str]) -> bool {
     field.pointer.split('/').any(|token| names.contains(&token))
 }
 
-/// Whether a field can bring settings to a server.
+/// Whether a field can pass settings to a server: as its command line, its environment or a mounted
+/// file.
 fn carries_settings(field: &Difference) -> bool {
     // The command below `exec` is that of a probe or a hook.
-    let is_in_start = is_within(field, &["command", "args", "env"]) && !is_within(field, &["exec"]);
-    is_in_start || ["ConfigMap", "Secret"].contains(&field.key.kind.as_str())
+    let is_in_start_command =
+        is_within(field, &["command", "args", "env"]) && !is_within(field, &["exec"]);
+    is_in_start_command || ["ConfigMap", "Secret"].contains(&field.key.kind.as_str())
 }
 
+/// Whether the difference adds a claim or a field of one, or lies in one of the [`STORAGE_FIELDS`].
 fn is_storage(field: &Difference) -> bool {
     let adds_to_claim = field.key.kind == "PersistentVolumeClaim" && field.before.is_none();
     adds_to_claim || is_within(field, &STORAGE_FIELDS)
 }
 
-/// The goal of a repair.
+/// The results that a chart must render for a repair, and what else it may change to get there.
 pub(super) struct RepairGoal {
     /// A claim comes first, then settings, then fields.
     pub(super) wants: Vec<Want>,
-    /// The words that the repair itself removes.
+    /// The words that the repair itself removes from fields. New values may remove them too.
     removed_words: BTreeSet<String>,
-    /// The workloads whose settings must stay.
+    /// The workloads whose settings must not change.
     spared_workloads: BTreeSet<ObjectKey>,
 }
 
 impl RepairGoal {
-    /// Derives the goal from the objects before and after a repair. `needs_claim` is a Redis that
-    /// needs a claim, even if the repair knows no edit for that.
+    /// Derives the goal from the objects before and after a repair. `redis_needing_claim` must
+    /// get a claim for its data, even if the repair has no edit that adds one.
     pub(super) fn between(
         before: &Rendering,
         after: &Rendering,
-        needs_claim: Option<&Redis>,
+        redis_needing_claim: Option<&Redis>,
     ) -> Self {
-        let mut fields = before.set.differences(&after.set);
-        let removed_words = before.words_missing_in(after, &fields);
+        let mut changed_fields = before.set.differences(&after.set);
+        let removed_words = before.words_missing_in(after, &changed_fields);
         let settings = before.changed_settings(after);
 
-        // If the repair only adds settings, the chart may write them anywhere. But a new script is
-        // more than the settings that it shows.
+        // If the repair only adds settings, the chart may write them in any field. If it adds other
+        // words too, such as a new script, the changed fields themselves are wanted.
         if !settings.is_empty() {
             let setting_words: BTreeSet<String> = settings
                 .iter()
                 .flat_map(|setting| words_of_setting(setting.key, setting.new))
                 .collect();
-            let carriers = fields.iter().filter(|field| carries_settings(field));
-            let added_words = after.words_missing_in(before, carriers);
+            let fields_with_settings =
+                changed_fields.iter().filter(|field| carries_settings(field));
+            let added_words = after.words_missing_in(before, fields_with_settings);
             if added_words.is_subset(&setting_words) {
-                fields.retain(|field| !carries_settings(field));
+                changed_fields.retain(|field| !carries_settings(field));
             }
         }
 
         let mut wants = Vec::new();
-        let moves_mount = fields.iter().any(|field| field.pointer.ends_with("/mountPath"));
-        if let Some(redis) = needs_claim
+        let moves_mount = changed_fields.iter().any(|field| field.pointer.ends_with("/mountPath"));
+        if let Some(redis) = redis_needing_claim
             && !moves_mount
             && !matches!(redis.data.volume, Volume::Claim { .. } | Volume::Template { .. })
         {
             let workload = redis.server.id.workload.clone();
             wants.push(Want::Claim { workload, size: new_claim_size(before, redis) });
-            fields.retain(|field| !is_storage(field));
+            changed_fields.retain(|field| !is_storage(field));
         }
         for setting in settings {
             wants.push(Want::Setting { key: setting.key.clone(), value: setting.new.cloned() });
         }
-        wants.extend(fields.into_iter().map(Want::Field));
+        wants.extend(changed_fields.into_iter().map(Want::Field));
 
         Self { wants, removed_words, spared_workloads: BTreeSet::new() }
     }
@@ -279,17 +291,22 @@ impl RepairGoal {
 
     /// Whether every difference between the renderings is wanted, or serves a wanted result.
     ///
-    /// `is_switch` says that the new values switch persistence on. Such a switch may bring all the
-    /// settings and fields that belong to persistence.
-    pub(super) fn explains(&self, before: &Rendering, after: &Rendering, is_switch: bool) -> bool {
+    /// `enables_persistence` says that the new values switch persistence on. Such values may change
+    /// all the settings and fields that belong to persistence.
+    pub(super) fn explains(
+        &self,
+        before: &Rendering,
+        after: &Rendering,
+        enables_persistence: bool,
+    ) -> bool {
         let settings = before.changed_settings(after);
-        if !settings.iter().all(|setting| self.allows_setting(setting, is_switch)) {
+        if !settings.iter().all(|setting| self.allows_setting(setting, enables_persistence)) {
             return false;
         }
 
         // Any other field may only change in order to bring settings to a server.
         let mut other_fields = before.set.differences(&after.set);
-        other_fields.retain(|field| !self.allows_field(field, is_switch));
+        other_fields.retain(|field| !self.allows_field(field, enables_persistence));
         let only_carry_settings = other_fields
             .iter()
             .all(|field| carries_settings(field) || is_within(field, &["volumes", "volumeMounts"]));
@@ -301,14 +318,15 @@ impl RepairGoal {
             .iter()
             .flat_map(|setting| words_of_setting(setting.key, setting.old))
             .collect();
+        // Those fields may only lose words that the repair removes or that a changed setting had.
         before.words_missing_in(after, &other_fields).iter().all(|word| {
-            // Scripts repeat numbers such as the grace period.
+            // A script may repeat a number that has changed, such as the grace period.
             let is_number = word.parse::<u32>().is_ok();
             is_number || self.removed_words.contains(word) || replaced_words.contains(word)
         })
     }
 
-    fn allows_setting(&self, setting: &ChangedSetting<'_>, is_switch: bool) -> bool {
+    fn allows_setting(&self, setting: &ChangedSetting<'_>, enables_persistence: bool) -> bool {
         if self.spared_workloads.contains(&setting.key.workload) {
             return false;
         }
@@ -318,19 +336,21 @@ impl RepairGoal {
             let Want::Setting { key, value } = want else { return false };
             key.name == name && value.as_ref() == setting.new
         });
-        let may_come_with_switch = PERSISTENCE_SETTINGS.contains(&name) || setting.old.is_none();
-        is_wanted || (is_switch && may_come_with_switch)
+        let may_come_with_persistence =
+            PERSISTENCE_SETTINGS.contains(&name) || setting.old.is_none();
+        is_wanted || (enables_persistence && may_come_with_persistence)
     }
 
-    fn allows_field(&self, field: &Difference, is_switch: bool) -> bool {
+    fn allows_field(&self, field: &Difference, enables_persistence: bool) -> bool {
         let is_wanted = self
             .wants
             .iter()
             .any(|want| matches!(want, Want::Field(wanted) if is_wanted_change(field, wanted)));
-        let may_come_with_switch = is_storage(field) || is_within(field, &STORAGE_RELATED_FIELDS);
-        // A chart restarts its pods by an annotation.
+        let may_come_with_persistence =
+            is_storage(field) || is_within(field, &STORAGE_RELATED_FIELDS);
+        // A chart changes an annotation to make its pods restart.
         let sets_annotation = is_within(field, &["annotations"]) && field.after.is_some();
-        is_wanted || sets_annotation || (is_switch && may_come_with_switch)
+        is_wanted || sets_annotation || (enables_persistence && may_come_with_persistence)
     }
 }
 
@@ -350,8 +370,11 @@ fn is_wanted_change(field: &Difference, wanted: &Difference) -> bool {
         return true;
     }
 
-    let Some(below) = field.pointer.strip_prefix(&wanted.pointer) else { return false };
-    let wanted_value = wanted.after.as_ref().and_then(|value| pointer::get(value, below));
+    let Some(pointer_below_wanted) = field.pointer.strip_prefix(&wanted.pointer) else {
+        return false;
+    };
+    let wanted_value =
+        wanted.after.as_ref().and_then(|value| pointer::get(value, pointer_below_wanted));
     let new_value = field.after.as_ref().filter(|value| !value.is_null());
     field.key == wanted.key && wanted_value == new_value
 }

@@ -1,7 +1,8 @@
-//! Decides from its steps and manifests whether a case needs a full-size cluster.
+//! Decides from its steps and manifests whether a [`Case`], one scenario on one system, needs a
+//! full-size Kubernetes cluster.
 //!
 //! A case is *small* if it fits on [`SMALL_CLUSTER_WORKERS`] nodes. Once only small cases are left,
-//! a run can do without the other nodes. In doubt, a case needs all nodes.
+//! a run can do without the other nodes. In doubt, a case counts as needing all nodes.
 
 use super::{Case, sharing::EVENT_PODS_PER_JOB};
 use crate::{
@@ -12,8 +13,8 @@ use crate::{
 use cucumber::gherkin::StepType;
 use std::collections::BTreeSet;
 
-/// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests the
-/// most that a small deployment may.
+/// The number of Redis and Sentinel pods that fit on a small cluster at once, if each requests
+/// [`MAX_MILLICORES_PER_POD`] and [`MAX_BYTES_PER_POD`].
 const PODS_ON_FEW_NODES: usize = 8;
 /// The most CPU that a small deployment may request per Redis or Sentinel pod.
 const MAX_MILLICORES_PER_POD: u64 = 450;
@@ -33,7 +34,8 @@ impl Case {
     fn asks_for_nodes(&self) -> bool {
         let steps = &self.scenario.steps;
         let hits_a_node = self.injected_at_least_in_part().any(|event| event.traits().hits_node);
-        // Built-in features state how many nodes they need for more pods. Custom ones need not.
+        // A built-in feature that adds pods states how many nodes it needs. A user's own feature
+        // may add pods without stating that.
         let may_grow = steps.any_has(Property::MayAddPods) && !self.is_built_in();
         steps.any_has(Property::NeedsNodes) || hits_a_node || may_grow
     }
@@ -41,31 +43,35 @@ impl Case {
     /// Whether the case runs as well on a small cluster as on a full one, even beside other small
     /// cases.
     pub(super) async fn is_small(&self) -> bool {
+        // A mutant is a deliberate change to the system, under which a guarantee must fail.
         if self.asks_for_nodes() || self.mutant.is_some() {
             return false;
         }
-        if self.subject.old_manifests().await.is_some() || self.subject.redis().await.is_empty() {
+        let has_old_manifests = self.subject.old_manifests().await.is_some();
+        if has_old_manifests || self.subject.redis().await.is_empty() {
             return false;
         }
 
         let deployed = if self.tests_one_redis() && !self.runs_applications() {
-            self.subject.needed().await.map(|(set, _)| set)
+            self.subject.needed().await.map(|(needed_by_redis, _)| needed_by_redis)
         } else {
             self.subject.manifests().await
         };
-        let pods = self.subject.weight().await;
-        pods <= SMALL_CLUSTER_WORKERS && deployed.is_ok_and(|set| fits_few_nodes(&set, pods as u64))
+        let server_pods = self.subject.weight().await;
+        server_pods <= SMALL_CLUSTER_WORKERS
+            && deployed.is_ok_and(|set| fits_few_nodes(&set, server_pods as u64))
     }
 }
 
-/// Whether the set fits on a small cluster. `servers` is the number of its Redis and Sentinel pods.
-fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
+/// Whether the manifests fit on a small cluster. `server_pods` is the number of their Redis and
+/// Sentinel pods.
+fn fits_few_nodes(set: &ManifestSet, server_pods: u64) -> bool {
     let mut spread_pods = 0_u64;
     let mut total_millicores = 0_u64;
     let mut total_bytes = 0_u64;
 
     for workload in set.workloads() {
-        // A DaemonSet has as many pods as there are nodes.
+        // A DaemonSet has no number of replicas: it has as many pods as there are nodes.
         let Some(replicas) = workload.replicas() else { return false };
         // A host port also keeps the pods of other scenarios off the node.
         if uses_host_port(workload) {
@@ -87,8 +93,8 @@ fn fits_few_nodes(set: &ManifestSet, servers: u64) -> bool {
     }
 
     spread_pods <= SMALL_CLUSTER_WORKERS as u64
-        && total_millicores <= MAX_MILLICORES_PER_POD * servers
-        && total_bytes <= MAX_BYTES_PER_POD * servers
+        && total_millicores <= MAX_MILLICORES_PER_POD * server_pods
+        && total_bytes <= MAX_BYTES_PER_POD * server_pods
 }
 
 fn spreads_over_nodes(workload: Workload<'_>) -> bool {
@@ -124,8 +130,10 @@ pub(crate) struct NodeDemand {
 }
 
 impl NodeDemand {
-    /// `jobs` is the number of running Redis and Sentinel pods at which no further case begins.
+    /// Finds the cases that need all nodes. `jobs` is the number of running Redis and Sentinel pods
+    /// at which no further case begins.
     pub(crate) async fn for_cases(cases: &[Case], jobs: usize) -> Self {
+        // The pods of a scenario that injects an event mostly wait, so several count as one job.
         let has_events = cases.iter().any(Case::tests_one_redis);
         let pod_limit = if has_events { jobs * EVENT_PODS_PER_JOB } else { jobs };
 
@@ -135,7 +143,8 @@ impl NodeDemand {
             if case.reads_only_files() {
                 continue;
             }
-            total_pods += case.subject.weight().await;
+            let server_pods = case.subject.weight().await;
+            total_pods += server_pods;
             if !case.is_small().await {
                 large_cases.insert(index);
             }

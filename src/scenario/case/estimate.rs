@@ -1,6 +1,7 @@
-//! Estimates how long a case takes on a cluster, from its tags, its steps and its manifests.
+//! Estimates how long a [`Case`], one scenario on one system, takes on a cluster.
 //!
-//! The estimate does not depend on the machine.
+//! The estimate uses the tags, the steps and the manifests, and does not depend on the machine. An
+//! *event* is a disruption that a step injects, such as the deletion of a pod.
 
 use super::Case;
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
 use cucumber::gherkin::{Step, StepType};
 use std::time::Duration;
 
-/// The time for any step.
+/// The base time that every step takes.
 const STEP_TIME: Duration = Duration::from_secs(2);
 /// The time to deploy the manifests, not counting their pods.
 const DEPLOY_TIME: Duration = Duration::from_secs(10);
@@ -30,18 +31,20 @@ const LONGEST_WAIT: Duration = Duration::from_hours(24);
 /// Estimates the time from the first step to the last.
 pub(crate) async fn expected_time(case: &Case) -> Duration {
     let steps = &case.scenario.steps;
-    let actions = steps.with_roles().filter(|(_, role)| *role == StepType::When).count();
-    let pods_time = times(POD_START_TIME, case.subject.weight().await);
+    let action_count = steps.with_roles().filter(|(_, role)| *role == StepType::When).count();
+    let server_pods = case.subject.weight().await;
+    let pods_time = times(POD_START_TIME, server_pods);
 
-    // The start of a shared deployment is not counted.
-    let deploys = actions > 0 || steps.any_has(Property::StartsRedis);
+    // `Disturbs` means that the scenario may disrupt the whole cluster, and `Changes` that it has a
+    // deployment of its own. The start of a deployment that scenarios share is not counted.
+    let deploys = action_count > 0 || steps.any_has(Property::StartsRedis);
     let start_time = match case.manner() {
         Manner::Disturbs => DEPLOY_TIME + pods_time + NODE_RESTART_TIME,
         Manner::Changes if deploys => DEPLOY_TIME + pods_time,
         _ => Duration::ZERO,
     };
 
-    let steps_time = times(STEP_TIME, steps.len()) + times(ACTION_TIME, actions);
+    let steps_time = times(STEP_TIME, steps.len()) + times(ACTION_TIME, action_count);
     // A rollout starts each pod again.
     let rollouts_time = times(pods_time, case.rollout_count());
     let minimum_wait = if case.is_tagged("long") { LONG_WAIT } else { Duration::ZERO };
@@ -55,7 +58,8 @@ fn times(time: Duration, count: usize) -> Duration {
 }
 
 impl Case {
-    /// Whether the scenario has the tag `@long`, waits as long as that tag implies, or fills Redis.
+    /// Whether the scenario has the tag `@long`, waits as long as that tag implies, or injects an
+    /// event that runs only on request, such as one that fills Redis.
     pub(crate) fn is_long(&self) -> bool {
         let wait = self.total_stated_wait();
         self.is_tagged("long")
@@ -78,7 +82,7 @@ impl Case {
 /// Returns the duration that a step states for itself. A limit such as `within 60 seconds` does not
 /// count.
 fn stated_wait(step: &Step) -> Option<Duration> {
-    // The `{wait}` of a check includes its preposition.
+    // In a `Then` step, the `{wait}` parameter includes the word "for".
     let text = Property::Lasts.last_argument(step)?.trim_start_matches(" for ");
     let wait = duration(text).ok()?;
     Some(wait.min(LONGEST_WAIT))

@@ -1,7 +1,13 @@
 //! Defines the cases of a run and the environments in which they run; it runs no scenario.
 //!
-//! A [`Case`] is one scenario of one system, perhaps under a mutant. Its [`Subject`] holds the
-//! system's manifests, and a [`Provider`] creates its environment.
+//! A [`Case`] is one Gherkin scenario of one system under test. Its [`Subject`] holds the system's
+//! manifests, and a [`Provider`] creates the environment to which they are deployed.
+//!
+//! * A *guarantee* is a `Rule` of a feature file, which its scenarios test.
+//! * A *generic* feature applies to any manifests. Its scenarios inject *events*: disruptions such
+//!   as the deletion of a pod.
+//! * A *mutant* is a deliberate change to the system, under which a guarantee must fail.
+//! * A *remark* is a sentence that the report shows beside the results.
 
 mod demand;
 mod estimate;
@@ -35,13 +41,14 @@ use std::{path::Path, sync::Arc, time::Duration};
 pub(crate) use subject::{ExporterCrash, FirstStart, OldManifests, SubjectParts};
 pub use subject::{Rendered, Subject, Variant};
 
-/// The tag of scenarios which guarantee that the manifests start. A pod that does not start
-/// violates them and blocks the others.
+/// The tag of scenarios which guarantee that the manifests start. If a pod does not start, these
+/// scenarios count as violated, and all other scenarios as blocked.
 pub(crate) const DEPLOYS: &str = "deploys";
 /// The tag of scenarios which guarantee that metrics can be scraped. An exporter that crashes
 /// violates them.
 pub(crate) const METRICS: &str = "metrics";
-/// The tag of scenarios that test a guarantee in an additional way. They form an ignored test.
+/// The tag of scenarios that test a guarantee in an additional way. In a test program they form a
+/// test that is marked as ignored.
 pub(crate) const VARIANT: &str = "variant";
 
 const MAX_SLUG_LENGTH: usize = 80;
@@ -80,8 +87,8 @@ pub trait Provider: Send + Sync {
     #[doc(hidden)]
     fn needs_few_nodes(&self) {}
 
-    /// Installs an operator for the whole run, and waits until it runs. Returns a remark if it was
-    /// left out.
+    /// Installs an operator for the whole run, and waits until it runs. Returns a remark if the
+    /// operator was left out.
     ///
     /// # Errors
     /// Fails if the operator does not start. The error includes its log.
@@ -138,7 +145,7 @@ pub struct Case {
     pub scenario: Arc<Scenario>,
     /// The index of the Redis that a generic feature tests, if the manifests have several.
     pub redis: Option<usize>,
-    /// The change that is made before the scenario runs.
+    /// The deliberate change that is made to the system before the scenario runs, if any.
     pub mutant: Option<&'static Mutant>,
     /// The number of the repetition, from 1.
     pub repetition: usize,
@@ -219,10 +226,11 @@ impl Case {
         Self { redis: Some(index), scenario: Arc::new(scenario), ..self.clone() }
     }
 
-    /// Whether this case can be skipped, because its event runs on another Redis of the same set.
+    /// Whether this case can be skipped, because its event runs on another Redis of the same
+    /// replication set (a master with its replicas, or the shards of a Cluster).
     ///
-    /// The first call chooses these representatives. From then on, their results count for the
-    /// Redis that they represent.
+    /// That other Redis is called the representative. The first call chooses all representatives.
+    /// From then on, their results count for the Redis servers that they represent.
     pub(crate) async fn is_represented(&self) -> bool {
         let Some(redis) = self.redis else { return false };
         let Some(event) = self.tagged_event() else { return false };
@@ -230,26 +238,30 @@ impl Case {
         let Ok((set, _)) = subject.needed().await else { return false };
         let applications = subject.applications().await;
 
-        // The results of workers are listed beside the results for the data of their own Redis.
+        // The results of an application are listed beside the results for the data of its own
+        // Redis, so that Redis must be tested itself.
         if subject.runs_applications() {
             return false;
         }
 
-        let sets = subject.sets.get_or_init(|| {
+        let representatives = subject.sets.get_or_init(|| {
             sets::SetRepresentatives::choose(&ObjectIndex::new(&set), |redis| {
                 subject.config.usage(&applications, redis)
             })
         });
-        for remark in &sets.remarks {
+        for remark in &representatives.remarks {
             subject.remark(remark);
         }
-        !sets.runs(redis, event)
+        !representatives.runs(redis, event)
     }
 
-    /// Returns the other Redis of the set for which the result of this case counts.
+    /// Returns the other Redis servers of the replication set for which the result of this case
+    /// counts.
     pub(crate) fn represented_redis(&self) -> Vec<ContainerId> {
         match (self.subject.sets.get(), self.redis, self.tagged_event()) {
-            (Some(sets), Some(redis), Some(event)) => sets.represented_by(redis, event),
+            (Some(representatives), Some(redis), Some(event)) => {
+                representatives.represented_by(redis, event)
+            }
             _ => Vec::new(),
         }
     }
@@ -283,11 +295,11 @@ impl Case {
             return true;
         }
 
-        // The other events report why the manifests cannot be read.
+        // If the manifests cannot be read, the cases of the events that always apply report why.
         let Ok((set, _)) = self.subject.needed().await else { return false };
         let roles = Roles::of(&set);
-        let index = self.redis.unwrap_or(0);
-        let Some(redis) = roles.redis.get(index) else { return false };
+        let redis_index = self.redis.unwrap_or(0);
+        let Some(redis) = roles.redis.get(redis_index) else { return false };
         if unmet_need(&roles, redis, event).is_some() {
             return false;
         }
@@ -295,7 +307,8 @@ impl Case {
         match needs {
             EventNeeds::Restore => self.subject.applications().await.restores(redis),
             EventNeeds::OldManifests => match self.subject.old_manifests().await {
-                Some(Ok(old_set)) => old_set.counterpart(&set, index).is_some(),
+                // A Redis that the new manifests add has nothing to be upgraded from.
+                Some(Ok(old_set)) => old_set.counterpart(&set, redis_index).is_some(),
                 Some(Err(_)) => true,
                 None => false,
             },
@@ -323,7 +336,8 @@ impl Case {
         self.scenario.steps.any_has(Property::StartsApplications)
     }
 
-    /// Whether this is a generic scenario about applications, and its Redis has none that may run.
+    /// Whether this is a generic scenario about applications, and the user allows none of the
+    /// applications of its Redis to run.
     pub(crate) async fn lacks_workers(&self) -> bool {
         if !self.is_generic() || !self.runs_applications() {
             return false;
@@ -340,8 +354,8 @@ impl Case {
         self.events_in_steps(Property::InjectsEvent)
     }
 
-    /// Like [`Self::injected_events`], but includes events of which a step injects only the last
-    /// fault.
+    /// Like [`Self::injected_events`], but also includes an event of several faults if a step
+    /// injects only its last fault.
     fn injected_at_least_in_part(&self) -> impl Iterator<Item = survival::Event> {
         self.injected_events().chain(self.events_in_steps(Property::InjectsEndOfEvent))
     }
@@ -356,7 +370,8 @@ impl Case {
         self.scenario.tags.iter().any(|candidate| candidate == tag)
     }
 
-    /// Whether the feature applies to any manifests, so that they alone decide what is guaranteed.
+    /// Whether the scenario belongs to a generic feature. Such a feature applies to any manifests,
+    /// so the manifests alone decide what is guaranteed.
     #[must_use]
     pub fn is_generic(&self) -> bool {
         crate::verdicts::is_generic(&self.guarantee)

@@ -2,7 +2,9 @@
 //! once.
 //!
 //! The manifests of such a Redis have no StatefulSet or Deployment to analyze. The objects that the
-//! operator created are added to them, and count as manifests for the rest of the run.
+//! operator created are added to them, and count as manifests for the rest of the run. The
+//! [`Subject`] is the system under test. It holds the manifests, and a list of the Redis resources
+//! that are [`Untested`] because nothing runs them.
 
 use super::{Provider, Subject};
 use crate::{
@@ -35,21 +37,22 @@ const EXPORTED_KINDS: [&str; 7] = [
 ];
 /// How long an operator may take to create its first workload.
 const FIRST_WORKLOAD_TIMEOUT: Duration = Duration::from_secs(40);
-/// How long it may take for all workloads. Some create the next only when the first is ready.
+/// How long an operator may take to create all workloads. Some operators create the next workload
+/// only when the first is ready.
 const ALL_WORKLOADS_TIMEOUT: Duration = Duration::from_secs(120);
 /// An operator counts as done once its workloads are ready and nothing has changed for this long.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Returns the subject with the objects that operators create for it. `trees` are the folders in
-/// which to search for the operators' manifests.
+/// Returns the subject with the objects that operators create for it. The operators' manifests are
+/// searched for in `search_folders`.
 ///
 /// # Errors
 /// Fails if an operator cannot be installed, or the cluster fails.
 pub(crate) async fn resolve(
     subject: &Arc<Subject>,
     provider: &dyn Provider,
-    trees: &[PathBuf],
+    search_folders: &[PathBuf],
     redactor: &Redactor,
 ) -> anyhow::Result<Arc<Subject>> {
     let mut untested = subject.untested().to_vec();
@@ -66,7 +69,7 @@ pub(crate) async fn resolve(
     let discovery = OperatorDiscovery { subject, provider, redactor };
     let mut operator_keys = BTreeSet::new();
     for resource in &resources {
-        let operator = discovery.find_operator(resource, &original, trees).await?;
+        let operator = discovery.find_operator(resource, &original, search_folders).await?;
         operator_keys.extend(discovery.install_operator(resource, &operator).await?);
     }
 
@@ -113,6 +116,7 @@ struct DiscoveryOutcome<'r> {
     failure: Option<String>,
 }
 
+/// Installs operators and applies their custom resources, to learn which objects they create.
 struct OperatorDiscovery<'a> {
     subject: &'a Subject,
     provider: &'a dyn Provider,
@@ -121,20 +125,21 @@ struct OperatorDiscovery<'a> {
 
 impl OperatorDiscovery<'_> {
     /// Returns the objects that install the operator of a resource. They are taken from the
-    /// manifests, and from `trees` as long as the definition or the workload is missing.
+    /// manifests, and from `search_folders` as long as the CustomResourceDefinition or the
+    /// operator's workload is missing.
     async fn find_operator(
         &self,
         resource: &Object,
         manifests: &ManifestSet,
-        trees: &[PathBuf],
+        search_folders: &[PathBuf],
     ) -> anyhow::Result<Vec<Object>> {
         let mut objects = installation(resource, &manifests.objects);
-        for tree in trees {
+        for folder in search_folders {
             if has_definition(&objects, resource) && objects.iter().any(is_workload) {
                 break;
             }
             objects
-                .extend(load_for_api_group(tree, resource.group(), &self.subject.options).await?);
+                .extend(load_for_api_group(folder, resource.group(), &self.subject.options).await?);
             objects = installation(resource, &objects);
         }
         Ok(objects)
@@ -151,6 +156,7 @@ impl OperatorDiscovery<'_> {
             return Ok(Vec::new());
         }
 
+        // Register the operator's secrets, so that its errors do not show them.
         self.redactor.objects(objects.iter().map(|object| &object.json));
         let remark = self
             .provider
@@ -161,9 +167,9 @@ impl OperatorDiscovery<'_> {
             self.subject.remark(remark);
         }
 
-        let installed =
+        let workloads_and_definition =
             objects.iter().filter(|object| is_workload(object) || object.defines(resource));
-        Ok(installed.map(Object::key).collect())
+        Ok(workloads_and_definition.map(Object::key).collect())
     }
 
     /// Returns the manifests from before an upgrade, with the objects that operators create for
@@ -202,7 +208,8 @@ impl OperatorDiscovery<'_> {
         set: &mut ManifestSet,
         resources: &[&'r Object],
     ) -> anyhow::Result<Vec<DiscoveryOutcome<'r>>> {
-        let target = self.provider.start("operator", false).await?;
+        let needs_cluster_alone = false;
+        let target = self.provider.start("operator", needs_cluster_alone).await?;
         let outcomes = self.run_resources(target.as_ref(), set, resources).await;
         let teardown = target.down().await;
 
@@ -376,7 +383,8 @@ async fn await_objects(
         let live = list_exported_kinds(target, resource.namespace()).await?;
         let created = ManifestSet { objects: export(resource, &live), remarks: Vec::new() };
         if created.objects.len() != last_progress.object_count {
-            // This brings their images to the nodes. Each event reports an image that is missing.
+            // Applying the objects brings their images to the nodes. If an image is missing, each
+            // scenario that injects a fault reports that later.
             match target.apply(&created.objects).await {
                 Ok(_) => {}
                 Err(TargetError::Unsupported(_)) => return Ok(Poll::Ready(created)),
@@ -424,7 +432,8 @@ fn are_workloads_ready(live: &[Value]) -> bool {
         .all(|workload| workload["status"]["readyReplicas"] == workload["spec"]["replicas"])
 }
 
-/// Removes each `storageClassName` that names none of the classes, and returns the removed names.
+/// Removes each `storageClassName` that names none of these StorageClasses, and returns the removed
+/// names.
 fn drop_unknown_classes(value: &mut Value, classes: &[Value]) -> Vec<Value> {
     let mut dropped = Vec::new();
     match value {
@@ -434,8 +443,9 @@ fn drop_unknown_classes(value: &mut Value, classes: &[Value]) -> Vec<Value> {
             }
         }
         Value::Object(fields) => {
-            let wanted = fields.get("storageClassName");
-            let is_known = classes.iter().any(|class| Some(&class["metadata"]["name"]) == wanted);
+            let class_name = fields.get("storageClassName");
+            let is_known =
+                classes.iter().any(|class| Some(&class["metadata"]["name"]) == class_name);
             if !is_known && let Some(name) = fields.shift_remove("storageClassName") {
                 dropped.push(name);
             }

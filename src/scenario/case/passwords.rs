@@ -1,19 +1,20 @@
 //! Removes passwords from the names of cases, before a report, a folder or a namespace is named
-//! after them.
+//! after them. A [`Case`] is one Gherkin scenario on one system under test.
 
 use super::Case;
 use crate::{base::redact::Redactor, plan::spec::Scenario};
 use std::sync::Arc;
 
-/// Words that steps use as passwords that must fail. They are not redacted: a gap in "a wrong
-/// password is refused" would hide no secret.
+/// Words that steps use as passwords that must be refused. They are not redacted, because removing
+/// "wrong" from the name "a wrong password is refused" would hide no secret.
 const ADJECTIVES: [&str; 8] =
     ["wrong", "bad", "invalid", "incorrect", "old", "new", "other", "another"];
 
-/// Redacts the passwords of a system's features and manifests in the names of its custom cases.
+/// Redacts the passwords of a system's features and manifests in the names of its cases, if the
+/// user has written features for that system.
 pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
     for system_cases in cases.chunk_by_mut(|a, b| Arc::ptr_eq(&a.subject, &b.subject)) {
-        // Our features are public, so their names hold no secret. A user's own may.
+        // The features that come with the program are public, so their names hold no secret.
         if system_cases.iter().all(|case| case.is_generic() || case.is_built_in()) {
             continue;
         }
@@ -21,7 +22,7 @@ pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
         let subject = Arc::clone(&system_cases[0].subject);
         let redactor = Redactor::default();
         redactor.learn_names(ADJECTIVES);
-        // The first step reports manifests that cannot be read.
+        // If the manifests cannot be read, the first step of each scenario reports that.
         if let Ok(set) = subject.manifests().await {
             set.teach_secrets(&redactor);
         }
@@ -34,6 +35,7 @@ pub(super) async fn hide_in_names(mut cases: Vec<Case>) -> Vec<Case> {
     cases
 }
 
+/// Redacts the name of the feature, the sentence of the guarantee and the name of the scenario.
 fn redact_names(case: &mut Case, redactor: &Redactor) {
     case.feature = redactor.text(&case.feature);
     case.promise = redactor.text(&case.promise);
@@ -43,7 +45,8 @@ fn redact_names(case: &mut Case, redactor: &Redactor) {
         return;
     }
 
-    // The password may have been the only difference from the other scenarios of the Rule.
+    // The password may have been the only difference from the names of the other scenarios of the
+    // guarantee (a Gherkin `Rule`). A number keeps the name unique.
     let number = 1 + index_in_guarantee(case);
     case.scenario =
         Arc::new(Scenario { name: format!("{name} ({number})"), ..case.scenario.as_ref().clone() });

@@ -1,8 +1,11 @@
-//! Chooses the Redis servers on which an event runs, when several form one set.
+//! Chooses the Redis servers on which an event runs, when several form one replication set. An
+//! *event* is a disruption that a scenario injects, such as the deletion of a pod.
 //!
-//! A set is a master with its replicas, or the shards of a Cluster, spread over several workloads.
-//! Members that are configured alike need only one run of an event. The member that is tested is
-//! the *representative* of the others, and its result counts for them.
+//! A *set* is a master with its replicas, or the shards of a Cluster, spread over several
+//! workloads. Members that are configured alike need only one run of an event. The member that is
+//! tested is the *representative* of the others, and its result counts for them.
+//!
+//! A Redis is identified by its position in [`Roles::redis`].
 
 use crate::{
     manifest::{
@@ -14,7 +17,7 @@ use crate::{
     survival::{Event, events::EventNeeds},
 };
 
-/// The representatives of all Redis servers of a subject.
+/// The representatives of all Redis servers of one system under test.
 #[derive(Debug, Default)]
 pub(crate) struct SetRepresentatives {
     /// One entry for each Redis, in the order of [`Roles::redis`].
@@ -50,9 +53,9 @@ impl SetRepresentatives {
         let roles = Roles::from_index(index);
         let usages: Vec<RedisUsage> = roles.redis.iter().map(usage).collect();
 
-        let mut sets = Self::default();
+        let mut representatives = Self::default();
         for (position, redis) in roles.redis.iter().enumerate() {
-            sets.members.push(SetMember {
+            representatives.members.push(SetMember {
                 id: redis.server.id.clone(),
                 for_workload_events: position,
                 for_set_events: position,
@@ -60,14 +63,14 @@ impl SetRepresentatives {
         }
 
         for set in roles.replication_sets(index) {
-            let tested = sets.choose_representatives(&set, &roles, &usages, index);
+            let tested = representatives.choose_representatives(&set, &roles, &usages, index);
             for position in tested {
-                if let Some(remark) = sets.remark(position, index) {
-                    sets.remarks.push(remark);
+                if let Some(remark) = representatives.remark(position, index) {
+                    representatives.remarks.push(remark);
                 }
             }
         }
-        sets
+        representatives
     }
 
     /// Assigns representatives to the members of one set. Returns the members that are tested
@@ -84,6 +87,7 @@ impl SetRepresentatives {
             let redis = &roles.redis[position];
             let is_cluster = redis.is_cluster();
 
+            // The members that are tested already and could represent this one.
             let mut alike = Vec::new();
             if !shares_claim(redis, roles) {
                 alike.clone_from(&tested);
@@ -96,7 +100,8 @@ impl SetRepresentatives {
                 .copied()
                 .find(|&other| covers_usage(&usages[other], &usages[position], is_cluster))
                 .unwrap_or(position);
-            // A failover in a Cluster tests one shard.
+            // A failover in a Cluster tests only one shard, so it counts only for shards that are
+            // alike. Any other set has a single failover, which runs on its first member.
             member.for_set_events =
                 if is_cluster { alike.first().copied().unwrap_or(position) } else { set[0] };
 
@@ -129,19 +134,19 @@ impl SetRepresentatives {
         ))
     }
 
-    /// Whether the event runs on the Redis with this index.
-    pub(super) fn runs(&self, redis: usize, event: Event) -> bool {
+    /// Whether the event runs on the Redis at this position.
+    pub(super) fn runs(&self, position: usize, event: Event) -> bool {
         self.members
-            .get(redis)
+            .get(position)
             .and_then(|member| member.representative(event))
-            .is_none_or(|tested| tested == redis)
+            .is_none_or(|tested| tested == position)
     }
 
-    /// Returns the other Redis servers that this one represents in the event.
-    pub(crate) fn represented_by(&self, redis: usize, event: Event) -> Vec<ContainerId> {
+    /// Returns the other Redis servers that `representative` represents in the event.
+    pub(crate) fn represented_by(&self, representative: usize, event: Event) -> Vec<ContainerId> {
         let mut represented = Vec::new();
         for (position, member) in self.members.iter().enumerate() {
-            if position != redis && member.representative(event) == Some(redis) {
+            if position != representative && member.representative(event) == Some(representative) {
                 represented.push(member.id.clone());
             }
         }
@@ -161,15 +166,15 @@ impl SetRepresentatives {
         represented
     }
 
-    /// Returns the workload under which the failover of this Redis is listed. `None` if it is
-    /// listed under the Redis itself.
-    pub(crate) fn failover_under(&self, redis: usize) -> Option<String> {
-        let tested = self.members.get(redis)?.for_set_events;
-        (tested != redis).then(|| self.workload_name(tested))
+    /// Returns the workload under which the report lists the failover of this Redis. `None` if it
+    /// is listed under the Redis itself.
+    pub(crate) fn failover_under(&self, position: usize) -> Option<String> {
+        let tested = self.members.get(position)?.for_set_events;
+        (tested != position).then(|| self.workload_name(tested))
     }
 
-    fn workload_name(&self, redis: usize) -> String {
-        self.members[redis].id.workload.to_string()
+    fn workload_name(&self, position: usize) -> String {
+        self.members[position].id.workload.to_string()
     }
 }
 
@@ -180,8 +185,9 @@ fn shares_claim(redis: &Redis, roles: &Roles) -> bool {
         && others.any(|other| other.data == redis.data)
 }
 
-/// Whether a run with the `tested` usage tries every connection of `other`, and is judged by the
-/// same purpose.
+/// Whether testing a Redis with the `tested` usage makes a test of one with the `other` usage
+/// unnecessary. It must try every connection of `other`. If `other` has a known purpose, both must
+/// have the same one, because results are judged by it.
 fn covers_usage(tested: &RedisUsage, other: &RedisUsage, is_cluster: bool) -> bool {
     let purpose_of =
         |usage: &RedisUsage| usage.purpose.as_ref().map(|purpose| (purpose.kind, purpose.origin));
@@ -194,8 +200,8 @@ fn covers_usage(tested: &RedisUsage, other: &RedisUsage, is_cluster: bool) -> bo
     })
 }
 
-/// Whether both are the same connection, or two connections of one client that differ only in the
-/// member that they address.
+/// Whether trying the connection `tried` also tests `wanted`. That holds if both are the same
+/// connection, or two connections of one client that differ only in the member that they address.
 fn covers_connection(tried: &AppConnection, wanted: &AppConnection, is_cluster: bool) -> bool {
     let is_same_connection =
         tried.place == wanted.place && tried.address == wanted.address && tried.dial == wanted.dial;
@@ -208,6 +214,8 @@ fn covers_connection(tried: &AppConnection, wanted: &AppConnection, is_cluster: 
         return false;
     }
 
+    // `dial` holds the parameters with which a test client makes the connection. It is `None` if no
+    // test can try the connection.
     let Some(wanted_dial) = &wanted.dial else { return true };
     let Some(tried_dial) = &tried.dial else { return false };
     let writes_to_replica = wanted_dial.writes && !is_cluster;

@@ -1,7 +1,10 @@
-//! Assigns environments to cases, and decides the order in which the cases begin.
+//! Assigns environments to cases, and decides the order in which the cases begin. A [`Case`] is one
+//! scenario on one system under test. Its environment, a [`Target`], is where its manifests are
+//! deployed: a cluster, or namespaces on a shared cluster.
 //!
-//! Most cases get an environment of their own. Cases tagged `@shared` do not change their
-//! deployment, so they use one together; it is removed when the last of them ends.
+//! Most cases get an environment of their own ([`Manner::Changes`]). Cases tagged `@shared` do not
+//! change their deployment ([`Manner::Looks`]), so they use one together; it is removed when the
+//! last of them ends. A disruptive case needs the cluster for itself ([`Manner::Disturbs`]).
 
 use super::{Case, Provider, expected_time};
 use crate::{
@@ -30,8 +33,8 @@ pub const SHARED: &str = "shared";
 /// The tag of scenarios that mostly wait for delays that the manifests or their defaults impose.
 /// They put no load on the machine, so they run beside the others.
 pub(crate) const WAITS: &str = "waits";
-/// This many pods of an event count as one pod. Without applications and exporters, they mostly
-/// wait for their probes.
+/// When load is counted, this many pods of a scenario that injects an event, such as a failover,
+/// count as one pod. They run without applications and exporters, and mostly wait for their probes.
 pub(crate) const EVENT_PODS_PER_JOB: usize = 3;
 
 impl Case {
@@ -56,7 +59,7 @@ impl Case {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SharingKey {
     system: String,
-    /// The guarantee and the name of the mutant.
+    /// The guarantee and the name of the mutant, if the case runs with such a deliberate change.
     mutant: Option<(&'static str, &'static str)>,
     repetition: usize,
 }
@@ -81,7 +84,8 @@ type AppliedOnce = OnceCell<(Vec<Object>, Applied)>;
 /// An environment that several cases share.
 #[derive(Default)]
 struct SharedEnvironment {
-    /// The number of cases that have not given it back, including those that have not begun.
+    /// The number of cases that have not given the environment back, including those that have not
+    /// begun.
     users: usize,
     target: Arc<OnceCell<Arc<dyn Target>>>,
     applied: Arc<AppliedOnce>,
@@ -97,7 +101,7 @@ pub struct Environments {
     disruptive_cases: AtomicUsize,
 }
 
-/// The released name.
+/// The name under which [`Environments`] was released.
 pub use self::Environments as Places;
 
 impl Environments {
@@ -137,14 +141,19 @@ impl Environments {
     pub async fn take(&self, case: &Case) -> Result<Arc<dyn Target>, TargetError> {
         let name = case.slug();
         let Some(key) = SharingKey::for_case(case) else {
-            return self.provider.start(&name, case.manner() == Manner::Disturbs).await;
+            let needs_cluster_alone = case.manner() == Manner::Disturbs;
+            return self.provider.start(&name, needs_cluster_alone).await;
         };
 
-        let cell = self.lock_shared().get(&key).map(|shared| Arc::clone(&shared.target));
-        let Some(cell) = cell else {
+        let shared_target = self.lock_shared().get(&key).map(|shared| Arc::clone(&shared.target));
+        let Some(shared_target) = shared_target else {
             return Err(TargetError::Missing(format!("place of {name}, which was given back")));
         };
-        cell.get_or_try_init(|| self.provider.start(&name, false)).await.cloned()
+        let needs_cluster_alone = false;
+        shared_target
+            .get_or_try_init(|| self.provider.start(&name, needs_cluster_alone))
+            .await
+            .cloned()
     }
 
     /// Returns the cell for the objects that were applied in the case's shared environment. `None`
@@ -216,25 +225,27 @@ impl Environments {
 ///    environment to end can keep them from finishing.
 /// 5. The rest. Those that deploy more and take longer come first: a late start means a late end.
 pub async fn order(cases: &[Case]) -> Vec<(usize, usize)> {
-    order_on(cases, false).await
+    let can_remove_nodes = false;
+    order_on(cases, can_remove_nodes).await
 }
 
-/// Like [`order`]. With `remove_nodes`, the cases that need all nodes come before the small ones.
-pub(crate) async fn order_on(cases: &[Case], remove_nodes: bool) -> Vec<(usize, usize)> {
+/// Like [`order`]. If the cluster can remove nodes during the run, the cases that need all nodes
+/// come before those that fit on a few.
+pub(crate) async fn order_on(cases: &[Case], can_remove_nodes: bool) -> Vec<(usize, usize)> {
     let mut keys = Vec::with_capacity(cases.len());
     for (index, case) in cases.iter().enumerate() {
-        keys.push(CaseOrderKey::new(index, case, remove_nodes).await);
+        keys.push(CaseOrderKey::new(index, case, can_remove_nodes).await);
     }
     keys.sort();
 
     let mut order = Vec::with_capacity(keys.len());
-    let mut deployed = BTreeSet::new();
+    let mut started_environments = BTreeSet::new();
     for key in keys {
         let Reverse(mut weight) = key.weight;
         if cases[key.index].is_tagged(WAITS) {
             weight = 0;
         } else if let Some(sharing_key) = key.sharing_key {
-            let is_first_user = deployed.insert(sharing_key);
+            let is_first_user = started_environments.insert(sharing_key);
             if !is_first_user {
                 // A case that joins an existing deployment adds almost no load.
                 weight = 1;
@@ -275,9 +286,13 @@ enum CaseGroup {
 }
 
 impl CaseOrderKey {
-    async fn new(index: usize, case: &Case, remove_nodes: bool) -> Self {
-        let pods = case.subject.weight().await;
-        let weight = if case.tests_one_redis() { pods.div_ceil(EVENT_PODS_PER_JOB) } else { pods };
+    async fn new(index: usize, case: &Case, can_remove_nodes: bool) -> Self {
+        let server_pods = case.subject.weight().await;
+        let weight = if case.tests_one_redis() {
+            server_pods.div_ceil(EVENT_PODS_PER_JOB)
+        } else {
+            server_pods
+        };
 
         let group = match case.manner() {
             Manner::Looks => CaseGroup::Shared,
@@ -292,15 +307,17 @@ impl CaseOrderKey {
         let phase = if group == CaseGroup::Other && case.reads_only_files() {
             CasePhase::ReadsOnlyFiles
         } else if group == CaseGroup::Shared {
-            // Any earlier, a shared environment would block a later disruptive case.
+            // If a shared environment started in an earlier phase, it would block the disruptive
+            // cases of the main phase.
             CasePhase::Main
-        } else if remove_nodes && !case.is_small().await {
+        } else if can_remove_nodes && !case.is_small().await {
             CasePhase::NeedsAllNodes
         } else {
             CasePhase::Main
         };
 
-        // Events keep the order of their table.
+        // The generic scenarios, which inject one event each, keep the order in which their events
+        // are listed.
         let time = if case.is_generic() { Duration::ZERO } else { expected_time(case).await };
 
         Self {

@@ -1,8 +1,8 @@
 //! Records the attempts of a run to start the manifests of one system.
 //!
 //! Once a start is certain to fail, other scenarios need not wait for their own start to fail too.
-//! If a rule can repair the fault, the next round of scenarios runs on a repaired copy of the
-//! manifests.
+//! A rule may explain the failure with a [`Finding`], and know a *repair*: edits that remove the
+//! fault. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -23,23 +23,27 @@ const CRASHES_UNTIL_CERTAIN: usize = 3;
 /// Repairs are limited because each can cost another start.
 const MAX_REPAIRS: usize = 5;
 
-/// Starts with the same key are expected to end alike.
+/// Identifies what is started. Starts with the same key are expected to end alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StartKey {
+    /// The hash of each object of the manifests, by its key.
     pub(crate) hashes: BTreeMap<String, String>,
+    /// The containers that were left out because there is no program to run in them.
     pub(crate) left_out: Vec<WithoutProgram>,
+    /// The index of the Redis that is started, if the manifests have several.
     pub(crate) redis: Option<usize>,
 }
 
 /// How a start failed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FailedStart {
-    /// The guarantee whose scenario saw the failure.
+    /// The id of the guarantee whose scenario saw the failure.
     pub(crate) guarantee: String,
     /// Empty if the failure has no title.
     pub(crate) title: String,
     pub(crate) message: String,
     pub(crate) cause: Option<Cause>,
+    /// The locations in the manifests that the failure points to.
     pub(crate) places: Vec<Place>,
     pub(crate) findings: Vec<Finding>,
     /// Whether the files show the fault, so that no other start can do better.
@@ -68,6 +72,7 @@ impl StartAttempts {
         self.failed.iter().find(|start| start.is_visible_in_files || self.is_repeated(start))
     }
 
+    /// Whether [`CRASHES_UNTIL_CERTAIN`] starts have ended with the same crash as this one.
     fn is_repeated(&self, start: &FailedStart) -> bool {
         let Some(crash) = &start.cause else { return false };
         let same_crashes = self.failed.iter().filter(|other| other.has_cause(crash)).count();
@@ -87,8 +92,8 @@ struct ProposedRepair {
 struct RepairHistory {
     are_allowed: bool,
     proposed: Vec<ProposedRepair>,
-    /// How many of the proposed repairs scenarios use. It grows only while no scenario runs,
-    /// because some share a deployment.
+    /// How many of the proposed repairs are *adopted*, which means that scenarios use them. The
+    /// number grows only while no scenario runs, because some scenarios share a deployment.
     adopted_count: usize,
 }
 
@@ -104,8 +109,8 @@ pub(crate) struct StartHistory {
     attempts: watch::Sender<BTreeMap<StartKey, StartAttempts>>,
     repairs: Mutex<RepairHistory>,
     repair_proposed: Notify,
-    /// Errors that may go unreported, because the scenarios failed by another fault. Each has the
-    /// cause with which a scenario would report it.
+    /// Errors that the report could miss, because the scenarios failed for another reason. Each is
+    /// paired with the cause with which a scenario would report it.
     errors: Mutex<Vec<(Finding, Option<Cause>)>>,
 }
 
@@ -194,7 +199,7 @@ impl StartHistory {
         repairs.adopted_count = repairs.proposed.len();
     }
 
-    /// Returns the set with the adopted repairs that fit it.
+    /// Returns the manifests with each adopted repair that can be applied to them.
     pub(crate) fn repaired(&self, set: Arc<ManifestSet>) -> Arc<ManifestSet> {
         let repairs = lock(&self.repairs);
         with_repairs(set, repairs.adopted())
@@ -239,10 +244,12 @@ impl StartHistory {
     }
 }
 
-fn is_same_fault(known: &Finding, new: &Finding) -> bool {
+/// Whether the same rule found both in the same object, and they have the same location or the same
+/// advice.
+fn is_same_fault(earlier: &Finding, new: &Finding) -> bool {
     // A repair that has not helped may have moved the finding to another line.
     let advice = |finding: &Finding| finding.fix.as_ref().map(|fix| fix.text.clone());
-    known.has_cause_of(new) && (known.place == new.place || advice(known) == advice(new))
+    earlier.has_cause_of(new) && (earlier.place == new.place || advice(earlier) == advice(new))
 }
 
 /// Applies the repairs in their order, and skips those that do not fit.

@@ -1,7 +1,11 @@
-//! The system under test, with its rendered manifests and their variants.
+//! Defines [`Subject`]: the system under test, with its rendered manifests and their variants.
 //!
-//! All cases of a system share one [`Subject`]. It renders each path at most once per run, caches
+//! All scenarios of a system share one subject. It renders each path at most once per run, caches
 //! the analysis of the manifests, and collects what scenarios learn about them.
+//!
+//! A *variant* is another version of the manifests, such as an overlay, that a scenario can ask for
+//! by name. The *supplied* objects are those that the user adds with `--with`, such as Secrets. The
+//! *tree* of a system is the folder with its manifests.
 
 use super::{sets::SetRepresentatives, starts::StartHistory};
 use crate::{
@@ -60,25 +64,25 @@ pub(crate) enum FirstStart {
     /// No deployment has finished yet.
     #[default]
     Pending,
-    /// There is no failure to pass on: each event needs its own deployment.
+    /// There is no failure to pass on to other scenarios, so each makes its own deployment.
     Done,
-    /// No master accepted writes. The result row, the message and its locations apply to every
-    /// event.
+    /// No master accepted writes. The fields are the row for the report's table of events, the
+    /// failure message, and its locations in the manifests. They apply to every event.
     Failed(Box<Survival>, String, Vec<Place>),
 }
 
-/// Keyed by the index of the Redis and the repetition.
+/// The first deployments, keyed by the index of the Redis and the number of the repetition.
 type FirstStarts = BTreeMap<(Option<usize>, usize), Arc<Mutex<FirstStart>>>;
 
 /// The manifests that run before an upgrade.
 #[derive(Clone, Debug)]
 pub(crate) struct OldManifests {
     pub(crate) path: PathBuf,
-    /// Whether they hold their own version of the objects of `--with`.
+    /// Whether they already include their own version of the objects of `--with`.
     pub(crate) is_supplied: bool,
 }
 
-/// The further paths and variants of a system that is more than one path.
+/// Describes a system that has several paths, has variants, or is a variant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SubjectParts {
     /// The system's files in the order of `-f`, if it has several.
@@ -87,7 +91,7 @@ pub(crate) struct SubjectParts {
     pub(crate) variants: BTreeMap<String, Arc<Subject>>,
     /// Whether the system is itself such a variant.
     pub(crate) is_variant: bool,
-    /// Whether several paths form the system, and it is named after one of them.
+    /// Whether several paths were joined into this system, and it is named after one of them.
     pub(crate) is_joined: bool,
 }
 
@@ -122,11 +126,14 @@ pub struct Subject {
 
     // Computed from the manifests on first use.
     predictions: OnceCell<Vec<Finding>>,
+    /// The number of Redis and Sentinel pods.
     weight: OnceCell<usize>,
     needed: OnceCell<NeededManifests>,
     applications: OnceCell<Arc<ApplicationAnalysis>>,
+    /// The applications that the user allows to run.
     workers: OnceCell<Arc<Workers>>,
-    /// Unset if each Redis has its own run of every event.
+    /// Which Redis is tested in the place of others that are configured alike. Unset if each Redis
+    /// has its own run of every event.
     pub(crate) sets: OnceLock<SetRepresentatives>,
 }
 
@@ -135,7 +142,7 @@ impl Subject {
     pub(crate) fn configured(
         system: System,
         with: Vec<PathBuf>,
-        old: Option<OldManifests>,
+        upgrade_from: Option<OldManifests>,
         config: Config,
         run_applications: Option<RunApplications>,
         options: LoadOptions,
@@ -144,11 +151,12 @@ impl Subject {
         Arc::new(Self {
             run_applications,
             parts,
-            ..Self::unrendered(system, with, old, config, options)
+            ..Self::unrendered(system, with, upgrade_from, config, options)
         })
     }
 
     /// Returns the same system with these manifests in place of the contents of its files.
+    /// `old_set` replaces the manifests from before an upgrade.
     pub(super) fn with_sets(
         &self,
         set: ManifestSet,
@@ -181,10 +189,11 @@ impl Subject {
         })
     }
 
+    /// Creates a subject whose caches and records are all empty.
     fn unrendered(
         system: System,
         with: Vec<PathBuf>,
-        old: Option<OldManifests>,
+        upgrade_from: Option<OldManifests>,
         config: Config,
         options: LoadOptions,
     ) -> Self {
@@ -195,7 +204,7 @@ impl Subject {
             options,
             with,
             parts: SubjectParts::default(),
-            upgrade_from: old,
+            upgrade_from,
             supplied: OnceCell::new(),
             rendered: Mutex::default(),
             releases: OnceLock::new(),
@@ -236,6 +245,7 @@ impl Subject {
         }
     }
 
+    /// Returns the crashes of exporters that scenarios have seen so far.
     pub(crate) fn crashes(&self) -> Vec<ExporterCrash> {
         lock(&self.crashes).clone()
     }
@@ -267,7 +277,7 @@ impl Subject {
         }
 
         let base = self.render(&self.system.manifests).await?;
-        let mut supplied = set.as_ref().clone();
+        let mut combined = set.as_ref().clone();
         for path in &self.with {
             let additions = self.render_with_path(path, &set).await?;
             for object in &additions.objects {
@@ -278,15 +288,15 @@ impl Subject {
                 {
                     continue;
                 }
-                match supplied.objects.iter_mut().find(|existing| existing.key() == key) {
+                match combined.objects.iter_mut().find(|existing| existing.key() == key) {
                     Some(existing) => *existing = object.clone(),
-                    None => supplied.objects.push(object.clone()),
+                    None => combined.objects.push(object.clone()),
                 }
             }
         }
 
-        self.infer_namespace(&mut supplied);
-        Ok(Arc::new(supplied))
+        self.infer_namespace(&mut combined);
+        Ok(Arc::new(combined))
     }
 
     /// Renders a path of `--with`. Objects without a namespace get the one that was inferred for
@@ -301,8 +311,8 @@ impl Subject {
         Ok(additions)
     }
 
-    /// Infers the namespace of a set that includes the objects of `--with`: the host names may be
-    /// in a supplied ConfigMap.
+    /// Infers the namespace again for a set that includes the objects of `--with`, because the host
+    /// names that reveal it may be in a supplied ConfigMap.
     fn infer_namespace(&self, set: &mut ManifestSet) {
         let releases = self.releases();
         let has_releases =
@@ -320,14 +330,16 @@ impl Subject {
             let set = self.manifests().await?;
             let roles = Roles::of(&set);
             let applications = self.applications().await;
-            Ok((Arc::new(set.relevant(&roles).set), applications.describe_unrelated(&set, &roles)))
+            let needed_by_redis = Arc::new(set.relevant(&roles).set);
+            Ok((needed_by_redis, applications.describe_unrelated(&set, &roles)))
         });
         needed.await.clone()
     }
 
     /// Whether the system has a Redis that an operator must create, or has already created.
     pub(crate) fn needs_operator(&self) -> bool {
-        self.untested.is_some() || self.untested().iter().any(|untested| untested.needs_operator)
+        let have_operators_run = self.untested.is_some();
+        have_operators_run || self.untested().iter().any(|untested| untested.needs_operator)
     }
 
     /// Whether the user asked to run applications.
@@ -361,7 +373,8 @@ impl Subject {
         Arc::new(ApplicationAnalysis::from_set(&set))
     }
 
-    /// Returns the findings of `check` for the applied manifests; none if they cannot be read.
+    /// Returns the problems that the `check` command finds in the applied manifests without running
+    /// them. Empty if they cannot be read.
     pub(crate) async fn predictions(&self) -> &[Finding] {
         self.predictions.get_or_init(|| self.check_manifests()).await
     }
@@ -412,10 +425,10 @@ impl Subject {
         let Some(releases) = self.releases() else { return Ok(None) };
 
         let applications = self.applications().await;
-        let mut keys = applications.client_objects(&set);
-        keys.extend(needed.objects.iter().map(Object::key));
+        let mut related_keys = applications.client_objects(&set);
+        related_keys.extend(needed.objects.iter().map(Object::key));
 
-        Box::pin(releases.upgraded(&set, old, |object| keys.contains(&object.key()))).await
+        Box::pin(releases.upgraded(&set, old, |object| related_keys.contains(&object.key()))).await
     }
 
     /// Returns the objects that Redis needs in the manifests from before an upgrade. `None` if the
@@ -550,8 +563,8 @@ impl Subject {
         Variant::Derived
     }
 
-    /// Renders an overlay. If the base manifests had to be repaired to build, the overlay gets the
-    /// same repairs, but no others.
+    /// Renders an overlay. If the base manifests build only in a repaired copy, the overlay gets
+    /// the same repairs, but no others.
     async fn render_overlay(&self, path: &Path) -> Rendered {
         let rendered = self.render(path).await;
         if rendered.is_ok() || self.build_repairs().is_empty() {
@@ -590,8 +603,8 @@ impl Subject {
         self.releases().map_or(&[], |releases| &releases.repaired)
     }
 
-    /// Loads the Compose file near the manifests, if there is one. Services that it would build run
-    /// the images of the manifests.
+    /// Loads the Compose file near the manifests, if there is one. A service that Compose would
+    /// build runs the image that has the same port in the manifests.
     async fn compose_project(&self) -> Option<Variant> {
         let root = self.options.root();
         let folder = folders_near(&self.system.tree, root).into_iter().find(|folder| {
@@ -651,7 +664,8 @@ impl Subject {
         cache.insert(path.to_owned(), self.keep_releases(path, loaded));
     }
 
-    /// Returns the loaded manifests, and stores their releases if the path is the system's own.
+    /// Returns the loaded manifests. Also stores their Helm releases if the path is the system's
+    /// own.
     fn keep_releases(&self, path: &Path, loaded: LoadResult) -> Rendered {
         let has_variants = self.parts.is_variant || !self.parts.variants.is_empty();
         let (set, releases) = match loaded {

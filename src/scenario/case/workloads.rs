@@ -1,4 +1,7 @@
-//! Determines which workloads of its manifests a case starts.
+//! Determines which workloads of its manifests a [`Case`], one scenario on one system, starts.
+//!
+//! In the config file, the `start` key of a system can list the only workloads that start beside
+//! Redis.
 
 use super::Case;
 use crate::manifest::{ManifestSet, Object, ObjectKey, Roles};
@@ -6,7 +9,7 @@ use std::collections::BTreeSet;
 
 impl Case {
     /// Returns the workload names under the system's `start` key in the config file. `None` without
-    /// that key, and for generic features.
+    /// that key, and for the generic features, which apply to any manifests.
     pub(crate) fn allowed_to_start(&self) -> Option<&[String]> {
         if self.is_generic() {
             return None;
@@ -35,18 +38,21 @@ impl Case {
     pub(crate) async fn deployed_objects(&self, set: &ManifestSet) -> Vec<Object> {
         let roles = Roles::of(set);
         let mut left_out = self.excluded_workloads(set);
+        // A system that comes with the program knows which workloads belong to it.
         if let Some(system) = self.built_in() {
             let related = (system.related)(set, &roles);
             left_out.extend(set.unrelated(&roles, &related));
         }
 
         let mut objects = if self.tests_one_redis() {
-            set.relevant(&roles).set.objects
+            let needed_by_redis = set.relevant(&roles);
+            needed_by_redis.set.objects
         } else {
             set.objects.clone()
         };
 
-        // Of the applications, only the workers that the user allows are started.
+        // Of the applications that use Redis, only those that the user allows to run are started.
+        // They are called workers.
         if self.tagged_event().is_some() || self.runs_applications() {
             self.subject.applications().await.remove_pure_clients(&mut objects);
         }

@@ -1,6 +1,6 @@
-//! Starts `verify` in a child process and reads its reply.
+//! Starts the `verify` command in a child process and reads its reply.
 //!
-//! The child is this same executable. Its standard output carries the messages of the protocol, and
+//! The child is this same executable. Its standard output carries one [`RunMessage`] per line, and
 //! its standard error is its log.
 
 use super::{DecodeError, RunMessage, RunRequest, RunResults, TestOutcome, decode};
@@ -24,7 +24,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A test program that is started under this name acts as the command-line program.
+/// The name that the child gets as `argv[0]`. A user's test program that is started under this name
+/// acts as the command-line program.
 pub(crate) const PROGRAM: &str = "redis-conformance";
 /// The number of log lines that are shown if the child sent no error.
 const SHOWN_LOG_LINES: usize = 20;
@@ -36,7 +37,7 @@ pub(crate) struct VerifyCommand<'a> {
     pub(crate) arguments: &'a [String],
     /// The working directory of the child.
     pub(crate) folder: &'a Path,
-    /// Limits the environment that the child inherits.
+    /// Limits the environment variables that the child inherits.
     pub(crate) trust: &'a Trust,
     /// Whether the child's log is copied to our standard error.
     pub(crate) shows_log: bool,
@@ -52,7 +53,7 @@ pub(crate) struct VerifyOutput {
     pub(crate) report: Option<String>,
     /// The first error that the child sent.
     pub(crate) error: Option<String>,
-    /// All other output. It is only displayed, and never affects the result.
+    /// All output other than messages. It is only displayed, and never affects the result.
     log: Vec<String>,
 }
 
@@ -177,10 +178,12 @@ impl VerifyOutput {
             Ok(RunMessage::Failed(error)) => {
                 self.error.get_or_insert(error);
             }
+            // These messages are only meant for a fixture in a user's test.
             Ok(RunMessage::Accepted | RunMessage::Remarks(_) | RunMessage::Reply(_)) => {
                 anyhow::bail!("verify takes its caller for a fixture")
             }
-            // Steps written in Rust and `--report json=/dev/stdout` write here too.
+            // The line is no message. Steps written in Rust and `--report json=/dev/stdout` write
+            // to standard output too.
             Err(DecodeError::Foreign) => {
                 if shows_log {
                     show(&line);
@@ -198,7 +201,7 @@ impl VerifyOutput {
             return error.clone();
         }
 
-        // A panic that was caught may be anywhere in the log.
+        // After a bug the whole log is shown, because a caught panic may be anywhere in it.
         let first_shown = if self.exit == Some(Exit::Bug) {
             0
         } else {

@@ -1,6 +1,7 @@
-//! The requests that a team's own code sends to a running scenario, and their replies.
+//! Defines the requests that a user's own Rust code sends to a running scenario, and their replies.
 //!
-//! A step written in Rust sends them over a channel. A test fixture sends them over a pipe.
+//! A step written in Rust sends them over a channel. A fixture, which gives a user's test a running
+//! deployment, sends them over a pipe to a child process.
 
 use super::{DecodeError, decode, encode};
 use crate::verdicts::finding::Finding;
@@ -15,12 +16,13 @@ use tokio::sync::oneshot;
 pub(crate) enum ScenarioRequest {
     /// Run these lines of Gherkin.
     Steps(String),
-    /// Run `step`, which may prepare for the `later` steps. `None` stands for a step that the team
+    /// Run `step`, which may prepare for the `later` steps. `None` stands for a step that the user
     /// implements.
     StepBefore { step: ParsedStep, later: Vec<Option<ParsedStep>> },
-    /// Reply for the steps that ran before the team's code, as if that code had run them.
+    /// Reply with the outcome of the steps that ran before the user's code, as if that code had run
+    /// them.
     Earlier,
-    /// Return the answers to the last request.
+    /// Return the answers to the last request that a step has sent to the deployment.
     Answers,
     /// Return a loopback address for the Service of this name.
     Service(String),
@@ -28,7 +30,7 @@ pub(crate) enum ScenarioRequest {
     Master,
 }
 
-/// A step that the team's own Cucumber runner has parsed.
+/// A step that the user's own Cucumber runner has parsed.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ParsedStep {
     /// The text of the step, including its keyword.
@@ -37,30 +39,30 @@ pub(crate) struct ParsedStep {
     pub(crate) table: Option<Vec<Vec<String>>>,
 }
 
-/// The reply to an [`ScenarioRequest`] that succeeded.
+/// The reply to a [`ScenarioRequest`] that succeeded.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ScenarioReply {
-    /// The steps passed. Holds their warnings, and the qualifiers that limit the pass.
+    /// The steps passed. Holds their warnings, and any notes that limit what the pass proves.
     Done(Vec<String>),
     Answers(Vec<RecordedAnswer>),
     Address(SocketAddr),
     Url(Hidden<String>),
 }
 
-/// The reason why an [`ScenarioRequest`] failed. It contains no secrets.
+/// The reason why a [`ScenarioRequest`] failed. It contains no secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ScenarioRequestError {
     pub(crate) text: String,
-    /// Whether the manifests are at fault. If not, the failure gives no verdict.
+    /// Whether the manifests are at fault. If not, the failure says nothing about them.
     pub(crate) is_violation: bool,
 }
 
 pub(crate) type ReplyResult = Result<ScenarioReply, ScenarioRequestError>;
 
-/// An [`ScenarioRequest`], and the channel for its reply.
+/// A [`ScenarioRequest`], and the channel for its reply.
 pub(crate) type PendingRequest = (ScenarioRequest, oneshot::Sender<ReplyResult>);
 
-/// One answer to a request that a step has sent.
+/// One answer to a request that a step has sent to the deployment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RecordedAnswer {
     pub(crate) text: Hidden<String>,

@@ -1,4 +1,5 @@
-//! Starts `verify` for a test fixture, and forwards the fixture's requests to it.
+//! Starts the `verify` command for a fixture, and forwards the fixture's requests to it. A
+//! *fixture* gives a user's Rust test a running deployment of the manifests.
 //!
 //! A thread writes each request to the child's standard input and waits for the reply. The child
 //! exits when its standard input is closed, so it also exits if the test is killed.
@@ -22,7 +23,7 @@ use std::{
 };
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The example file that makes Cargo build the program in a team's crate.
+/// The example file that a user adds to their crate, so that Cargo builds this program there.
 pub(crate) const EXAMPLE: &str = "examples/redis-conformance.rs";
 /// The folder with the source of this library.
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
@@ -51,24 +52,26 @@ struct FixtureProcess {
     log_reader: Option<JoinHandle<String>>,
     /// Whether the child has confirmed that it speaks our protocol.
     has_accepted: bool,
+    /// The child's notes about the run that were printed already.
     shown_remarks: BTreeSet<String>,
+    /// The reason why the child failed, once it is known.
     error: Option<String>,
 }
 
 impl FixtureServer {
-    /// Starts the child. `first_question` holds the steps that start the deployment.
+    /// Starts the child. `first_request` holds the steps that start the deployment.
     pub(crate) fn start(
         program: &OsStr,
         arguments: &[OsString],
-        first_question: PendingRequest,
-        questions: UnboundedReceiver<PendingRequest>,
+        first_request: PendingRequest,
+        later_requests: UnboundedReceiver<PendingRequest>,
     ) -> Result<Self, ScenarioRequestError> {
         let process = FixtureProcess::spawn(program, arguments)
             .map_err(|error| start_failure(program, &error))?;
         let stdin = Arc::clone(&process.stdin);
 
         let thread = thread::Builder::new()
-            .spawn(move || process.serve(first_question, questions))
+            .spawn(move || process.serve(first_request, later_requests))
             .map_err(|error| start_failure(program, &error))?;
         Ok(Self { stdin, thread: Some(thread) })
     }
@@ -115,13 +118,13 @@ impl FixtureProcess {
     /// Forwards each request and its reply until the channel is closed.
     fn serve(
         mut self,
-        first_question: PendingRequest,
-        mut questions: UnboundedReceiver<PendingRequest>,
+        first_request: PendingRequest,
+        mut later_requests: UnboundedReceiver<PendingRequest>,
     ) {
-        let (first_request, reply_to) = first_question;
-        send_scenario_reply(reply_to, self.ask(&first_request));
+        let (request, reply_to) = first_request;
+        send_scenario_reply(reply_to, self.ask(&request));
 
-        while let Some((request, reply_to)) = questions.blocking_recv() {
+        while let Some((request, reply_to)) = later_requests.blocking_recv() {
             send_scenario_reply(reply_to, self.ask(&request));
         }
         self.finish();
@@ -191,6 +194,7 @@ impl FixtureProcess {
     /// Waits for the child to exit, and warns if it could not clean up.
     fn finish(mut self) {
         let is_error_reported = self.error.is_some();
+        // Read the rest of the output, which may report that cleaning up failed.
         while self.next_reply().is_some() {}
 
         if let Err(error) = self.child.wait() {

@@ -1,10 +1,13 @@
 //! The typed request and reply between a run (`verify` in a child process) and its callers: `gate`,
 //! `fix`, test programs and fixtures.
 //!
-//! The request is one argument, so it follows the command into the node and into a container. The
-//! reply is one line of JSON on standard output for each [`RunMessage`]. Both carry the version of
-//! the program that wrote them. A fixture then writes one line to standard input for each
-//! [`ScenarioRequest`].
+//! A test program is a user's test binary that runs scenarios. A fixture gives a user's Rust test a
+//! running deployment.
+//!
+//! The request is one command-line argument, so it is passed on when the command is run again
+//! inside the node or a container. The reply is one line of JSON on standard output for each
+//! [`RunMessage`]. Both carry the version of the program that wrote them. A fixture then writes one
+//! line to standard input for each [`ScenarioRequest`].
 
 mod child;
 mod conversation;
@@ -37,6 +40,7 @@ struct Envelope<T> {
 /// The reason why a line cannot be read as a request or message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
+    /// The line has no [`Envelope`], so it is some other output.
     #[error("it is not from redis-conformance")]
     Foreign,
     #[error("it is from redis-conformance {0}, and this is {VERSION}; use one build for both")]
@@ -47,6 +51,7 @@ pub(crate) enum DecodeError {
     OtherBuild(serde_json::Error),
 }
 
+/// Returns the body in an [`Envelope`], as one line of JSON.
 fn encode(body: &impl Serialize) -> serde_json::Result<String> {
     serde_json::to_string(&Envelope { version: VERSION.to_owned(), body })
 }

@@ -1,8 +1,13 @@
 //! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing
 //! else changes.
 //!
-//! The guard rejects a repair with the reason. For a repair that it accepts, it lists the risks to
-//! existing data and the steps to take before the rollout.
+//! A *repair* is the list of edits that a rule proposes for a *finding*, a problem that it has
+//! found. The *subject* of a finding is the object that it is about, such as a StatefulSet. A
+//! *server* is a container that runs Redis or Sentinel.
+//!
+//! This module is called the *guard*. It either rejects a repair and gives the reason, or accepts
+//! it and lists the risks to existing data and the steps to take before the rollout. Each function
+//! of [`risk`] looks for one such risk, and returns a warning for the user if it applies.
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +32,8 @@ const LOGIN_SETTINGS: [&str; 7] =
 /// The kinds of objects that a repair may add.
 const ADDABLE_KINDS: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
 
-/// The fields of a workload whose effects are judged, or that cannot touch data or access.
+/// The fields of a workload that a [`Correction`] may change. Either the guard judges their
+/// effects, or they cannot affect data or access.
 const UNDERSTOOD_FIELDS: [&str; 9] = [
     "resources",
     "startupProbe",
@@ -48,24 +54,25 @@ const KUSTOMIZE_HASH_LENGTH: usize = 10;
 pub(crate) struct AcceptedRepair {
     /// The workloads that the repair may change.
     pub(crate) workloads: BTreeSet<String>,
-    /// How the repair can harm existing data, which a test run does not have.
+    /// Warnings on how the repair can harm existing data. A test run has no such data.
     pub(crate) risks: Vec<String>,
-    /// How the repair changes the data that Redis starts with. A test rollout may miss that: the
-    /// old manifests may not even start.
+    /// Warnings on how the repair changes the data that Redis starts with. A test rollout may miss
+    /// that, because the old manifests may not even start.
     pub(crate) other_data: Vec<String>,
     /// Steps to take once before the rollout.
     pub(crate) preparations: Vec<String>,
-    /// The steps about old files, where Redis starts on a volume that cannot have any.
+    /// Those of the warnings that are about old files, if Redis starts on a volume that cannot have
+    /// any.
     needless_steps: Vec<String>,
 }
 
 impl AcceptedRepair {
-    /// Returns the steps about risks that advice prints.
+    /// Returns the warnings that a report prints with its advice.
     pub(super) fn cautions(&self) -> Vec<String> {
         self.risks
             .iter()
             .chain(&self.other_data)
-            .filter(|step| !self.needless_steps.contains(step))
+            .filter(|warning| !self.needless_steps.contains(warning))
             .cloned()
             .collect()
     }
@@ -87,21 +94,21 @@ pub(crate) fn judge(
     let new = AnalyzedSet::new(&new_index);
     reject_sentinels_of_cluster(&old, subject)?;
 
-    let own_servers = old.deployment_of(subject);
-    let mut passed = AcceptedRepair {
-        workloads: own_servers.iter().map(|server| server.id.workload.to_string()).collect(),
+    let repaired_servers = old.deployment_of(subject);
+    let mut accepted = AcceptedRepair {
+        workloads: repaired_servers.iter().map(|server| server.id.workload.to_string()).collect(),
         ..AcceptedRepair::default()
     };
     for difference in before.differences(&after) {
-        if !is_allowed(&difference, &old, &own_servers, subject) {
+        if !is_allowed(&difference, &old, &repaired_servers, subject) {
             let key = &difference.key;
             return Err(format!("it would change {key}"));
         }
-        passed.other_data.extend(risk::kept_file(&difference));
+        accepted.other_data.extend(risk::kept_file(&difference));
     }
 
-    reject_changes_to_other_containers(&old, &new, &own_servers, subject)?;
-    judge_effects(&old, &new, passed)
+    reject_changes_to_other_containers(&old, &new, &repaired_servers, subject)?;
+    judge_effects(&old, &new, accepted)
 }
 
 /// Rejects any repair of Sentinels that have a workload of their own and watch a Redis Cluster.
@@ -123,11 +130,11 @@ fn reject_sentinels_of_cluster(old: &AnalyzedSet<'_>, subject: &str) -> Result<(
     Ok(())
 }
 
-/// Whether a repair of `subject` and its servers may make this difference.
+/// Whether a repair of `subject` and its servers may make this difference to the objects.
 fn is_allowed(
     difference: &Difference,
     old: &AnalyzedSet<'_>,
-    own_servers: &[&Server],
+    repaired_servers: &[&Server],
     subject: &str,
 ) -> bool {
     let Difference { key, pointer, .. } = difference;
@@ -139,15 +146,16 @@ fn is_allowed(
         // Only a config file or a script in a Secret may change.
         "Secret" => existed && (pointer.ends_with(".conf") || pointer.ends_with(".sh")),
         kind if is_whole_object => !existed && ADDABLE_KINDS.contains(&kind),
-        // The containers that read it are compared separately.
+        // `reject_changes_to_other_containers` compares the containers that read a ConfigMap.
         "ConfigMap" => true,
-        // Values count by the objects that the chart makes of them.
+        // The Helm values in Flux's and Argo CD's objects may change. They are judged by the
+        // objects that the chart renders from them.
         "HelmRelease" => pointer.split('/').nth(2) == Some("values"),
         "Application" => pointer.split('/').any(|token| token == "helm"),
         _ => {
-            // A chart restarts its pods by a checksum of their config.
+            // A chart annotates its pods with a checksum of their config, to make them restart.
             let is_checksum = pointer.contains("/annotations/checksum");
-            is_checksum || key.to_string() == subject || old.belongs_to(own_servers, key)
+            is_checksum || key.to_string() == subject || old.belongs_to(repaired_servers, key)
         }
     }
 }
@@ -157,16 +165,16 @@ fn is_allowed(
 fn reject_changes_to_other_containers(
     old: &AnalyzedSet<'_>,
     new: &AnalyzedSet<'_>,
-    own_servers: &[&Server],
+    repaired_servers: &[&Server],
     subject: &str,
 ) -> Result<(), String> {
     for container in old.set.manifests.workloads().flat_map(|workload| workload.containers()) {
         let key = container.workload.object.key();
-        let is_own = own_servers.iter().any(|server| {
+        let is_under_repair = repaired_servers.iter().any(|server| {
             server.id.workload == key && (container.init || server.id.pointer == container.pointer)
         });
         let is_subject_job = key.kind == "Job" && key.to_string() == subject;
-        if is_own || is_subject_job {
+        if is_under_repair || is_subject_job {
             continue;
         }
 
@@ -180,7 +188,7 @@ fn reject_changes_to_other_containers(
     Ok(())
 }
 
-/// Whether [`judge_correction`] knows what such a change can do.
+/// Whether [`judge_correction`] knows what effects this correction can have.
 pub(super) fn understands(correction: &Correction) -> bool {
     match correction {
         Correction::Setting { name, .. } => {
@@ -201,8 +209,9 @@ pub(super) fn understands(correction: &Correction) -> bool {
     }
 }
 
-/// Judges a change of the very setting or field that a step names, which may belong to any
-/// workload. The error is the reason why the change must be dropped.
+/// Judges a [`Correction`]: a change that gives a setting or field the value that a failed step of
+/// a scenario expected. It may affect any workload. The error is the reason why the change must be
+/// dropped.
 pub(super) fn judge_correction(
     before: &ManifestSet,
     after: &ManifestSet,
@@ -212,31 +221,32 @@ pub(super) fn judge_correction(
     let old = AnalyzedSet::new(&old_index);
     let new = AnalyzedSet::new(&new_index);
 
-    let mut passed = AcceptedRepair::default();
+    let mut accepted = AcceptedRepair::default();
     for difference in before.differences(after) {
         let key = &difference.key;
-        let count_refusals = |set: &ManifestSet| set.get(key).map(|object| object.refusals().len());
-        if count_refusals(after) > count_refusals(before) {
+        let count_api_errors =
+            |set: &ManifestSet| set.get(key).map(|object| object.refusals().len());
+        if count_api_errors(after) > count_api_errors(before) {
             return Err(format!("the API server would refuse {key}"));
         }
-        passed.risks.extend(risk::other_claim(&difference));
+        accepted.risks.extend(risk::other_claim(&difference));
     }
 
     for old_redis in &old.roles.redis {
         let Some(new_redis) = new.redis(&old_redis.server) else { continue };
         let old_limit = old_redis.memory_limit(old.set);
         let new_limit = new_redis.memory_limit(new.set);
-        passed.risks.extend(risk::lower_memory_limit(old_limit, new_limit));
-        passed.risks.extend(risk::other_image(old_redis, new_redis));
+        accepted.risks.extend(risk::lower_memory_limit(old_limit, new_limit));
+        accepted.risks.extend(risk::other_image(old_redis, new_redis));
     }
-    judge_effects(&old, &new, passed)
+    judge_effects(&old, &new, accepted)
 }
 
-/// Rejects a change that weakens a server. Otherwise adds its risks for the data to `passed`.
+/// Rejects a change that weakens a server. Otherwise adds its risks for the data to `accepted`.
 fn judge_effects(
     old: &AnalyzedSet<'_>,
     new: &AnalyzedSet<'_>,
-    mut passed: AcceptedRepair,
+    mut accepted: AcceptedRepair,
 ) -> Result<AcceptedRepair, String> {
     for old_server in old.roles.servers() {
         let workload = &old_server.id.workload;
@@ -258,39 +268,41 @@ fn judge_effects(
                 new_redis.server.id.workload
             ));
         }
-        add_data_risks(&mut passed, old.set, old_redis, new.set, new_redis);
+        add_data_risks(&mut accepted, old.set, old_redis, new.set, new_redis);
     }
-    Ok(passed)
+    Ok(accepted)
 }
 
 /// Adds the risks and preparations for the data of one Redis.
 fn add_data_risks(
-    passed: &mut AcceptedRepair,
+    accepted: &mut AcceptedRepair,
     old_set: &ObjectIndex<'_>,
     old: &Redis,
     new_set: &ObjectIndex<'_>,
     new: &Redis,
 ) {
-    passed.risks.extend(risk::lower_maxmemory(old_set, old, new));
-    passed.risks.extend(risk::eviction(old, new));
+    accepted.risks.extend(risk::lower_maxmemory(old_set, old, new));
+    accepted.risks.extend(risk::eviction(old, new));
 
-    let workloads = old_set.get(&old.server.id.workload).zip(new_set.get(&new.server.id.workload));
-    // A script that converts the snapshot has its own step, instead of the one for `appendonly`.
-    let conversion_step = workloads.and_then(risk::stale_file);
-    let mut file_steps = Vec::new();
-    if conversion_step.is_none() {
-        file_steps.extend(risk::append_only(old, new));
+    let old_and_new_workload =
+        old_set.get(&old.server.id.workload).zip(new_set.get(&new.server.id.workload));
+    // A new script that converts the snapshot to an append-only file has its own warning, which
+    // replaces the one about `appendonly`.
+    let conversion_warning = old_and_new_workload.and_then(risk::stale_file);
+    let mut file_warnings = Vec::new();
+    if conversion_warning.is_none() {
+        file_warnings.extend(risk::append_only(old, new));
     }
-    file_steps.extend(risk::other_data(old_set, old, new_set, new));
+    file_warnings.extend(risk::other_data(old_set, old, new_set, new));
     if risk::has_no_old_files(old_set, old, new) {
-        passed.needless_steps.extend_from_slice(&file_steps);
-        passed.needless_steps.extend(conversion_step.clone());
+        accepted.needless_steps.extend_from_slice(&file_warnings);
+        accepted.needless_steps.extend(conversion_warning.clone());
     }
 
-    passed.other_data.extend(file_steps);
-    passed.other_data.extend(workloads.and_then(risk::claim_templates));
-    passed.risks.extend(conversion_step);
-    passed.preparations.extend(workloads.and_then(strategy_patch));
+    accepted.other_data.extend(file_warnings);
+    accepted.other_data.extend(old_and_new_workload.and_then(risk::claim_templates));
+    accepted.risks.extend(conversion_warning);
+    accepted.preparations.extend(old_and_new_workload.and_then(strategy_patch));
 }
 
 /// Names the first aspect of a server that the change weakens, such as `the login`.
@@ -336,8 +348,8 @@ fn changes_login_setting(old: &Server, new: &Server) -> bool {
 fn persists_less(old: &Redis, new: &Redis) -> bool {
     let old_config = &old.server.config;
     let new_config = &new.server.config;
-    let loses_append_only =
-        old_config.is_on("appendonly", false) && !new_config.is_on("appendonly", false);
+    let had_append_only = old_config.is_on("appendonly", false);
+    let loses_append_only = had_append_only && !new_config.is_on("appendonly", false);
     let loses_snapshots = !old_config.saves().is_empty() && new_config.saves().is_empty();
     let loses_volume = old.data.volume.outlives_the_pod() && !new.data.volume.outlives_the_pod();
     let syncs_less = fsync_level(new) < fsync_level(old);
@@ -374,7 +386,8 @@ fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
     renamed
 }
 
-/// `None` if the name does not end like one that Kustomize generates.
+/// Returns the object's name without the hash that Kustomize appends. `None` if the name does not
+/// end in such a hash.
 fn name_without_hash(object: &Object) -> Option<&str> {
     let (stem, hash) = object.name().rsplit_once('-')?;
     (hash.len() == KUSTOMIZE_HASH_LENGTH).then_some(stem)
@@ -413,8 +426,8 @@ impl<'s> AnalyzedSet<'s> {
         self.roles.redis.iter().any(|redis| redis.server.id.workload == *workload)
     }
 
-    /// Returns a Service that spreads writing clients over the pods of this Redis, and offers them
-    /// no Sentinel.
+    /// Returns a Service that spreads writing clients over the pods of this Redis, and through
+    /// which they cannot reach a Sentinel.
     fn service_for_writes<'r>(&self, redis: &'r Redis) -> Option<&'r ObjectKey> {
         redis
             .server
@@ -452,7 +465,8 @@ impl<'s> AnalyzedSet<'s> {
         members
     }
 
-    /// Whether the server shares a workload with one of `members`, or one may follow the other.
+    /// Whether the server shares a workload with one of `members`, or one of the two may replicate
+    /// or watch the other.
     fn is_linked(&self, server: &Server, members: &[&Server]) -> bool {
         members.iter().any(|member| {
             server.id.workload == member.id.workload
@@ -468,8 +482,8 @@ impl<'s> AnalyzedSet<'s> {
             return false;
         }
 
-        // A script may choose the master, so a follower that names no Redis of the set may belong
-        // to any.
+        // A script may choose the master. So a follower that names no Redis of the manifests may
+        // follow any of them.
         follower.names_as_master(master)
             || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server))
     }
@@ -506,7 +520,7 @@ impl<'s> AnalyzedSet<'s> {
     fn files_read_by(&self, container: &Container<'_>) -> Vec<String> {
         let workload = container.workload.object.key();
         let is_sidecar = self.roles.servers().any(|server| server.id.workload == workload);
-        let start =
+        let command_and_env =
             ["command", "args", "env"].map(|field| container.json[field].to_string()).concat();
 
         let mut contents = Vec::new();
@@ -514,7 +528,7 @@ impl<'s> AnalyzedSet<'s> {
             // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a
             // file to read it, unless that is the config file of a server.
             let may_be_unused = is_sidecar || is_server_config(&file.path);
-            if !may_be_unused || start.contains(&file.path) {
+            if !may_be_unused || command_and_env.contains(&file.path) {
                 contents.push(file.content);
             }
         }
@@ -565,7 +579,8 @@ fn all_setting_lines(server: &Server) -> Vec<(&str, SettingLines<'_>)> {
     server.config.names().map(|name| (name, setting_lines(server, name))).collect()
 }
 
-/// Returns the step that a Deployment needs if it changes to the strategy `Recreate`.
+/// Returns the instruction to patch the live Deployment, if the repair changes its strategy to
+/// `Recreate`.
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
     let recreates = |object: &Object| object.str_at("/spec/strategy/type") == Some("Recreate");
     if recreates(old) || !recreates(new) {

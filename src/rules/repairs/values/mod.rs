@@ -1,9 +1,13 @@
 //! Finds the values with which a chart renders the repair of a finding. Reports print them, and
 //! `fix` writes them.
 //!
-//! The search applies the rule's repair to the rendered objects to learn which results are wanted.
-//! It then renders the chart with guessed values, until the chart has these results, changes
-//! nothing else, and passes the guard.
+//! A *finding* is a problem that a rule has found, and its *repair* is the list of edits that the
+//! rule proposes. The user of a Helm chart cannot edit its objects, and needs values instead.
+//!
+//! The search applies the repair to the rendered objects to learn which results are wanted. Each
+//! such result is a [`Want`]. The search then renders the chart with guessed values, until the
+//! chart has these results, changes nothing else, and passes the [`guard`], which rejects changes
+//! that weaken Redis.
 
 #[cfg(test)]
 mod tests;
@@ -35,7 +39,8 @@ use std::collections::BTreeSet;
 
 /// The most guesses that are tried for one wanted change.
 const MOST_GUESSES: usize = 16;
-/// How often the chart is rendered again if the templates of Redis depend on chance.
+/// How often the chart is rendered again to confirm a result, if the templates of Redis use random
+/// values or the time.
 const CONFIRMATIONS: usize = 8;
 
 /// Adds chart values to the advice of a finding. Returns the line in the user's files that they
@@ -54,17 +59,18 @@ pub(crate) async fn advise_values(
     // The result of a search is cached, unless the search ran out of time.
     let mut searches = values.searches().await;
     let fix = finding.fix.as_ref()?;
-    let key = format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
-    if !searches.results.contains_key(&key) && !searches.budget.is_exhausted {
+    let cache_key =
+        format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
+    if !searches.results.contains_key(&cache_key) && !searches.budget.is_exhausted {
         searches.budget.resume();
         let result = Box::pin(search(facts, &values, finding, &mut searches)).await;
         searches.budget.end_step();
         if !searches.budget.is_exhausted {
-            searches.results.insert(key.clone(), result);
+            searches.results.insert(cache_key.clone(), result);
         }
     }
 
-    let Some(result) = searches.results.get(&key).cloned() else {
+    let Some(result) = searches.results.get(&cache_key).cloned() else {
         let fix = finding.fix.as_mut()?;
         fix.text
             .push_str(" The search for the chart's values ran out of time; `fix` searches longer.");
@@ -85,11 +91,13 @@ fn add_to_advice(
     let fix = finding.fix.as_mut()?;
     let yaml = values.yaml_to_paste(&changes);
     let (first_pointer, _) = changes.first()?;
-    let key = pointer::dotted(&Value::Null, first_pointer);
+    let key = dotted_path(first_pointer);
 
     fix.set_rollout_steps(risks, preparations);
-    // Pasted without its password, the value would change the login.
-    let holds_password = redactor.source(&yaml) != yaml;
+    // A report must not show a password. If the user pasted the value without its password, that
+    // would change the login.
+    let redacted_yaml = redactor.source(&yaml);
+    let holds_password = redacted_yaml != yaml;
     if holds_password {
         fix.text.push_str(&format!(
             " Do that in the value `{key}` and keep its other lines. It holds a password, so it \
@@ -100,6 +108,11 @@ fn add_to_advice(
     }
     finding.values_key = Some(key);
     values.place(&changes)
+}
+
+/// Formats a JSON pointer with dots, as in `master.persistence.enabled`.
+fn dotted_path(json_pointer: &str) -> String {
+    pointer::dotted(&Value::Null, json_pointer)
 }
 
 /// Returns the edits of the user's files that set the values for a finding. `None` if the workload
@@ -117,7 +130,9 @@ pub(super) async fn edits(
 
 /// Returns the workload of the server that the finding is about, as it is applied to the cluster.
 fn workload<'a>(facts: &ManifestFacts<'a>, finding: &Finding) -> Option<&'a Object> {
-    facts.set.get(&facts.server(&finding.subject, "").id.workload)
+    let any_container = "";
+    let server = facts.server(&finding.subject, any_container);
+    facts.set.get(&server.id.workload)
 }
 
 /// Searches for values that repair the finding. `None` if none are found.
@@ -127,11 +142,14 @@ async fn search(
     finding: &Finding,
     searches: &mut ValueSearches,
 ) -> Option<ProvenValues> {
-    // Kustomize may rename the workload, and the search works on the chart's own output.
-    let applied = workload(facts, finding)?;
+    // Kustomize may rename the workload. The search works on the chart's own output, so it makes
+    // the finding use the name that the chart gives.
+    let applied_workload = workload(facts, finding)?;
     let before = Rendering::new(values.objects.clone());
     let finding = &Finding {
-        subject: finding.subject.replace(&applied.key().to_string(), &values.key.to_string()),
+        subject: finding
+            .subject
+            .replace(&applied_workload.key().to_string(), &values.key.to_string()),
         ..finding.clone()
     };
 
@@ -143,20 +161,22 @@ async fn search(
     let needs_claim = category(&finding.id) == Category::NoVolume
         || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
     let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
-    let mut wanted = RepairGoal::between(&before, &repaired, redis_without_claim);
+    let mut goal = RepairGoal::between(&before, &repaired, redis_without_claim);
     if finding.id == out_of_memory::RULE.id {
-        wanted.spare_other_sizes(&before, &values.key);
+        goal.spare_other_sizes(&before, &values.key);
     }
 
+    // An error that exists already, or that the repair itself causes, is no fault of new values.
     let mut tolerated_errors = predicted_errors(facts, &before);
     tolerated_errors.extend(predicted_errors(facts, &repaired));
     tolerated_errors.remove(&(finding.id.clone(), finding.subject.clone()));
 
-    let search = ValueSearch { facts, values, finding, before, wanted, tolerated_errors };
-    if search.wanted.wants.is_empty() || search.is_patched(applied) {
+    let search = ValueSearch { facts, values, finding, before, wanted: goal, tolerated_errors };
+    if search.wanted.wants.is_empty() || search.is_patched(applied_workload) {
         return None;
     }
 
+    // Guess values from the templates of the workload and of the objects that it refers to.
     let templates = values.templates(with_references(
         &ObjectIndex::new(&values.objects),
         values.objects.get(&values.key),
@@ -190,6 +210,7 @@ fn depends_on_chance(template: &str) -> bool {
     let lines = template
         .lines()
         .filter(|line| !line.contains("b64enc") && !mentions(line, &[SecretKind::Password]));
+    // An action is the text between `{{` and `}}`.
     let actions =
         lines.flat_map(|line| line.split("{{").skip(1)).filter_map(|rest| rest.split("}}").next());
     let mut words = actions
@@ -206,7 +227,8 @@ struct ValueSearch<'a> {
     /// The chart's output with the user's present values.
     before: Rendering,
     wanted: RepairGoal,
-    /// The errors that may stay: those that are no fault of new values, except the finding itself.
+    /// The id and subject of each error that may remain: those that the chart has before or after
+    /// the repair, except the finding itself.
     tolerated_errors: BTreeSet<(String, String)>,
 }
 
@@ -215,12 +237,13 @@ struct AcceptedValues {
     changes: Vec<ValueChange>,
     /// The chart's output with these values.
     after: Rendering,
+    /// The risks and preparations that the guard has noted.
     passed: AcceptedRepair,
 }
 
 impl ValueSearch<'_> {
-    /// Whether a patch of the chart's output decides a wanted result, so that no value can.
-    /// `applied` is the workload after all patches.
+    /// Whether a patch that is applied after the chart, as by Kustomize, overrides a wanted result.
+    /// Then no value can achieve that result. `applied` is the workload after all patches.
     fn is_patched(&self, applied: &Object) -> bool {
         let Some(rendered) = self.values.objects.get(&self.values.key) else { return true };
         let mut servers =
@@ -251,7 +274,8 @@ impl ValueSearch<'_> {
         self.wanted.has_claim() && matches!(want, Want::Field(_))
     }
 
-    /// Adds values for one want after the other.
+    /// Searches for values for each wanted result in turn, and keeps the values found so far.
+    /// `None` if a required result is not achieved, or the values cause a new error.
     async fn run(
         &self,
         candidates: &Candidates<'_>,
@@ -287,13 +311,16 @@ impl ValueSearch<'_> {
         searches: &mut ValueSearches,
     ) -> Option<AcceptedValues> {
         for guess in candidates.changes_for(want, chosen).into_iter().take(MOST_GUESSES) {
-            if guess.iter().any(|(at, _)| self.values.is_indirect(at)) {
+            // A copy of a value that comes from a Flux variable or a Secret would freeze its text
+            // or publish it.
+            if guess.iter().any(|(value_pointer, _)| self.values.is_indirect(value_pointer)) {
                 continue;
             }
             let changes = merge_changes(chosen, &guess);
             let Some(combined) = self.attempt(want, changes, searches).await else { continue };
 
-            // A value that all servers read makes those for single servers needless.
+            // The guess may set a value that all servers read. Then the values that were chosen for
+            // single servers are not needed.
             let may_suffice_alone =
                 matches!(want, Want::Setting { .. }) && combined.changes.len() > guess.len();
             if may_suffice_alone
@@ -313,11 +340,12 @@ impl ValueSearch<'_> {
     }
 
     fn adds_no_error(&self, after: &Rendering) -> bool {
-        // A claim only uncovers the loss of data that was lost with the pod anyway.
-        let is_uncovered =
+        // Once Redis has a claim, the rules may report that it has no append-only file. That is no
+        // new loss: without the claim, the data was lost with the pod anyway.
+        let is_revealed_by_claim =
             |id: &str| self.wanted.has_claim() && category(id) == Category::NoAppendOnlyFile;
         let errors = predicted_errors(self.facts, after);
-        errors.difference(&self.tolerated_errors).all(|(id, _)| is_uncovered(id))
+        errors.difference(&self.tolerated_errors).all(|(id, _)| is_revealed_by_claim(id))
     }
 
     /// Renders the chart with these changes. `None` unless the output has the wanted result, has no
@@ -333,16 +361,17 @@ impl ValueSearch<'_> {
         let wants_append_only =
             matches!(want, Want::Setting { key, .. } if key.name == "appendonly");
         let sets_only_booleans = changes.iter().all(|(_, value)| value.is_boolean());
-        let is_switch = self.wanted.has_claim() || (wants_append_only && sets_only_booleans);
-        let is_right = after.has(want)
-            && self.wanted.explains(&self.before, &after, is_switch)
+        let enables_persistence =
+            self.wanted.has_claim() || (wants_append_only && sets_only_booleans);
+        let is_acceptable = after.has(want)
+            && self.wanted.explains(&self.before, &after, enables_persistence)
             && count_refusals(&after) <= count_refusals(&self.before);
-        if !is_right {
+        if !is_acceptable {
             return None;
         }
 
-        let passed = guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?;
-        Some(AcceptedValues { changes, after, passed })
+        let guard_notes = guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?;
+        Some(AcceptedValues { changes, after, passed: guard_notes })
     }
 
     /// Whether the chart renders the same objects with these values each time.
@@ -364,11 +393,11 @@ impl ValueSearch<'_> {
 
     /// Returns the values with the risks and preparations of the Helm upgrade that applies them.
     fn with_rollout_steps(&self, accepted: AcceptedValues) -> ProvenValues {
-        let AcceptedValues { changes, after, passed } = accepted;
-        let mut risks = passed.cautions();
+        let AcceptedValues { changes, after, passed: guard_notes } = accepted;
+        let mut risks = guard_notes.cautions();
         risks.extend(self.restart_risk(&after).map(str::to_owned));
 
-        let mut preparations = passed.preparations;
+        let mut preparations = guard_notes.preparations;
         let differences = self.before.set.differences(&after.set);
         let changes_only_config = differences
             .iter()
@@ -381,7 +410,7 @@ impl ValueSearch<'_> {
 
         for want in self.wanted.wants.iter().filter(|want| !after.has(want)) {
             let Want::Field(field) = want else { continue };
-            let name = pointer::dotted(&Value::Null, &field.pointer);
+            let name = dotted_path(&field.pointer);
             let value = field.after.clone().unwrap_or_default();
             preparations.push(format!(
                 "On a claim Redis also needs `{name}: {value}`. No value sets that, so patch the \
@@ -420,7 +449,9 @@ impl ValueSearch<'_> {
 /// Returns the `chosen` changes and then the guess, which replaces changes of the same values.
 fn merge_changes(chosen: &[ValueChange], guess: &[ValueChange]) -> Vec<ValueChange> {
     let mut changes = chosen.to_vec();
-    changes.retain(|(at, _)| guess.iter().all(|(guessed_at, _)| at != guessed_at));
+    changes.retain(|(chosen_pointer, _)| {
+        guess.iter().all(|(guessed_pointer, _)| chosen_pointer != guessed_pointer)
+    });
     changes.extend_from_slice(guess);
     changes
 }
@@ -430,7 +461,7 @@ fn count_refusals(rendering: &Rendering) -> usize {
     rendering.set.objects.iter().flat_map(Object::refusals).count()
 }
 
-/// Whether the `command` and `args` of a rendered container are missing in the applied workload.
+/// Whether a patch has changed the `command` or `args` of a container that the chart rendered.
 fn is_start_patched(rendered: &Object, applied: &Object) -> bool {
     let applied_starts = commands_and_args(applied);
     !commands_and_args(rendered).iter().all(|start| applied_starts.contains(start))
