@@ -1,6 +1,9 @@
-//! The messages that `verify` sends to the process that started it.
+//! The messages that `verify` sends to the process that started it. Each message is one line of
+//! JSON on standard output.
 //!
-//! Each message is one line of JSON on standard output.
+//! That process may be a test program, or a fixture, through which a user's test drives a running
+//! deployment. It may also be a command that runs a comparison: it tests the manifests before and
+//! after a change. A remark is a note on the whole run for the reader of the report.
 
 use super::{DecodeError, conversation::ReplyResult, decode, encode};
 use crate::verdicts::{ScenarioResult, Verdict};
@@ -56,6 +59,7 @@ impl FromStr for RunMessage {
     }
 }
 
+/// The result of one test, which may consist of several scenarios.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TestOutcome {
     /// `notes` lists what a plain "ok" would hide: changes to the manifests, warnings, tolerated
@@ -63,7 +67,8 @@ pub(crate) enum TestOutcome {
     Passed {
         notes: Vec<String>,
     },
-    /// Nothing failed, but the target could not run every scenario, or a member was not asked.
+    /// Nothing failed, but the target (the place where the pods run) could not run every scenario,
+    /// or a check left out one of the things that it covers, such as a server or an alert.
     Incomplete {
         reason: String,
     },
@@ -92,6 +97,7 @@ impl RunResults {
     }
 }
 
+/// A note on the whole run. `gate` decides by its kind how to report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Remark {
     pub(crate) text: String,
@@ -101,12 +107,13 @@ pub(crate) struct Remark {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum RemarkKind {
     Note,
-    /// A stand-in ran instead of an image or a container runtime.
+    /// A substitute ran instead of an image or a container runtime, such as a program of this
+    /// machine.
     StandIn,
     /// The image could not be pulled, so a program installed on this machine ran instead.
     FailedPull {
         image: String,
     },
-    /// Something was left out, because the change is not trusted.
+    /// Something was left out, because `gate` does not trust the change under test.
     Refusal,
 }

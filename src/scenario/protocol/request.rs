@@ -1,6 +1,10 @@
-//! The request that a caller passes to `verify` in a child process.
+//! The request that a caller, such as `gate`, `fix` or a test program, passes to `verify` in a
+//! child process.
 //!
-//! It is JSON in one hidden flag, and holds what the ordinary flags cannot express.
+//! It is JSON in one hidden flag, and holds what the ordinary flags cannot express. A comparison
+//! tests two versions of the manifests, before and after a change, in one run each. A system is a
+//! named set of manifests with its own feature files, and an event is a disruption such as a
+//! deleted pod.
 
 use super::{DecodeError, decode, encode};
 use crate::config_file::Use;
@@ -18,10 +22,11 @@ const FLAG: &str = "--request=";
 /// 128 KiB.
 const MAX_NAME_BYTES: usize = 64 * 1024;
 
+/// The task that the child process is to perform.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum RunRequest {
-    /// Test the manifests as they are, with no repaired copy and no documents. The reply ends with
-    /// the results.
+    /// Test the manifests as they are: do not try a repaired copy of them, and do not check the
+    /// documents that state their guarantees. The reply ends with the results.
     Compare(CompareOptions),
     /// Test everything that the config file names. The outcome of each test is sent when it ends.
     Tests(TestFilter),
@@ -57,16 +62,17 @@ impl TestFilter {
     }
 }
 
-/// The options of a run that tests one side of a comparison.
+/// The options of a run that tests one of the two versions in a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct CompareOptions {
-    /// Replaces `uses` of the config file.
+    /// Replaces `uses` of the config file, which states what each Redis is used for.
     pub(crate) uses: Option<BTreeMap<String, Use>>,
     /// The unchanged Redis workloads. Their events are skipped if there are other Redis workloads.
     pub(crate) unchanged: Vec<String>,
-    /// The only releases to render, including those within other releases. Empty means all.
+    /// The only Helm releases to render, including those within other releases. Empty means all.
     pub(crate) releases: Vec<String>,
-    /// Whether the manifests of `--from` already hold their version of the objects of `--with`.
+    /// Whether the old manifests (`--from`) already contain their own version of the objects from
+    /// the extra files (`--with`).
     pub(crate) is_old_supplied: bool,
     /// Replaces `features` of the config file. The key is the name of the system.
     pub(crate) features: BTreeMap<String, PathBuf>,

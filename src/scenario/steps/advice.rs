@@ -1,14 +1,20 @@
-//! Chooses the fix and the manifest location to report for a failed step.
+//! Chooses the fix and the manifest location to report for a failed Gherkin step.
 //!
-//! The findings of the rules come first. Next comes the fix that the step attached to its failure:
-//! either a sentence, or a correction, which must pass the guard that also checks the repairs of
-//! rules.
+//! The fix comes from the first of these sources that has one:
 //!
-//! The last source is the doc comment of the step. A fix that is right for every way in which the
-//! step can fail ends that comment, after `Fix:` or `Unsafe fix:`. `{1}` stands for the first
-//! parameter of the step. A fix that suits only some deployments has conditions, whose terms are in
-//! [`super::traits`]: `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no
-//! earlier fix does.
+//! 1. The findings of the rules, which detect known causes of failure in the manifests.
+//! 2. The fix that the step attached to its failure. That is either a sentence or a correction: a
+//!    setting or field with the value that it should have. A correction must pass the same safety
+//!    checks as the edits that the rules propose.
+//! 3. The doc comment of the step function.
+//!
+//! A doc comment may end with a fix that is right for every way in which the step can fail, after
+//! `Fix:` or `Unsafe fix:`. `{1}` stands for the first parameter of the step. A fix that suits only
+//! some deployments has conditions, whose terms are in [`super::traits`]:
+//! `Fix with Sentinels, without a budget:`. `Fix otherwise:` applies if no earlier fix does.
+//!
+//! A system is a named set of manifests with its own scenarios. A scenario may run a variant of
+//! those manifests instead, such as an overlay.
 
 use crate::{
     manifest::{
@@ -40,7 +46,8 @@ pub(crate) struct Advice {
 }
 
 impl Advice {
-    /// Builds a warning that has the id of the case's guarantee.
+    /// Builds a warning from this advice. Its id is that of the guarantee which the scenario of
+    /// `case` checks.
     pub(crate) fn into_warning(self, case: &Case, title: String, message: &str) -> Finding {
         // A finding has a field for its location, so the text need not repeat it.
         let location_suffix = match &self.place {
@@ -61,27 +68,32 @@ impl World {
     /// Returns the advice for a failure. A failure without a location of its own points at the
     /// Redis container.
     pub(crate) fn advice(&self, failure: &Failure) -> Advice {
+        // The empty field path stands for the Redis container itself.
         let place = failure.places().first().cloned().or_else(|| self.stage.place_of_field(""));
+
+        // `last_words` holds the last log lines of a program that exited.
+        let is_safe_for_data = true;
         let crash_fix = failure
             .cause()
             .and_then(|cause| rules::crash_advice(&cause.last_words.join("\n")))
-            .map(|text| Fix::advice(text, true));
+            .map(|text| Fix::advice(text, is_safe_for_data));
         Advice { fix: failure.fix().cloned().or(crash_fix), place }
     }
 
-    /// Joins the changes whose conditions hold for this deployment into one fix.
-    pub(crate) fn applicable_fix(&self, changes: &[ConditionalFix]) -> Option<Fix> {
+    /// Joins the candidate fixes whose conditions hold for this deployment into one fix.
+    pub(crate) fn applicable_fix(&self, candidates: &[ConditionalFix]) -> Option<Fix> {
         let (Ok(set), Ok(roles), Ok(redis)) =
             (self.stage.set(), self.stage.roles(), self.stage.redis())
         else {
             // Without a deployment to look at, no condition holds.
-            return join_applicable(changes, |_| false);
+            return join_applicable(candidates, |_| false);
         };
 
         let run_traits = self.engine.run.as_deref().map(RunTraits::from_run).unwrap_or_default();
         let traits =
             DeploymentTraits { set: &set, roles: &roles, redis: &redis, observed: run_traits };
-        let mut fix = join_applicable(changes, |condition| traits.meets(condition) == Some(true))?;
+        let mut fix =
+            join_applicable(candidates, |condition| traits.meets(condition) == Some(true))?;
         if redis.of_compose {
             fix.text = in_compose_words(&fix.text);
         }
@@ -89,10 +101,10 @@ impl World {
     }
 }
 
-/// Joins the changes whose conditions all hold into one fix.
-fn join_applicable(changes: &[ConditionalFix], holds: impl Fn(&str) -> bool) -> Option<Fix> {
+/// Joins the candidate fixes whose conditions all hold into one fix.
+fn join_applicable(candidates: &[ConditionalFix], holds: impl Fn(&str) -> bool) -> Option<Fix> {
     let mut fixes = Vec::new();
-    for ConditionalFix { conditions, fix } in changes {
+    for ConditionalFix { conditions, fix } in candidates {
         let applies = conditions.iter().all(|condition| match condition.as_str() {
             OTHERWISE => fixes.is_empty(),
             condition => holds(condition),
@@ -104,12 +116,16 @@ fn join_applicable(changes: &[ConditionalFix], holds: impl Fn(&str) -> bool) -> 
     Fix::joined(fixes)
 }
 
-/// Attaches a fix to the failure of the current step. In order of preference, that is the fix from
-/// the step's definition, the failure's own fix, or the fix from the step's doc comment.
+/// Attaches a fix to the failure of the current step.
+///
+/// The first choice is the fix from the step's definition, if the step was expanded from one: a
+/// definition is a step that is written in Gherkin as a list of other steps. Next come the
+/// failure's own fix, and then the fix from the step's doc comment.
 pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) -> Failure {
     let failure = failure.override_fix(world.applicable_fix(&changes_from_definition(world)));
 
-    // The failure of an inner step has its advice already. Its `corrected_redis` is then set.
+    // Turn requested corrections into advice. If the failure comes from a step that this step ran,
+    // that is done already, and `corrected_redis` is set.
     if let Some(requested) = failure.fix()
         && !requested.corrections.is_empty()
         && requested.corrected_redis.is_none()
@@ -132,12 +148,12 @@ pub(crate) async fn with_fix(world: &World, step: &BoundStep, failure: Failure) 
 
 /// Returns the `Fix` lines of the Gherkin definitions that the current step was expanded from.
 fn changes_from_definition(world: &World) -> Vec<ConditionalFix> {
-    let mut changes = Vec::new();
+    let mut fixes = Vec::new();
     for line in world.stage.case.scenario.steps.fixes(world.step) {
         let fix = Fix::advice(line.text.clone(), line.is_safe);
-        changes.push(ConditionalFix { conditions: Vec::new(), fix });
+        fixes.push(ConditionalFix { conditions: Vec::new(), fix });
     }
-    changes
+    fixes
 }
 
 /// Turns the corrections that a step requested into a fix and the location to edit. Returns `None`
@@ -147,14 +163,17 @@ async fn advise_corrections(
     requested: &Fix,
     place: Option<&Place>,
 ) -> Option<(Fix, Option<Place>)> {
+    // Gather the facts about the manifests as the user wrote them.
     let stage = &world.stage;
-    let set = stage.written().ok()?;
-    let roles = Roles::of(&set);
+    let written_set = stage.written().ok()?;
+    let roles = Roles::of(&written_set);
     let redis = redis_to_correct(world, &roles, requested.corrections.first()?, place)?;
     let usage = stage.usage(stage.applications().ok()?.as_ref(), redis);
-    let index = ObjectIndex::new(&set);
+    let index = ObjectIndex::new(&written_set);
     let facts = ManifestFacts::new(&index, &roles, redis, &usage);
 
+    // If the scenario has scaled a workload, a value that depends on the number of pods is right
+    // only together with the new `replicas`.
     let system_set = stage.case.subject.manifests().await.ok()?;
     let edits_system_file = place.is_none_or(|place| has_file_of(&system_set, place));
     if edits_system_file
@@ -183,8 +202,8 @@ async fn advise_corrections(
 /// Whether any object of the set comes from the file that `place` is in.
 fn has_file_of(set: &ManifestSet, place: &Place) -> bool {
     let wanted = normalize_path(&place.file);
-    let fields = set.objects.iter().flat_map(|object| object.places.values());
-    let files: BTreeSet<_> = fields.map(|field| &field.file).collect();
+    let field_places = set.objects.iter().flat_map(|object| object.places.values());
+    let files: BTreeSet<_> = field_places.map(|field| &field.file).collect();
     files.into_iter().any(|file| normalize_path(file) == wanted)
 }
 
@@ -221,9 +240,9 @@ fn value_for_pod_count(correction: &Correction) -> Option<PodCountValue> {
 /// The `replicas` of a Redis or Sentinel workload that the scenario has scaled.
 #[derive(Clone, Copy)]
 struct PodCounts {
-    /// In the system's own manifests.
+    /// The number in the system's own manifests.
     written: u64,
-    /// In this scenario.
+    /// The number that ran in this scenario.
     tested: u64,
 }
 
@@ -242,7 +261,8 @@ fn advise_changing_with_replicas(value: &PodCountValue, counts: PodCounts) -> Op
          `replicas: {written}`.",
         value.description
     );
-    Some(Fix::advice(text, true))
+    let is_safe_for_data = true;
+    Some(Fix::advice(text, is_safe_for_data))
 }
 
 /// Returns the pod counts of the first Redis or Sentinel under test that a variant or a runbook
@@ -303,17 +323,17 @@ fn redis_to_correct<'r>(
 /// Returns the `Fix` lines of the step's doc comment, with `{1}`, `{2}` and so on replaced by the
 /// step's arguments.
 fn changes_from_doc_comment(step: &BoundStep) -> Vec<ConditionalFix> {
-    let (_, mut changes) = split_doc_comment(doc_comment(step.function.location));
+    let (_, mut fixes) = split_doc_comment(doc_comment(step.function.location));
     for (argument, number) in argument_texts(step).iter().zip(1..) {
         let placeholder = format!("{{{number}}}");
-        for change in &mut changes {
-            for condition in &mut change.conditions {
+        for conditional in &mut fixes {
+            for condition in &mut conditional.conditions {
                 *condition = condition.replace(&placeholder, argument);
             }
-            change.fix.text = change.fix.text.replace(&placeholder, argument);
+            conditional.fix.text = conditional.fix.text.replace(&placeholder, argument);
         }
     }
-    changes
+    fixes
 }
 
 /// Returns the text that the step has for each of its parameters.

@@ -1,4 +1,7 @@
-//! Builds the failures and messages of the steps about Prometheus alerts.
+//! Builds the failures and messages of the Gherkin steps about Prometheus alerts.
+//!
+//! An [`AlertMistake`] describes one problem in the user's alert rules. In a [`Failure`],
+//! `violated` means that the manifests are wrong, and `broken` that the step could not decide.
 
 use crate::{
     scenario::{
@@ -22,12 +25,15 @@ impl From<PromtoolError> for Failure {
 }
 
 impl From<AlertMistake> for Failure {
-    fn from(blame: AlertMistake) -> Self {
-        Self::violated(&blame.text)
-            .titled(&blame.title)
-            .titled(&blame.text)
-            .pointing_to(blame.place)
-            .or_fixed_by(blame.change.map(|change| Fix::advice(change, true)))
+    fn from(mistake: AlertMistake) -> Self {
+        let is_safe_for_data = true;
+
+        // The full text replaces the title only if it is valid as a title.
+        Self::violated(&mistake.text)
+            .titled(&mistake.title)
+            .titled(&mistake.text)
+            .pointing_to(mistake.place)
+            .or_fixed_by(mistake.change.map(|fix| Fix::advice(fix, is_safe_for_data)))
     }
 }
 

@@ -1,7 +1,12 @@
 //! Tests the alert rules of the manifests on simulated metrics, with `promtool`.
 //!
-//! A [`AlertSimulation`] describes the simulated series: one state, and then a change. The steps in
-//! `monitoring.rs` and `stated_metrics.rs` build a course, and check which alerts fire during it.
+//! An [`AlertSimulation`] describes the simulated series: one state, and then a change. The steps
+//! in `monitoring.rs` and `stated_metrics.rs` build a simulation, and check which alerts fire
+//! during it.
+//!
+//! The [`ScenarioStage`] holds the manifests of the current scenario. An [`Assumption`] is a
+//! difference between the test and production. A failure that such a difference explains counts as
+//! skipped.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -34,18 +39,18 @@ pub(super) fn prometheus_rules(stage: &ScenarioStage) -> StepResult<Vec<Rule>> {
     }
 }
 
-/// Fails if an alert fires during the course before `end`. `fix_for` gives the fix for such an
-/// alert.
+/// Fails if an alert fires before `end`, which counts from the start of the simulation. `fix_for`
+/// gives the fix for such an alert.
 pub(super) async fn check_no_alert_fires(
     stage: &ScenarioStage,
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     end: Duration,
     fix_for: impl Fn(&Rule) -> Option<String>,
 ) -> StepResult {
     let rules = prometheus_rules(stage)?;
-    let unexpected =
-        simulate(stage.built_ins(), &rules, course, AlertExpectation::Silence(end)).await?;
-    let Some(fired) = unexpected else { return Ok(()) };
+    let fired_alerts =
+        simulate(stage.built_ins(), &rules, simulation, AlertExpectation::Silence(end)).await?;
+    let Some(fired) = fired_alerts else { return Ok(()) };
 
     let firing_alerts = rules.iter().filter(|rule| rule.is_alert && has_fired(rule, &fired));
     Failure::all(
@@ -58,51 +63,55 @@ pub(super) async fn check_no_alert_fires(
         .titled("an alert fires when it should not"))
 }
 
-/// Fails unless an alert fires at most `limit` after the metrics of the course change. `condition`
+/// Fails unless an alert fires at most `limit` after the simulated metrics change. `condition`
 /// describes that change for messages.
 pub(super) async fn check_an_alert_fires(
     stage: &ScenarioStage,
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     condition: &str,
     limit: Duration,
 ) -> StepResult {
     let rules = prometheus_rules(stage)?;
-    let expected = AlertExpectation::Alarm(AlertSimulation::CHANGE + limit);
-    let unexpected =
-        simulate(stage.built_ins(), &with_worst_case_delays(&rules), course, expected).await?;
-    if unexpected.is_none() {
+    let change_time = AlertSimulation::CHANGE;
+    let expected = AlertExpectation::Alarm(change_time + limit);
+    let mismatch =
+        simulate(stage.built_ins(), &with_worst_case_delays(&rules), simulation, expected).await?;
+    if mismatch.is_none() {
         return Ok(());
     }
 
-    let blames = why_silent(&rules, course, condition, limit.saturating_sub(EVALUATION_INTERVAL));
-    let mut failure = combine_blames(blames).unwrap_or_else(|| {
+    let longest_allowed_for = limit.saturating_sub(EVALUATION_INTERVAL);
+    let mistakes = why_silent(&rules, simulation, condition, longest_allowed_for);
+    let mut failure = combine_blames(mistakes).unwrap_or_else(|| {
         Failure::violated(format!("no alert fires, and no metric of these pods shows {condition}"))
     });
     if failure.places().is_empty() {
         // A new alert belongs beside the others.
         failure = failure.pointing_to(Some(rules[0].place.clone()));
     }
-    Err(failure.held_against(assumption_behind_silence(stage, &rules, course)?))
+    Err(failure.held_against(assumption_behind_silence(stage, &rules, simulation)?))
 }
 
-/// Combines the blames into one violation. Returns `None` if there are none.
-pub(super) fn combine_blames(blames: impl IntoIterator<Item = AlertMistake>) -> Option<Failure> {
-    Failure::all(blames.into_iter().map(Failure::from)).err()
+/// Combines mistakes in the alert rules into one violation. Returns `None` if there are none.
+pub(super) fn combine_blames(mistakes: impl IntoIterator<Item = AlertMistake>) -> Option<Failure> {
+    Failure::all(mistakes.into_iter().map(Failure::from)).err()
 }
 
 /// Returns a reason why alerts that are silent in the simulation may fire in a real cluster.
 fn assumption_behind_silence(
     stage: &ScenarioStage,
     rules: &[Rule],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
 ) -> StepResult<Option<Assumption>> {
-    let watching: Vec<&Rule> =
-        rules.iter().filter(|rule| rule.is_alert && reads_changed_metric(rule, course)).collect();
-    if !watching.is_empty() {
-        let misses_series = watching
+    let watching_alerts: Vec<&Rule> = rules
+        .iter()
+        .filter(|rule| rule.is_alert && reads_changed_metric(rule, simulation))
+        .collect();
+    if !watching_alerts.is_empty() {
+        let misses_series = watching_alerts
             .iter()
             .flat_map(|alert| &alert.selectors)
-            .any(|selector| !course.series().any(|series| selector.finds(series)));
+            .any(|selector| !simulation.series().any(|series| selector.finds(series)));
         let unknown_labels = unknown_labels_assumption(stage)?;
         return Ok(if misses_series { unknown_labels } else { None });
     }
@@ -112,24 +121,24 @@ fn assumption_behind_silence(
         .iter()
         .flat_map(|rule| &rule.selectors)
         .map(Selector::name)
-        .find(|name| name.starts_with("redis_") && !has_metric(course, name));
+        .find(|name| name.starts_with("redis_") && !has_metric(simulation, name));
     let Some(name) = unsimulated else { return Ok(None) };
 
     let text = format!("a rule reads {name}, which is not simulated");
     Ok(Some(Assumption::hindering(AssumptionKind::Ignored, name, text)))
 }
 
-/// Whether the rule reads a metric that changes during the course. Only names are compared, so that
-/// an alert with a wrong label counts too.
-fn reads_changed_metric(rule: &Rule, course: &AlertSimulation) -> bool {
+/// Whether the rule reads a metric that changes during the simulation. Only names are compared, so
+/// that an alert with a wrong label counts too.
+fn reads_changed_metric(rule: &Rule, simulation: &AlertSimulation) -> bool {
     rule.selectors
         .iter()
-        .any(|selector| course.changed().any(|series| series.name() == selector.name()))
+        .any(|selector| simulation.changed().any(|series| series.name() == selector.name()))
 }
 
-/// Whether the course has a series with this metric name.
-pub(super) fn has_metric(course: &AlertSimulation, name: &str) -> bool {
-    course.series().any(|series| series.name() == name)
+/// Whether the simulation has a series with this metric name.
+pub(super) fn has_metric(simulation: &AlertSimulation, name: &str) -> bool {
+    simulation.series().any(|series| series.name() == name)
 }
 
 /// Returns an assumption if no ServiceMonitor scrapes one of the exporters. The labels of its
@@ -146,28 +155,29 @@ pub(super) fn unknown_labels_assumption(stage: &ScenarioStage) -> StepResult<Opt
     Ok(Some(Assumption::hindering(AssumptionKind::Invented, "labels", text)))
 }
 
-/// Like [`run_promtool`], but gives the cache's hit rate in percent if a rule expects that.
+/// Like [`run_promtool`], but simulates the cache's hit rate in percent if a rule expects that.
+/// `built_ins` are the example systems of this program, which define that metric.
 pub(super) async fn simulate(
     built_ins: BuiltIns,
     rules: &[Rule],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     expected: AlertExpectation,
 ) -> StepResult<Option<String>> {
-    let mut course = course.clone();
+    let mut simulation = simulation.clone();
     if rules.iter().any(|rule| rule.expects_percent(built_ins)) {
-        course = course.with_hit_rate_in_percent(built_ins);
+        simulation = simulation.with_hit_rate_in_percent(built_ins);
     }
-    run_promtool(rules, &course, expected).await
+    run_promtool(rules, &simulation, expected).await
 }
 
-/// Evaluates the rules during the course. Returns `None` if the alerts behave as expected, and
-/// otherwise the alerts that promtool saw, as it prints them.
+/// Evaluates the rules on the simulated series. Returns `None` if the alerts behave as expected,
+/// and otherwise the alerts that promtool saw, as it prints them.
 pub(super) async fn run_promtool(
     rules: &[Rule],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     expected: AlertExpectation,
 ) -> StepResult<Option<String>> {
-    match Promtool::find()?.test(rules, course, expected).await? {
+    match Promtool::find()?.test(rules, simulation, expected).await? {
         Ok(()) => Ok(None),
         Err(AlertMismatch::Seen(alerts)) => Ok(Some(alerts)),
         Err(AlertMismatch::Refused(error)) => {

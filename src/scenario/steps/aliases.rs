@@ -1,5 +1,7 @@
-//! Released steps that mean nearly the same as a general step, which each doc comment names. Exact
-//! aliases are defined in `src/plan/spec/aliases.feature`.
+//! Gherkin steps from earlier releases that mean nearly the same as a more general step. The doc
+//! comment of each names that general step.
+//!
+//! Exact aliases are defined in `src/plan/spec/aliases.feature`.
 
 use crate::{
     plan::spec::declare,
@@ -12,7 +14,7 @@ use std::time::Duration;
 /// Same as `clients have written keys`, and stream entries too.
 #[given("clients have written to it")]
 async fn clients_have_written_to_it(world: &mut World) -> StepResult {
-    // No data is needed if the scenario's event cannot happen.
+    // No data is needed if the disruption that the scenario tests cannot happen.
     if world.engine.impossible.is_some() {
         return Ok(());
     }
@@ -30,7 +32,10 @@ declare!(every_write_is_still_there: ChecksWrites);
 /// Same as `no acknowledged writes are lost`.
 #[then("every acknowledged write is still there")]
 async fn every_write_is_still_there(world: &mut World) -> StepResult {
-    let (_, comparison) = world.comparison().await?;
+    let (_ledger, comparison) = world.comparison().await?;
+
+    // The check proves nothing, and so cannot pass, unless a successful `When` step or a fault
+    // followed the writes.
     world.require_premise(Premise::ActionSucceeded, !world.fault.has_failed_before(world.step));
     world.require_premise(Premise::Change, data::last_change_unix_ns(world).is_ok());
     data::none_is_lost(world, &comparison).await
@@ -40,6 +45,7 @@ async fn every_write_is_still_there(world: &mut World) -> StepResult {
 #[then("every acknowledged write is lost")]
 async fn every_write_is_lost(world: &mut World) -> StepResult {
     let (ledger, comparison) = world.comparison().await?;
-    // With no cutoff time, every write counts.
-    data::all_are_lost(world, &ledger, &comparison, u64::MAX)
+    // Only writes before the cutoff must be lost, so the latest possible time selects them all.
+    let cutoff_unix_ns = u64::MAX;
+    data::all_are_lost(world, &ledger, &comparison, cutoff_unix_ns)
 }

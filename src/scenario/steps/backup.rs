@@ -3,6 +3,9 @@
 //! With few keys, a snapshot finishes at once, so snapshots are slowed down while a backup runs.
 //! And a restarted Redis may load its own old snapshot instead of the backup, so that snapshot is
 //! replaced after the scenario deletes the data.
+//!
+//! A [`Property`] says what a Gherkin step does, such as checking a restore. A caveat is a note
+//! beside a passed check, which says that the check has proven less than its text claims.
 
 use crate::{
     plan::spec::Property,
@@ -26,7 +29,7 @@ fn is_followed_by(world: &World, properties: &[Property]) -> bool {
     later_steps.any(|step| properties.iter().any(|property| property.applies_to(step)))
 }
 
-/// Whether later steps check a restore, or run a procedure and check the writes.
+/// Whether later steps check a restore, or run the user's commands or Job and check the writes.
 fn may_restore_later(world: &World) -> bool {
     let runs_procedure =
         is_followed_by(world, &[Property::RunsDocString, Property::RunsRunbook, Property::RunsJob]);
@@ -54,7 +57,7 @@ fn may_take_backup(world: &World, commands: &str, has_bgsave: bool) -> bool {
         && is_followed_by(world, &[Property::ChecksBackup, Property::ChecksRestore])
 }
 
-/// The servers whose snapshots were slowed down.
+/// The Redis servers whose snapshots were slowed down.
 #[derive(Default)]
 pub(super) struct SlowSnapshots(Vec<Endpoint>);
 
@@ -71,8 +74,8 @@ impl SlowSnapshots {
         let Some(run) = world.engine.run.clone() else { return Ok(Self::default()) };
 
         let client = &run.deployment.client;
-        let mut slowed = Vec::new();
-        for (member, _) in run.poll().await?.redis() {
+        let mut slowed_servers = Vec::new();
+        for (member, _state) in run.poll().await?.redis() {
             let endpoint = run.deployment.endpoint(member)?;
             let keyspace = client.command(&endpoint, &["INFO", "keyspace"]).await?;
             let key_count = count_keys(&keyspace.text().unwrap_or_default());
@@ -86,7 +89,7 @@ impl SlowSnapshots {
                 client.command(&endpoint, &["CONFIG", "SET", DELAY_SETTING, &delay]).await?;
             if matches!(reply.answer, Answer::Value(_)) {
                 world.stage.note("snapshots were slowed down to one second, as with more data");
-                slowed.push(endpoint);
+                slowed_servers.push(endpoint);
             } else if has_bgsave {
                 fault_caveats::add_caveat(
                     world,
@@ -95,7 +98,7 @@ impl SlowSnapshots {
                 );
             }
         }
-        Ok(Self(slowed))
+        Ok(Self(slowed_servers))
     }
 
     /// Removes the delay. A snapshot that has begun stays slow.
@@ -115,6 +118,7 @@ impl SlowSnapshots {
 
 /// Whether the answer to `CONFIG GET` of [`DELAY_SETTING`] shows anything but a delay of 0.
 fn has_delay(answer: &Answer) -> bool {
+    // The answer is a list of the setting's name and its value.
     matches!(answer, Answer::Value(name_and_value) if name_and_value.to_json()[1] != "0")
 }
 
@@ -132,7 +136,7 @@ pub(super) async fn save_deletion(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let mut all_replaced = true;
+    let mut are_all_replaced = true;
     for master in world.every_master().await? {
         if !may_have_snapshot(world, &master.container).await? {
             continue;
@@ -140,12 +144,13 @@ pub(super) async fn save_deletion(world: &mut World) -> StepResult {
         // Unless a step may have copied it, the snapshot itself is the backup and must stay.
         let is_replaced =
             world.fault.may_have_copied_files() && save_snapshot(world, &master.endpoint).await?;
-        all_replaced &= is_replaced;
+        are_all_replaced &= is_replaced;
     }
-    world.grounds.files_were_deleted = all_replaced;
+    world.grounds.files_were_deleted = are_all_replaced;
     Ok(())
 }
 
+/// Whether the container has a snapshot file. If that cannot be checked, the answer is `true`.
 async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepResult<bool> {
     let run = world.run().await?;
     let path = run.observation.borrow().shards[0].snapshot_path();
@@ -157,7 +162,8 @@ async fn may_have_snapshot(world: &mut World, container: &ContainerRef) -> StepR
 /// Adds a caveat to a successful restore if Redis may have loaded its own snapshot instead of the
 /// backup.
 pub(super) fn qualify_restore(world: &mut World) {
-    if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(0) {
+    let first_step = 0;
+    if !world.grounds.files_were_deleted && world.fault.has_hit_redis_since(first_step) {
         let remedy =
             "between the steps of backup and restore, add: When everything is deleted by FLUSHALL";
         fault_caveats::add_caveat(

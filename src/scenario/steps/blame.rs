@@ -1,5 +1,8 @@
 //! Remembers which runbook procedure ran last, so that a later failure can name it. Also turns the
 //! common errors of runbook commands into short reasons.
+//!
+//! A procedure is a list of commands from the user's runbook, such as those of a restore, that a
+//! Gherkin step runs against the test deployment.
 
 use crate::{manifest::Place, plan::spec::Property, scenario::steps::World};
 use cucumber::gherkin::StepType;
@@ -25,9 +28,10 @@ pub(super) fn record_procedure(world: &mut World, name: String, place: Place) {
 pub(super) fn last_procedure(world: &World) -> Option<&CompletedProcedure> {
     let procedure = world.state.get::<Option<CompletedProcedure>>().as_ref()?;
 
+    // A step's role is its purpose in the scenario, which may differ from its keyword.
     let earlier_steps = world.stage.case.scenario.steps.with_roles().take(world.step);
-    let has_later_action = earlier_steps
-        .skip(procedure.step + 1)
+    let mut steps_since_procedure = earlier_steps.skip(procedure.step + 1);
+    let has_later_action = steps_since_procedure
         .any(|(step, role)| role == StepType::When || Property::InjectsFault.applies_to(step));
     if has_later_action { None } else { Some(procedure) }
 }
@@ -51,7 +55,8 @@ pub(super) fn known_reason(error: &str) -> Option<String> {
         _ => return None,
     };
 
-    // Several words are not a kind. The quoted name may then be that of a file.
+    // The kind of an object is one word. After several words, the quoted name may be that of a
+    // file.
     if kind.contains(' ') { None } else { Some(format!("{kind} {name:?} {problem}")) }
 }
 

@@ -1,4 +1,8 @@
-//! Steps that check the answer to one Redis command, or that one rule has no finding.
+//! Gherkin steps that check the answer to one Redis command, or that one rule has no finding.
+//!
+//! A rule detects one known cause of failure, such as `snapshot-only`, in the manifests or in what
+//! happened during the run. A finding is its report. In a [`Failure`], `violated` means that the
+//! deployment is wrong, and `broken` that the step could not decide.
 
 use crate::{
     manifest::ObjectIndex,
@@ -31,6 +35,7 @@ async fn redis_answers(
     let result = compare_answer(world, &unescaped(&command), &unescaped(&expected)).await;
     match result {
         Err(failure) if step.ty == StepType::Given => {
+            // A wrong answer in the setup skips the scenario, and is no violation.
             Err(failure.unless(Some("the scenario cannot be set up".to_owned())))
         }
         other => other,
@@ -47,6 +52,7 @@ async fn compare_answer(world: &mut World, command: &str, expected: &str) -> Ste
             failures.push(no_answer(command, &answer.text));
             continue;
         }
+        // Not every error proves that Redis refuses the command.
         if let Some(doubt) = answer.status.doubt_about_refusal()
             && expected == "ERR"
         {
@@ -84,7 +90,8 @@ fn no_answer(command: &str, reason: &str) -> Failure {
         .titled(&format!("{name} gets no answer from Redis"))
 }
 
-/// `on_server` is a text such as ` on redis-1`, or empty if only one server was asked.
+/// Returns the violation for an unexpected answer. `on_server` is a text such as ` on redis-1`, or
+/// empty if only one server was asked.
 fn wrong_answer(command: &str, actual: &str, expected: &str, on_server: &str) -> Failure {
     // The last of these titles that is valid as a title wins.
     Failure::violated(format!("Redis answers {actual:?}{on_server} and not {expected:?}"))
@@ -115,8 +122,9 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
 
     let run = world.engine.run.as_ref();
     let has_fault = run.is_some_and(|run| run.observation.borrow().event.is_some());
+    let with_background_writes = false;
     let has_fault_and_writes =
-        has_fault && run.is_some_and(|run| run.ledger(false).acknowledged() > 0);
+        has_fault && run.is_some_and(|run| run.ledger(with_background_writes).acknowledged() > 0);
     if has_fault_and_writes {
         // The findings from the run go before those from the manifests.
         findings.splice(..0, judge::observed_findings(world).await?);
@@ -127,6 +135,7 @@ async fn there_is_no_finding(world: &mut World, id: String) -> StepResult {
         return Err(Failure::violated(&finding.text).with_findings(findings));
     }
 
+    // The absence of a finding proves something only if the rule had the evidence that it needs.
     let is_ruled_out = if has_fault { has_fault_and_writes } else { rules::needs_no_run(&id) };
     if !is_ruled_out {
         return Err(Failure::skipped(format!(

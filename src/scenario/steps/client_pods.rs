@@ -1,4 +1,7 @@
 //! Starts and reuses the client pods that send requests to applications, one for each namespace.
+//!
+//! A client pod runs an agent, a small program that sends requests on behalf of the steps. The
+//! [`Target`] is the cluster or machine on which the pods run.
 
 use crate::{
     scenario::steps::{StepResult, World, stage::admission::admit_clients},
@@ -11,8 +14,8 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Default)]
 struct ClientPods(BTreeMap<String, Arc<Client>>);
 
-/// Returns a client pod in this namespace that NetworkPolicies let through. Its agent is not the
-/// one that polls Redis.
+/// Returns a client pod in this namespace that NetworkPolicies let through. It has an agent of its
+/// own, separate from the one that polls Redis.
 pub(super) async fn client_in(world: &mut World, namespace: &str) -> StepResult<Arc<Client>> {
     let target = world.stage.target().await?;
     admit_clients(target.as_ref(), namespace).await?;

@@ -1,8 +1,8 @@
 //! The code that `#[given]`, `#[when]` and `#[then]` expand to.
 //!
-//! Cucumber's attributes refer to `::cucumber::codegen`, and `src/lib.rs` leads that path to this
-//! module. It re-exports Cucumber's own `codegen` and replaces two items: the `submit` macro and
-//! [`Expression`].
+//! Cucumber's attributes refer to `::cucumber::codegen`, and `src/lib.rs` makes that path resolve
+//! to this module. The real Cucumber crate is called `cucumber_rs` here. This module re-exports its
+//! `codegen` and replaces two items: the `submit` macro and [`Expression`].
 
 use super::{
     StepResult, World,
@@ -18,8 +18,8 @@ use std::{collections::HashMap, sync::LazyLock};
 /// The name and the regular expression of each parameter type that this crate adds to those of
 /// Cucumber.
 pub(crate) static PATTERNS: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
-    GRAMMAR
-        .0
+    let parameter_types = GRAMMAR.0;
+    parameter_types
         .iter()
         .filter(|kind| !CUCUMBER_TYPES.contains(&kind.name))
         .map(|kind| (kind.name, GRAMMAR.pattern(kind)))
@@ -100,9 +100,9 @@ pub(crate) use register_step as submit;
 pub(crate) fn next_argument<'a>(
     groups: &mut (impl Iterator<Item = &'a (Option<String>, String)> + Clone),
 ) -> &'a str {
-    let (name, first) =
+    let (name, first_text) =
         groups.next().expect("the step has a parameter for each argument of its function");
-    let mut text = first.as_str();
+    let mut text = first_text.as_str();
     let Some(parameter) = parameter_number(name.as_deref()) else { return text };
 
     // Look ahead with a copy, so that the groups of the next parameter are not consumed.
@@ -130,6 +130,7 @@ fn parameter_number(group_name: Option<&str>) -> Option<&str> {
 pub(crate) struct Expression;
 
 impl Expression {
+    /// The generated code of each step calls this by name, so the signature follows Cucumber's.
     pub(crate) fn regex_with_parameters(
         expression: &str,
         _step_parameters: impl Sized,

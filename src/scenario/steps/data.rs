@@ -2,6 +2,12 @@
 //!
 //! The clients record each write in a [`Ledger`]. After the fault, the acknowledged writes are read
 //! back from the masters, and a [`Comparison`] counts those that were kept and lost.
+//!
+//! The [`SurvivalRun`] drives the deployment: it writes, injects faults and polls the servers. A
+//! lasting fault is one that has not been healed. An event is a predefined disruption, such as a
+//! deleted pod, which starts clients of its own. A bound is the time span of writes that a scenario
+//! allows a fault to lose. In a [`Failure`], `violated` means that the deployment is wrong, and
+//! `broken` that the step could not decide.
 
 use crate::{
     base::{
@@ -45,9 +51,9 @@ use tempfile::TempPath;
 pub(super) struct ScenarioData {
     /// The client pod, once a step has needed it.
     pub(super) client: Option<Arc<Client>>,
-    /// An address that an earlier step named.
+    /// The address of a Redis that an earlier step found in a Secret.
     pub(super) address: Option<String>,
-    /// The eviction of keys that an earlier step began.
+    /// The outcome of an earlier step that filled the memory of Redis.
     pub(super) pressure: Option<PressureOutcome>,
     /// Files that are deleted when the scenario ends.
     pub(super) files_to_delete: Vec<TempPath>,
@@ -57,9 +63,10 @@ pub(super) struct ScenarioData {
     writing_since: usize,
     /// The databases that the writing steps wrote to.
     databases: BTreeSet<u32>,
-    /// The smallest loss limit that a fault has waited for, since a step last checked such a limit.
+    /// How old the writes were allowed to get before a fault. It is the shortest such age among the
+    /// faults since a step last checked a bound.
     aged_for: Option<Duration>,
-    /// Set by the first fault, if the scenario allows a long loss.
+    /// Set by the first fault if the bound is too long to wait for.
     shortened: Option<ShortenedRun>,
     /// When an isolated master began to refuse writes.
     pub(super) refusing_since: Option<Instant>,
@@ -71,6 +78,7 @@ pub(super) struct ScenarioData {
     pub(super) growth: Option<ClaimResize>,
 }
 
+/// A step of the scenario whose writes are recorded.
 #[derive(Clone, Copy, Debug)]
 struct WritingStep {
     index: usize,
@@ -141,11 +149,16 @@ impl World {
 
     /// Sends one command and returns the reply. It retries while the connection fails, because a
     /// busy cluster may not resolve a name for a moment.
-    pub(super) async fn reply(&mut self, endpoint: &Endpoint, words: &[&str]) -> StepResult<Reply> {
+    pub(super) async fn reply(
+        &mut self,
+        endpoint: &Endpoint,
+        arguments: &[&str],
+    ) -> StepResult<Reply> {
         let client = self.client().await?;
+        // `met` polls until the closure returns `Look::Ready`.
         Until::within(self.stage.default_timeout())
             .met::<_, Failure, _>(format!("clients to reach {endpoint}"), || async {
-                let reply = client.command(endpoint, words).await?;
+                let reply = client.command(endpoint, arguments).await?;
                 if reply.connect_failed() {
                     return Ok(Look::NotYet(reply.to_string()));
                 }
@@ -159,26 +172,30 @@ impl World {
     pub(crate) async fn command(
         &mut self,
         endpoint: &Endpoint,
-        words: &[&str],
+        arguments: &[&str],
     ) -> StepResult<Value> {
-        let name = words.first().copied().unwrap_or_default();
-        match self.reply(endpoint, words).await?.answer {
+        let name = arguments.first().copied().unwrap_or_default();
+        match self.reply(endpoint, arguments).await?.answer {
             Answer::Value(value) => Ok(value.to_json()),
             Answer::Refused(reason) => {
-                let message = format!("{} is refused: {reason}", words.join(" "));
+                let message = format!("{} is refused: {reason}", arguments.join(" "));
                 Err(Failure::violated(message).titled(&format!("Redis refuses {name}")))
             }
             Answer::Unknown(reason) => {
-                let message = format!("{} gets no answer: {reason}", words.join(" "));
+                let message = format!("{} gets no answer: {reason}", arguments.join(" "));
                 Err(Failure::violated(message).titled(&format!("{name} gets no answer from Redis")))
             }
         }
     }
 
     /// Like [`Self::command`], for this database of the master.
-    pub(crate) async fn in_database(&mut self, database: u64, words: &[&str]) -> StepResult<Value> {
+    pub(crate) async fn in_database(
+        &mut self,
+        database: u64,
+        arguments: &[&str],
+    ) -> StepResult<Value> {
         let endpoint = self.endpoint(database).await?;
-        self.command(&endpoint, words).await
+        self.command(&endpoint, arguments).await
     }
 
     /// Returns the keys that match a pattern in this database of the master.
@@ -194,16 +211,16 @@ impl World {
         let allowed_loss = longest_allowed_loss(self);
         let Some(last_writes) = self.data.writing_steps.last().copied() else { return Ok(()) };
 
-        let smallest_so_far = self.data.aged_for.unwrap_or(Duration::MAX);
-        self.data.aged_for = Some(allowed_loss.unwrap_or_default().min(smallest_so_far));
+        let shortest_age_so_far = self.data.aged_for.unwrap_or(Duration::MAX);
+        self.data.aged_for = Some(allowed_loss.unwrap_or_default().min(shortest_age_so_far));
         let Some(bound) = allowed_loss else { return Ok(()) };
 
         // A long bound is not waited for if Redis can persist the writes now.
         if bound > MAX_REAL_TIME_BOUND {
             let old_until_ns = now_unix_ns();
             if let Some(masters) = Box::pin(self.persist_early(run, bound)).await? {
-                let first = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
-                self.data.shortened.get_or_insert(first).masters.extend(masters);
+                let shortened_run = ShortenedRun { bound, old_until_ns, masters: Vec::new() };
+                self.data.shortened.get_or_insert(shortened_run).masters.extend(masters);
                 return Ok(run.poll_for(PROPAGATION_TIME).await?);
             }
             self.stage.note("SAVE is disabled, so the run waited for the whole time");
@@ -224,7 +241,8 @@ impl World {
             run.stop_clients().await?;
         }
 
-        let ledger = run.ledger(run.has_own_clients());
+        let with_background_writes = run.has_own_clients();
+        let ledger = run.ledger(with_background_writes);
         if ledger.acknowledged() == 0 {
             return Err(nothing_written());
         }
@@ -253,10 +271,10 @@ impl World {
         run: &SurvivalRun,
     ) -> StepResult<(Ledger, Comparison)> {
         self.record_faults(run);
-        let (mut comparison, in_flight) = run.read_back().await?;
+        let (mut comparison, writes_during_faults) = run.read_back().await?;
 
-        let current = SettledState { view: run.view(), ..SettledState::default() };
-        let final_state = run.observation.borrow_mut().after.get_or_insert(current).clone();
+        let current_state = SettledState { view: run.view(), ..SettledState::default() };
+        let final_state = run.observation.borrow_mut().after.get_or_insert(current_state).clone();
         let has_unread_shard =
             run.observation.borrow().shards.iter().any(|shard| shard.read_back.is_none());
         if has_unread_shard {
@@ -264,15 +282,17 @@ impl World {
             return Err(diagnose::unhealthy_failure(self, run, &message, final_state).await);
         }
 
-        // The clients of an event count only for the steps about events.
+        // The writes during the faults count here only if a step started the clients. Those of an
+        // event's clients count only for the steps about events.
         if run.has_own_clients() {
-            comparison.add(&in_flight);
+            comparison.add(&writes_during_faults);
         }
         if comparison.acknowledged == 0 {
             return Err(nothing_written());
         }
 
-        let ledger = run.ledger(run.has_own_clients());
+        let with_background_writes = run.has_own_clients();
+        let ledger = run.ledger(with_background_writes);
         self.stage.evidence().timeline("comparison", serde_json::to_value(&comparison)?);
         self.note_outage(run, &ledger, &comparison);
         self.engine.compared = Some(comparison.clone());
@@ -292,8 +312,8 @@ impl World {
         }
 
         let outage = self.longest_outage(&run, &faults);
-        let time = outage.as_ref().map_or(Duration::ZERO, |outage| outage.span.time());
-        let summary = format!("clients could not write for {:.2} s", time.as_secs_f64());
+        let outage_time = outage.as_ref().map_or(Duration::ZERO, |outage| outage.span.time());
+        let summary = format!("clients could not write for {:.2} s", outage_time.as_secs_f64());
 
         if outage.is_some_and(|outage| !outage.recovered) {
             let reason =
@@ -303,7 +323,7 @@ impl World {
                 Failure::violated(message).titled("clients cannot write any more after the fault");
             return Err(unless_stalled(&run, failure));
         }
-        if time > limit {
+        if outage_time > limit {
             let message = format!("{summary}, and the limit is {:.2} s", limit.as_secs_f64());
             return Err(unless_stalled(&run, Failure::late(message)));
         }
@@ -326,8 +346,8 @@ fn writes_span(ledger: &Ledger, moment_unix_ns: u64) -> bool {
         && ledger.writes.iter().any(|write| write.answered_unix_ns > moment_unix_ns)
 }
 
-/// Returns when each fault began. The first command or variant since the writes began counts too:
-/// it may block clients without ending a process.
+/// Returns when each fault began. The first command that a step ran, or changed manifests that it
+/// applied, since the writes began counts too: it may block clients without ending a process.
 fn possible_faults_unix_ns(world: &World) -> Vec<u64> {
     let mut faults = world.faults_unix_ns();
     if let Some(moment) = world.fault.first_action_since(world.data.writing_since) {
@@ -360,10 +380,12 @@ pub(crate) async fn write_data(world: &mut World, data: run::ClientData) -> Step
 async fn write_and_record(world: &mut World, data: run::ClientData, count: u64) -> StepResult {
     let run = recovered_run(world).await?;
     if run.has_faults() {
-        let settling = run.await_masters(None).await?;
-        world.ensure_settled(&run, "clients cannot write", settling).await?;
+        let settled_state = run.await_masters(None).await?;
+        world.ensure_settled(&run, "clients cannot write", settled_state).await?;
     }
-    run.write(data, count, world.stage.case.tagged_event().is_some()).await?;
+    // The scenario of an event also writes other types and times to live, as applications do.
+    let like_applications = world.stage.case.tagged_event().is_some();
+    run.write(data, count, like_applications).await?;
 
     // An earlier deletion did not hit these writes, but it still explains the loss of older ones.
     if world.grounds.data_was_deleted {
@@ -405,13 +427,16 @@ pub(crate) async fn keep_writing(world: &mut World, data: run::ClientData) -> St
 
     // If clients fail by their usual route, the run connects straight to the pods. Applications do
     // not, so that problem must still fail the step.
-    let mut before = run.observation.borrow().before.clone();
-    before.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
-    world.ensure_settled(&run, "before any fault", before).await.map_err(Failure::blocked)
+    let mut state_before_faults = run.observation.borrow().before.clone();
+    state_before_faults.problems.retain(|problem| problem.kind == ProblemKind::ClientsFail);
+    world
+        .ensure_settled(&run, "before any fault", state_before_faults)
+        .await
+        .map_err(Failure::blocked)
 }
 
 impl ShortenedRun {
-    /// Describes the save rules of the first master that takes no snapshot within the bound.
+    /// Describes the `save` setting of the first master that takes no snapshot within the bound.
     fn late_save_rules(&self) -> Option<String> {
         let save = self.masters.iter().find_map(|master| match master {
             PersistenceInBound::TooLate(save) => Some(save),
@@ -484,6 +509,7 @@ fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &Short
         "appendfsync"
     };
 
+    // The report will say that the pass may depend on this difference from production.
     let text = format!("a long bound on lost writes was judged by {mechanism} and a shortened run");
     let assumption = Assumption::new(
         assumption::AssumptionKind::Shortened,
@@ -496,9 +522,11 @@ fn record_shortened_pass(world: &mut World, run: &SurvivalRun, shortened: &Short
 
 /// Whether a pod that was a replica before the faults is now a master.
 fn has_failed_over(run: &SurvivalRun) -> bool {
-    let before = run.observation.borrow().before.view.clone();
+    let view_before_faults = run.observation.borrow().before.view.clone();
     let masters = run.shard_masters();
-    masters.iter().any(|master| before.replicas().any(|(replica, _)| replica.pod == master.pod))
+    masters
+        .iter()
+        .any(|master| view_before_faults.replicas().any(|(replica, _)| replica.pod == master.pod))
 }
 
 /// Returns when the last fault or other `When` step began, by the clock of the clients. Fails
@@ -549,7 +577,7 @@ declare!(writes_are_lost: ChecksWrites);
 /// lost. `all` documents a known loss.
 #[then(expr = "{amount} acknowledged writes are lost")]
 async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult {
-    let expects_all_lost = amount.0;
+    let words::Amount(expects_all_lost) = amount;
     let (ledger, comparison) = world.comparison().await?;
     let fault_unix_ns = last_change_unix_ns(world)?;
 
@@ -562,7 +590,8 @@ async fn writes_are_lost(world: &mut World, amount: words::Amount) -> StepResult
 
 /// Fails with a diagnosis unless the comparison found the data intact.
 pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> StepResult {
-    if comparison.is_whole() {
+    let is_intact = comparison.is_whole();
+    if is_intact {
         qualify_kept_writes(world).await?;
         world.stage.note(comparison.to_string());
         return Ok(());
@@ -578,7 +607,8 @@ pub(super) async fn none_is_lost(world: &mut World, comparison: &Comparison) -> 
     Err(failure)
 }
 
-/// Adds the caveats that apply to a check which found the writes intact.
+/// Adds the caveats that apply to a check which found the writes intact. A caveat is a note beside
+/// the pass, which says that the check has proven less than its text claims.
 async fn qualify_kept_writes(world: &mut World) -> StepResult {
     if world.grounds.data_was_deleted || world.grounds.block_flushes {
         backup::qualify_restore(world);
@@ -626,7 +656,8 @@ declare!(little_is_lost: LimitsLoss);
 /// rules and a shortened run.
 #[then(expr = "at most {duration} of acknowledged writes are lost")]
 async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult {
-    if world.data.aged_for.is_some_and(|aged| aged < limit.0) {
+    let words::Duration(bound) = limit;
+    if world.data.aged_for.is_some_and(|age| age < bound) {
         return Err(Failure::unprepared_by("each When before it"));
     }
 
@@ -639,8 +670,10 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
     }
 
     let (lost_before_faults, lost_ms) = run.observation.borrow().loss();
-    let exceeds_limit = Duration::from_millis(lost_ms) > limit.0;
-    if lost_before_faults > 0 || comparison.phantom > 0 || exceeds_limit {
+    let exceeds_bound = Duration::from_millis(lost_ms) > bound;
+    // A phantom is a stored value that no client sent, or whose write was refused.
+    let has_phantom_values = comparison.phantom > 0;
+    if lost_before_faults > 0 || has_phantom_values || exceeds_bound {
         let lost = if lost_before_faults > 0 {
             "writes from before the fault".to_owned()
         } else {
@@ -652,6 +685,7 @@ async fn little_is_lost(world: &mut World, limit: words::Duration) -> StepResult
         return Err(failure.titled(&comparison.summary()).titled(&format!("{lost} are lost")));
     }
 
+    // If even the first write is lost, the run has not shown that older writes would be kept.
     let first_write = ledger.writes.iter().find(|write| write.is_acknowledged());
     let has_lost_first_write = first_write
         .is_some_and(|write| comparison.missed_unix_ns.contains(&write.answered_unix_ns));
@@ -677,18 +711,20 @@ declare!(the_outage_lasts: IgnoresData);
 /// automatic failover, so that a replica takes over.
 #[then(expr = "the outage lasts at most {duration}")]
 async fn the_outage_lasts(world: &mut World, limit: words::Duration) -> StepResult {
+    let words::Duration(limit) = limit;
     let run = updated_run(world).await?;
-    if run.write_progress().is_some() {
+    let are_clients_writing = run.write_progress().is_some();
+    if are_clients_writing {
         await_delayed_refusal(world, &run).await?;
-        let settling = run.await_masters(Some(limit.0.max(CLIENT_RECONNECT_TIMEOUT))).await?;
-        world.ensure_settled(&run, "the outage has not ended", settling).await?;
+        let settled_state = run.await_masters(Some(limit.max(CLIENT_RECONNECT_TIMEOUT))).await?;
+        world.ensure_settled(&run, "the outage has not ended", settled_state).await?;
         if !run.has_lasting_fault() {
             // An old master takes writes until it ends or is demoted, so the outage may be still to
             // come.
             run.await_goal(WaitGoal::Recovered, None).await?;
         }
     }
-    world.outage_is_within(limit.0).await
+    world.outage_is_within(limit).await
 }
 
 declare!(clients_were_without_redis: IgnoresData);
@@ -734,6 +770,8 @@ async fn one_single_redis_answered(world: &mut World) -> StepResult {
 /// as acknowledged writes.
 #[when(expr = "{int} keys are written")]
 async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
+    const DATABASE: u32 = 0;
+
     if may_be_read_back(world) {
         if count > MAX_RECORDED_WRITES {
             world.record_not_checked(
@@ -741,12 +779,12 @@ async fn keys_are_written(world: &mut World, count: u64) -> StepResult {
                 &format!("were not read back; write at most {MAX_RECORDED_WRITES} in one step"),
             );
         } else if count > 0 {
-            let data = run::ClientData { keys: &[(0, "bulk:")], ..run::ClientData::KEYS };
+            let data = run::ClientData { keys: &[(DATABASE, "bulk:")], ..run::ClientData::KEYS };
             return write_and_record(world, data, count).await;
         }
     }
 
-    load(world, 0, Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES), count).await
+    load(world, DATABASE.into(), Load::set("bulk:{}", 0..count, BULK_VALUE_BYTES), count).await
 }
 
 /// Whether a step may check the writes of the current step, so that they must be recorded.

@@ -1,7 +1,8 @@
 //! Follows the logs of containers while a scenario runs.
 //!
 //! A deleted pod takes its log with it. A negative check, such as that a log does not contain some
-//! text, must cover that log too, so it is copied while the pod still exists.
+//! text, must cover that log too, so it is copied while the pod still exists. The [`Target`] is the
+//! cluster or machine on which the pods run.
 
 use crate::{
     manifest::{ObjectKey, json::text},
@@ -85,6 +86,7 @@ pub(super) async fn follow(world: &mut World) -> StepResult {
     Ok(())
 }
 
+/// Looks for new runs of containers whenever the target reports a change.
 async fn watch_for_new_runs(target: Arc<dyn Target>, runs: Arc<Mutex<FollowedRuns>>) {
     let mut changes = target.changes();
     while changes.changed().await.is_ok() {
@@ -143,15 +145,18 @@ fn current_runs(pod: &Value) -> Vec<ContainerRun> {
 fn may_need_logs(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
 
-    // Steps that the user's code adds are not known in advance, so any may follow its fault.
-    let is_fault_from_user_code = world.inserted > 0
+    // The user's Rust code can insert steps, which are not known in advance. So any check may
+    // follow a fault that such code inserts.
+    let is_fault_from_user_code = world.has_inserted_steps()
         && steps.get(world.step).is_some_and(|step| Property::InjectsFault.applies_to(step));
     is_fault_from_user_code || steps.iter().skip(world.step).any(is_negative_log_check)
 }
 
+/// Whether the step checks that something is absent from a log.
 fn is_negative_log_check(step: &gherkin::Step) -> bool {
     let Some(check) = StepCheck::from_step_text(&step.value) else { return false };
     let reads_log = matches!(check.subject, CheckSubject::Reading(Reading::Log(_)));
+    // Only a negative comparison, such as "does not contain", has a positive form.
     reads_log && check.comparison.positive_form().is_some()
 }
 

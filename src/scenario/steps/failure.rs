@@ -2,6 +2,11 @@
 //!
 //! Only a violation is a verdict on the manifests. A step creates a [`Failure`] with a message, and
 //! then adds what the report needs: a title, locations in the manifests and a fix.
+//!
+//! A guarantee is the promise that a scenario checks, and the target is the cluster or machine on
+//! which the pods run. A [`Place`] is a file and line in the manifests. A rule detects one known
+//! cause of failure, and reports it as a [`Finding`]. An [`Assumption`] is a difference between the
+//! run and production.
 
 use crate::{
     base::{assumption::Assumption, wait::TimedOut},
@@ -19,16 +24,19 @@ use std::fmt;
 /// The result of a step, and of the helpers that steps call.
 pub type StepResult<T = ()> = Result<T, Failure>;
 
-/// The released name.
+/// The name under which [`StepResult`] was released earlier.
 pub use self::StepResult as Step;
 
 /// The reason that a step did not pass, with its locations in the manifests if they are known.
 #[derive(Clone, Debug)]
 pub struct Failure {
+    /// The kind of the failure, with its message.
     why: FailureReason,
     /// A short summary for reports, without paths or logs.
     title: Option<Box<str>>,
+    /// The locations of the manifest fields that the failure is about.
     places: Vec<Place>,
+    /// The cause as data, by which a report groups the scenarios that fail for the same reason.
     cause: Option<Box<Cause>>,
     /// The causes that the rules found.
     findings: Box<[Finding]>,
@@ -75,9 +83,9 @@ enum FailureReason {
 
 // Constructors.
 impl Failure {
-    fn new(why: FailureReason) -> Self {
+    fn new(reason: FailureReason) -> Self {
         Self {
-            why,
+            why: reason,
             title: None,
             places: Vec::new(),
             cause: None,
@@ -90,16 +98,18 @@ impl Failure {
         }
     }
 
-    /// The manifests violate the guarantee. `seen` says what the step observed.
-    pub fn violated(seen: impl Into<String>) -> Self {
-        let message = seen.into();
+    /// The manifests violate the guarantee. `observation` says what the step saw.
+    pub fn violated(observation: impl Into<String>) -> Self {
+        let message = observation.into();
         let first_line = message.lines().next().unwrap_or_default();
         Self::new(FailureReason::Violated(message.clone())).titled(first_line)
     }
 
     /// A violation that the field at `place` causes. The message ends with that location.
-    pub fn violated_at(place: Place, seen: impl fmt::Display) -> Self {
-        Self::violated(seen.to_string()).with_location_in_message(&place).standing_at([place])
+    pub fn violated_at(place: Place, observation: impl fmt::Display) -> Self {
+        Self::violated(observation.to_string())
+            .with_location_in_message(&place)
+            .standing_at([place])
     }
 
     /// A violation in which the expected thing happened, but too late.
@@ -114,8 +124,8 @@ impl Failure {
 
     /// Skips the check because the manifests lack the whole workload that the guarantee is about:
     /// `no container runs Sentinel`. A missing field is a violation instead.
-    pub fn absent(what: impl Into<String>) -> Self {
-        let cause = Cause { text: what.into(), absent: true, ..Cause::default() };
+    pub fn absent(description: impl Into<String>) -> Self {
+        let cause = Cause { text: description.into(), absent: true, ..Cause::default() };
         Self::skipped(cause.text.clone()).caused_by(cause)
     }
 
@@ -125,12 +135,13 @@ impl Failure {
     }
 
     /// The step is inconclusive: it could not decide whether the guarantee holds.
-    pub fn broken(why: impl Into<String>) -> Self {
-        Self::new(FailureReason::Broken(why.into()))
+    pub fn broken(reason: impl Into<String>) -> Self {
+        Self::new(FailureReason::Broken(reason.into()))
     }
 
-    /// An earlier step had to prepare for this one, but the user's code added this one only after
-    /// that step had run. `earlier` names that step, such as `the When`.
+    /// An inconclusive failure for a step that needs preparation by an earlier step. The user's
+    /// Rust code added the step only after the earlier one had run. `earlier` names that one,
+    /// such as `the When`.
     pub(super) fn unprepared_by(earlier: &str) -> Self {
         Self::broken(format!(
             "{earlier} must prepare for this step, but had already run; put both in one call of \
@@ -167,19 +178,19 @@ fn join_messages(violations: &[Failure], places: &[Place]) -> String {
     };
 
     let mut lines = Vec::new();
-    let mut ending = "";
+    let mut final_location = "";
     for violation in violations {
         let FailureReason::Violated(message) = &violation.why else { continue };
         let mut line = message.as_str();
         if let Some(without_location) = line.strip_suffix(&shared_suffix) {
             line = without_location;
-            ending = &shared_suffix;
+            final_location = &shared_suffix;
         }
         if !lines.contains(&line) {
             lines.push(line);
         }
     }
-    format!("{}{ending}", lines.join("\n"))
+    format!("{}{final_location}", lines.join("\n"))
 }
 
 // The title and the message.
@@ -204,7 +215,8 @@ impl Failure {
         self.title.as_deref()
     }
 
-    /// Adds to the title which variant failed to start.
+    /// Adds to the title which variant failed to start. A variant is a changed version of the
+    /// manifests, such as an overlay.
     pub(super) fn in_variant(self, variant: &str) -> Self {
         let Some(title) = self.title() else { return self };
         let title = format!("the variant {variant} fails: {title}");
@@ -325,19 +337,24 @@ fn has_file(place: &Place) -> bool {
 impl Failure {
     /// Attaches a fix, which takes precedence over the one in the step's doc comment.
     pub(crate) fn fixed_by(self, change: impl Into<String>) -> Self {
-        self.or_fixed_by(Some(Fix::advice(change.into(), true)))
+        let is_safe_for_data = true;
+        self.or_fixed_by(Some(Fix::advice(change.into(), is_safe_for_data)))
     }
 
     /// Like [`Self::fixed_by`], for a change whose rollout can lose data.
     pub(crate) fn unsafely_fixed_by(self, change: impl Into<String>) -> Self {
-        self.or_fixed_by(Some(Fix::advice(change.into(), false)))
+        let is_safe_for_data = false;
+        self.or_fixed_by(Some(Fix::advice(change.into(), is_safe_for_data)))
     }
 
-    /// Requests an edit of the manifests. It becomes advice only if it passes the guard that also
-    /// checks the repairs of rules.
+    /// Requests an edit of the manifests. It becomes advice only if it passes the same safety
+    /// checks as the edits that the rules propose.
     pub(super) fn corrected_by(self, correction: Option<Correction>) -> Self {
         let Some(correction) = correction else { return self };
-        let fix = Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) };
+        // The text stays empty until `with_advice` replaces this fix.
+        let is_safe_for_data = true;
+        let fix =
+            Fix { corrections: vec![correction], ..Fix::advice(String::new(), is_safe_for_data) };
         self.or_fixed_by(Some(fix))
     }
 
@@ -469,10 +486,11 @@ impl Failure {
         self.downgrade_violation(doubt, FailureReason::Skipped)
     }
 
-    /// Makes a violation inconclusive if `other` names something else that may have caused it.
+    /// Makes a violation inconclusive if `other_cause` names something else that may have caused
+    /// it.
     #[must_use]
-    pub fn undecided_if(self, other: Option<String>) -> Self {
-        self.downgrade_violation(other, FailureReason::Broken)
+    pub fn undecided_if(self, other_cause: Option<String>) -> Self {
+        self.downgrade_violation(other_cause, FailureReason::Broken)
     }
 
     /// Turns a violation into the kind of failure that `new_kind` makes. Its message then begins
@@ -486,8 +504,9 @@ impl Failure {
             return self;
         };
 
-        let why = new_kind(format!("{doubt}; {message}"));
-        let downgraded = Self { why, title: None, cause: None, findings: Box::default(), ..self };
+        let reason = new_kind(format!("{doubt}; {message}"));
+        let downgraded =
+            Self { why: reason, title: None, cause: None, findings: Box::default(), ..self };
         downgraded.titled(&doubt)
     }
 
@@ -547,11 +566,13 @@ impl From<Unsupported> for Failure {
 /// A timeout is a violation, unless no poll finished.
 impl From<TimedOut> for Failure {
     fn from(timed_out: TimedOut) -> Self {
-        let failure = if timed_out.blind {
+        let no_poll_finished = timed_out.blind;
+        let failure = if no_poll_finished {
             Self::broken(timed_out.to_string())
         } else {
             Self::violated(timed_out.to_string())
         };
+        // `what` describes the awaited condition, and `last` the result of the last poll.
         let title = format!("timed out waiting for {}", timed_out.what);
         failure
             .titled(&title)

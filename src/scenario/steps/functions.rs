@@ -1,7 +1,8 @@
 //! Finds the function that implements a Gherkin step, and calls it.
 //!
 //! There are three sources: functions under `#[given]`, `#[when]` and `#[then]`, built-in steps
-//! that are defined in Gherkin, and steps that the user's program registers in Rust.
+//! that are defined in Gherkin, and steps that the user's program registers in Rust. A step that is
+//! defined in Gherkin, a [`Definition`], stands for a list of other steps.
 
 use super::{
     Failure, RustStep, StepResult, World,
@@ -25,7 +26,8 @@ use cucumber::{
 use futures::{FutureExt as _, future::LocalBoxFuture};
 use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
 
-/// A step function with one keyword and pattern. A function with several attributes has several.
+/// A step function with one keyword and pattern. A Rust function with several attributes appears
+/// once for each of them.
 #[derive(Clone, Copy)]
 pub(crate) struct StepFunction {
     pub(crate) keyword: StepType,
@@ -138,11 +140,12 @@ impl BoundStep {
         let context = self.context_with_kept_values(world)?;
 
         let call = async |world: &mut World| (self.function.call)(world, context).await;
-        let running = Box::pin(watch::run_step(world, &self.context.step, call));
-        let outcome = AssertUnwindSafe(running).catch_unwind().await;
+        let running_step = Box::pin(watch::run_step(world, &self.context.step, call));
+        let outcome = AssertUnwindSafe(running_step).catch_unwind().await;
 
         match outcome {
-            // Other steps consist of steps with a function, whose failures are explained already.
+            // A step without a function of its own only runs other steps, whose failures are
+            // explained already.
             Ok(Err(failure)) if has_step_function(&self.context.step) => {
                 Err(Box::pin(dependencies::explain(world, failure)).await)
             }
@@ -151,21 +154,23 @@ impl BoundStep {
         }
     }
 
-    /// Returns the arguments of the step, with each placeholder replaced by the value that an
-    /// earlier step has kept.
+    /// Returns the arguments of the step, with each `${name}` replaced by the value that an earlier
+    /// step has kept under that name.
     fn context_with_kept_values(&self, world: &World) -> StepResult<Context> {
-        let Some(filled) = placeholders::with_kept_values(world, &self.context.step)? else {
+        let Some(filled_step) = placeholders::with_kept_values(world, &self.context.step)? else {
             return Ok(self.context.clone());
         };
-        let Some(Self { mut context, .. }) = self.function.bind(&filled) else {
+        let Some(Self { mut context, .. }) = self.function.bind(&filled_step) else {
             return Err(Failure::broken(
                 "a kept value does not fit between the quotes of this step; use double quotes, or \
                  keep a smaller part",
             ));
         };
-        inspect(&filled).map_err(Failure::broken)?;
+        // Validate the parameters again, now that they hold the values.
+        inspect(&filled_step).map_err(Failure::broken)?;
 
-        // Restore the original text, because `gate` allows a command by its text as written.
+        // Restore the original text, because the `gate` subcommand allows a step's command by its
+        // text as written.
         context.step.value.clone_from(&self.context.step.value);
         Ok(context)
     }

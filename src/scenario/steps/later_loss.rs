@@ -2,6 +2,9 @@
 //!
 //! The keys may expire, or a script or CronJob in the manifests may delete them in bulk. Such code
 //! is not run here: it is recognised by searching commands and mounted files.
+//!
+//! A caveat is a note beside a passed check, which says that the check has proven less than its
+//! text claims. [`Roles`] says which containers are Redis servers, Sentinels or clients.
 
 use crate::{
     manifest::{
@@ -43,8 +46,9 @@ pub(super) async fn qualify_deletions(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?.role;
     let index = ObjectIndex::new(&set);
     let roles = Roles::from_index(&index);
+    // The Redis under test, and the Redis and Sentinel servers that may belong to it.
     let own_servers: Vec<&Server> =
-        peers(&roles, &redis).into_iter().map(|(server, _)| server).collect();
+        peers(&roles, &redis).into_iter().map(|(server, _is_sentinel)| server).collect();
     let active_workloads = set.workloads().filter(|workload| {
         workload.object.json["spec"]["suspend"] != true && workload.replicas() != Some(0)
     });
@@ -106,8 +110,9 @@ pub(super) fn is_for_another_redis(
     roles.redis.iter().any(|redis| is_target(&redis.server))
 }
 
-/// Whether a container runs in the pod of this server, or names the server. The `calls` that its
-/// commands make take precedence over the addresses that it is given.
+/// Whether a container runs in the pod of this server, or names the server. `calls` are the hosts
+/// that the container's commands name. If there are any, the addresses that the container is given
+/// are ignored.
 fn works_on(
     index: &ObjectIndex<'_>,
     container: &Container<'_>,
@@ -135,11 +140,13 @@ fn has_address_of(
     let mut services: Vec<_> = server.services.iter().collect();
     services.extend(pod_services.iter().map(|(_, service)| service));
 
-    let key = container.workload.object.key();
+    let workload_key = container.workload.object.key();
     roles
         .clients
         .iter()
-        .filter(|client| client.id.workload == key && client.id.pointer == container.pointer)
+        .filter(|client| {
+            client.id.workload == workload_key && client.id.pointer == container.pointer
+        })
         .flat_map(|client| &client.addresses)
         .any(|address| services.iter().any(|service| service.key == address.service))
 }
@@ -257,12 +264,12 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
         commands.iter().filter(|command| command.is_redis_cli()).collect();
 
     // An `ACL` command names `FLUSHALL` only to allow or forbid it.
-    let flush = cli_commands
+    let flush_command = cli_commands
         .iter()
         .copied()
         .find(|command| is_given_any(command, &FLUSHING) && !command.has_argument("acl"));
-    if flush.is_some() {
-        return flush;
+    if flush_command.is_some() {
+        return flush_command;
     }
 
     let lists_keys = cli_commands.iter().any(|command| is_given_any(command, &["keys", "scan"]));
@@ -272,6 +279,7 @@ fn find_deleting_command(commands: &[ScriptCommand]) -> Option<&ScriptCommand> {
     commands.iter().find(|command| is_given_any(command, &["del", "unlink", "expire", "pexpire"]))
 }
 
+/// Whether the command line or the input of the command contains one of these words.
 fn is_given_any(command: &ScriptCommand, words: &[&str]) -> bool {
     words.iter().any(|word| command.is_given(word))
 }

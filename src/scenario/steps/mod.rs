@@ -2,7 +2,8 @@
 //! uses only the operations and capabilities that a target offers.
 //!
 //! A step is an async function under `#[given]`, `#[when]` or `#[then]`. It receives the [`World`]
-//! of its scenario, and returns a [`Failure`] if it does not pass.
+//! of its scenario, and returns a [`Failure`] if it does not pass. The target is the cluster or
+//! machine on which the pods run.
 
 mod access;
 mod advice;

@@ -4,6 +4,11 @@
 //! No Prometheus server runs. The steps scrape the exporters themselves, and test the alert rules
 //! with `promtool` on simulated metrics. The steps that state their own metrics are in
 //! `stated_metrics.rs`.
+//!
+//! The [`ScenarioStage`] holds the manifests of the current scenario. A system is a named set of
+//! manifests, and the built-in systems ([`BuiltIns`]) come with this program. The cache client is
+//! an application of such a system that publishes metrics of its own. In a [`Failure`], `violated`
+//! means that the manifests are wrong, and `broken` that the step could not decide.
 
 use crate::{
     base::{
@@ -55,19 +60,19 @@ impl ScenarioStage {
         let roles = self.roles()?;
         let redis = self.redis()?;
         let own_servers: Vec<&Server> =
-            peers(&roles, &redis.role).into_iter().map(|(server, _)| server).collect();
+            peers(&roles, &redis.role).into_iter().map(|(server, _is_sentinel)| server).collect();
 
         let mut exporters: Vec<Exporter> = Vec::new();
         for exporter in &roles.exporters {
             let workload = &exporter.id.workload;
             let is_sidecar = roles.servers().any(|server| server.id.workload == *workload);
-            let is_ours = if is_sidecar {
+            let watches_tested_redis = if is_sidecar {
                 *workload == redis.workload
             } else {
                 !watches_another_redis(&set, &roles, &own_servers, exporter)
                     && self.is_applied(workload)
             };
-            if is_ours {
+            if watches_tested_redis {
                 exporters.push(exporter.clone());
             }
         }
@@ -125,12 +130,13 @@ fn target_labels(stage: &ScenarioStage) -> StepResult<Vec<Labels>> {
         )));
     }
 
-    let pods = (0..replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
-    Ok(pods.map(|pod| target(&set, exporter, &pod)).collect())
+    // `target` returns the target labels of one pod.
+    let pod_names = (0..replicas).map(|ordinal| format!("{}-{ordinal}", workload.name()));
+    Ok(pod_names.map(|pod_name| target(&set, exporter, &pod_name)).collect())
 }
 
-/// Returns the dashboards in ConfigMaps, or else the one in the file that the system's document
-/// names.
+/// Returns the dashboards in ConfigMaps, or else the one in the dashboard file that is nearest to
+/// the system's manifests.
 fn dashboards(stage: &ScenarioStage) -> StepResult<Vec<Dashboard>> {
     let deployed = Dashboard::all(stage.set()?.as_ref());
     if !deployed.is_empty() {
@@ -195,6 +201,7 @@ pub(crate) async fn scrape_exporters(world: &mut World) -> StepResult<Vec<Vec<Sa
                 )));
             }
 
+            // Add the target labels to each sample, as Prometheus does.
             let labels = target(&set, exporter, name);
             scrapes.push(samples.into_iter().map(|sample| sample.at(&labels)).collect());
         }
@@ -215,6 +222,7 @@ async fn scrape_pod(
         HttpRequest { url: format!("http://{address}:{port}/metrics"), ..HttpRequest::default() };
 
     // An exporter without a probe of its own may begin to listen only after its pod is ready.
+    // `met` polls until `poll_metrics` returns `Look::Ready`.
     let text = Until::within(stage.default_timeout())
         .met(format!("the exporter of {name} to answer"), || poll_metrics(client, &request))
         .await?;
@@ -411,6 +419,7 @@ async fn check_metrics_are_served(world: &mut World, uses: &[MetricUse]) -> Step
         .filter(|metric| !metric.is_served_by(&samples))
         .map(|metric| explain_missing_series(metric, &samples))
         .collect();
+    // If the real labels are unknown, a missing series skips the check and is no violation.
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
     Failure::all(failures).map_err(|failure| failure.held_against(unknown_labels))?;
 
@@ -466,11 +475,11 @@ declare!(the_client_is_scraped: ReadsMonitoring);
 async fn the_client_is_scraped(world: &mut World) -> StepResult {
     let set = world.stage.set()?;
     let built_ins = world.stage.built_ins();
-    let mut readers = prometheus_rules(&world.stage)?;
-    readers.retain(|rule| {
+    let mut client_rules = prometheus_rules(&world.stage)?;
+    client_rules.retain(|rule| {
         rule.selectors.iter().any(|selector| is_published_by_client(built_ins, selector))
     });
-    if readers.is_empty() {
+    if client_rules.is_empty() {
         return Ok(());
     }
 
@@ -482,6 +491,7 @@ async fn the_client_is_scraped(world: &mut World) -> StepResult {
         let subject = "a client that the monitor selects";
         let text = "the monitor for the cache's client selects nothing in these manifests; check \
                     its selector against your application";
+        // The step passes, and the report says that the pass assumes such a client.
         world.stage.assumed.add(Assumption::new(
             AssumptionKind::Invented,
             VerdictEffect::Helps,
@@ -493,7 +503,7 @@ async fn the_client_is_scraped(world: &mut World) -> StepResult {
 
     let problem = "reads metrics of the cache's client, which no ServiceMonitor or PodMonitor of \
                    the manifests scrapes";
-    let failures = readers
+    let failures = client_rules
         .iter()
         .map(|rule| Failure::violated_at(rule.place.clone(), format!("{} {problem}", rule.name)));
     Failure::all(failures)
@@ -506,7 +516,7 @@ declare!(each_alert_can_fire: ReadsMonitoring);
 async fn each_alert_can_fire(world: &mut World) -> StepResult {
     let built_ins = world.stage.built_ins();
     let rules = prometheus_rules(&world.stage)?;
-    let courses = AlertSimulation::worst_cases(built_ins, &target_labels(&world.stage)?);
+    let simulations = AlertSimulation::worst_cases(built_ins, &target_labels(&world.stage)?);
 
     // Alerts for two levels of severity often share a name, so each is simulated under a unique
     // one.
@@ -516,34 +526,41 @@ async fn each_alert_can_fire(world: &mut World) -> StepResult {
         .map(|(index, rule)| rule.with_alert_name(format!("alert{index}")))
         .collect();
 
-    let mut silent: Vec<SimulatedAlert<'_>> = Vec::new();
+    // Each alert on simulated metrics counts as silent until a simulation makes it fire.
+    let mut silent_alerts: Vec<SimulatedAlert<'_>> = Vec::new();
     for (original, renamed) in rules.iter().zip(&renamed_rules) {
         if !original.is_alert || original.selectors.is_empty() {
             continue;
         }
-        match first_unsimulated_metric(built_ins, original, &courses[0]) {
+        match first_unsimulated_metric(built_ins, original, &simulations[0]) {
             Some(name) => world.record_not_checked(
                 format!("alert {}", original.name),
                 &format!("reads {name}, which is not simulated"),
             ),
-            None => silent.push(SimulatedAlert { original, renamed }),
+            None => silent_alerts.push(SimulatedAlert { original, renamed }),
         }
     }
-    world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), !silent.is_empty());
+    world.require_premise(
+        Premise::AtLeastOne("alert on simulated metrics"),
+        !silent_alerts.is_empty(),
+    );
 
     // If promtool expects silence, it prints the alerts that fire.
-    let expected = AlertExpectation::Silence(AlertSimulation::CHANGE + AlertSimulation::REST);
-    for course in &courses {
-        if silent.is_empty() {
+    let simulation_end = AlertSimulation::CHANGE + AlertSimulation::REST;
+    let expected = AlertExpectation::Silence(simulation_end);
+    for simulation in &simulations {
+        if silent_alerts.is_empty() {
             break;
         }
         let fired =
-            simulate(built_ins, &renamed_rules, course, expected).await?.unwrap_or_default();
-        silent.retain(|alert| !has_fired(alert.renamed, &fired));
+            simulate(built_ins, &renamed_rules, simulation, expected).await?.unwrap_or_default();
+        silent_alerts.retain(|alert| !has_fired(alert.renamed, &fired));
     }
 
-    let failures: Vec<Failure> =
-        silent.iter().map(|alert| explain_never_firing(alert.original, &courses[0])).collect();
+    let failures: Vec<Failure> = silent_alerts
+        .iter()
+        .map(|alert| explain_never_firing(alert.original, &simulations[0]))
+        .collect();
     let unknown_labels = unknown_labels_assumption(&world.stage)?;
     Failure::all(failures).map_err(|failure| failure.held_against(unknown_labels))
 }
@@ -554,29 +571,28 @@ struct SimulatedAlert<'r> {
     renamed: &'r Rule,
 }
 
-/// Returns the first metric of the alert that the course lacks. Metrics of the cache client always
-/// count as simulated.
+/// Returns the first metric of the alert that the simulation lacks. Metrics of the cache client
+/// always count as simulated.
 fn first_unsimulated_metric<'r>(
     built_ins: BuiltIns,
     alert: &'r Rule,
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
 ) -> Option<&'r str> {
     alert
         .selectors
         .iter()
         .filter(|selector| !has_client_prefix(built_ins, selector))
         .map(Selector::name)
-        .find(|name| !has_metric(course, name))
+        .find(|name| !has_metric(simulation, name))
 }
 
 /// Returns the violation for an alert that no simulated failure makes fire. It blames the wrong
 /// labels if there are any, and otherwise the whole expression.
-fn explain_never_firing(alert: &Rule, course: &AlertSimulation) -> Failure {
-    let blames = alert
-        .selectors
-        .iter()
-        .flat_map(|selector| wrong_labels(&alert.name, &alert.place, selector, course.series()));
-    if let Some(failure) = combine_blames(blames) {
+fn explain_never_firing(alert: &Rule, simulation: &AlertSimulation) -> Failure {
+    let mistakes = alert.selectors.iter().flat_map(|selector| {
+        wrong_labels(&alert.name, &alert.place, selector, simulation.series())
+    });
+    if let Some(failure) = combine_blames(mistakes) {
         return failure;
     }
 
@@ -608,8 +624,8 @@ async fn the_dashboard_is_there(world: &mut World, uid: String) -> StepResult {
         return Err(Failure::violated_at(dashboard.place.clone(), "no panel asks for anything"));
     }
 
-    let verdict = Promtool::find()?.check(queries).await?;
-    verdict.map_err(|error| invalid_dashboard_query(dashboard, &error))
+    let query_check = Promtool::find()?.check(queries).await?;
+    query_check.map_err(|error| invalid_dashboard_query(dashboard, &error))
 }
 
 declare!(no_alert_fires: ReadsMonitoring);
@@ -618,20 +634,16 @@ declare!(no_alert_fires: ReadsMonitoring);
 #[then(expr = "no alert fires at {int} {}")]
 async fn no_alert_fires(world: &mut World, value: u32, measure: String) -> StepResult {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
-    let pods = target_labels(&world.stage)?;
-    let course = AlertSimulation::constant(world.stage.built_ins(), &pods, measured, value.into());
+    let pod_labels = target_labels(&world.stage)?;
+    let simulation =
+        AlertSimulation::constant(world.stage.built_ins(), &pod_labels, measured, value.into());
 
     let rules = prometheus_rules(&world.stage)?;
-    let is_watched = rules.iter().any(|rule| course.series().any(|series| rule.reads(series)));
+    let is_watched = rules.iter().any(|rule| simulation.series().any(|series| rule.reads(series)));
     world.require_premise(Premise::AtLeastOne("alert on simulated metrics"), is_watched);
 
-    check_no_alert_fires(
-        &world.stage,
-        &course,
-        AlertSimulation::CHANGE + AlertSimulation::REST,
-        |_| None,
-    )
-    .await
+    let simulation_end = AlertSimulation::CHANGE + AlertSimulation::REST;
+    check_no_alert_fires(&world.stage, &simulation, simulation_end, |_alert| None).await
 }
 
 declare!(an_alert_fires: ReadsMonitoring);
@@ -640,11 +652,12 @@ declare!(an_alert_fires: ReadsMonitoring);
 #[then(expr = "an alert fires within {int} minutes at {int} {}")]
 async fn an_alert_fires(world: &mut World, within: u32, value: u32, measure: String) -> StepResult {
     let measured: Measure = measure.parse().map_err(Failure::broken)?;
-    let pods = target_labels(&world.stage)?;
-    let course = AlertSimulation::changing(world.stage.built_ins(), &pods, measured, value.into());
+    let pod_labels = target_labels(&world.stage)?;
+    let simulation =
+        AlertSimulation::changing(world.stage.built_ins(), &pod_labels, measured, value.into());
 
     let limit = Duration::from_mins(within.into());
-    check_an_alert_fires(&world.stage, &course, &format!("{value} {measure}"), limit).await
+    check_an_alert_fires(&world.stage, &simulation, &format!("{value} {measure}"), limit).await
 }
 
 declare!(an_alert_fires_after: ReadsMonitoring);
@@ -652,15 +665,18 @@ declare!(an_alert_fires_after: ReadsMonitoring);
 /// `a replica without its master`.
 #[then(expr = "an alert fires after {int} minutes of {}, and not before")]
 async fn an_alert_fires_after(world: &mut World, after: u32, trouble: String) -> StepResult {
-    let simulated: SimulatedFailure = trouble.parse().map_err(Failure::broken)?;
-    let pods = target_labels(&world.stage)?;
-    let course = AlertSimulation::failing(world.stage.built_ins(), &pods, simulated);
+    let simulated_failure: SimulatedFailure = trouble.parse().map_err(Failure::broken)?;
+    let pod_labels = target_labels(&world.stage)?;
+    let simulation =
+        AlertSimulation::failing(world.stage.built_ins(), &pod_labels, simulated_failure);
 
     let delay = Duration::from_mins(after.into());
-    let silent_until = AlertSimulation::CHANGE + delay - AlertSimulation::STEP;
-    check_no_alert_fires(&world.stage, &course, silent_until, |alert| {
+    let failure_start = AlertSimulation::CHANGE;
+    let scrape_interval = AlertSimulation::STEP;
+    let silent_until = failure_start + delay - scrape_interval;
+    check_no_alert_fires(&world.stage, &simulation, silent_until, |alert| {
         Some(why_early(alert, delay))
     })
     .await?;
-    check_an_alert_fires(&world.stage, &course, &trouble, delay + EVALUATION_INTERVAL).await
+    check_an_alert_fires(&world.stage, &simulation, &trouble, delay + EVALUATION_INTERVAL).await
 }

@@ -1,4 +1,5 @@
-//! Steps that are only recommended, because they go beyond what a document guarantees.
+//! Steps that are only recommended, because they go beyond the guarantee: the promise that their
+//! scenario checks.
 //!
 //! Every step after `the rest is only recommended` is such a recommendation. If one fails, its
 //! scenario passes with a warning.
@@ -32,7 +33,9 @@ impl World {
     /// Turns a violation into a warning, and a skipped check into a note. Other failures are
     /// returned.
     pub(crate) fn warn(&mut self, failure: Failure) -> StepResult {
-        match failure.clone().at(String::new()) {
+        // Only the kind and the message of the outcome are used, so it needs no step text.
+        let outcome = failure.clone().at(String::new());
+        match outcome {
             Outcome::Failed { message, .. } => {
                 let case = &self.stage.case;
                 let title = match failure.title() {
@@ -56,7 +59,9 @@ impl World {
 
 /// Turns the failure of a recommended step into a warning, and returns any other failure.
 ///
-/// Under a mutant of the guarantee, the failure stays a failure, so that it kills the mutant.
+/// A mutant is a deliberate mistake in the manifests, which a scenario should detect. If the
+/// scenario runs on a mutant that was written for its guarantee, the failure stays a failure, so
+/// that the mutant counts as detected.
 pub(crate) fn warn_if_recommended(world: &mut World, failure: Failure) -> StepResult {
     let has_specific_mutant = world.stage.case.mutant.is_some_and(|mutant| !mutant.is_general());
     if !world.recommendations.active || has_specific_mutant {

@@ -1,4 +1,8 @@
-//! Looks up an object that a step names, without running the step.
+//! Looks up an object that a Gherkin step names, without running the step. A dry run finds wrong
+//! names in this way.
+//!
+//! The helpers from `stage::names` return the object of a name, and fail if there is none or there
+//! are several. Only the failure matters here.
 
 use crate::{
     manifest::{ManifestSet, Roles},
@@ -43,8 +47,11 @@ fn resolve_claim(set: &ManifestSet, name: &str) -> StepResult {
     only("claim", name, &claims).map(drop)
 }
 
-/// Accepts a workload that runs Redis, or a name that only a request can be sent to: a pod of a
-/// Redis or Sentinel, or any of their workloads if there is at most one Redis.
+/// Accepts the name of a workload that runs Redis.
+///
+/// Steps that send a request may also use two other kinds of name, which are accepted too: that of
+/// a Redis or Sentinel pod, and, if there is at most one Redis, that of any Redis or Sentinel
+/// workload.
 fn resolve_redis(set: &ManifestSet, name: &str) -> StepResult {
     let roles = Roles::of(set);
 
@@ -55,7 +62,8 @@ fn resolve_redis(set: &ManifestSet, name: &str) -> StepResult {
     {
         return Ok(());
     }
-    if roles.redis.len() < 2 && names_a_server(set, &roles, name) {
+    let has_at_most_one_redis = roles.redis.len() < 2;
+    if has_at_most_one_redis && names_a_server(set, &roles, name) {
         return Ok(());
     }
     redis(set, &roles, name).map(drop)

@@ -1,7 +1,11 @@
 //! Steps that state the values of metrics, and steps that check which alerts fire on those values.
 //!
 //! The metrics come from steps such as `the metric "jobs_waiting" is 600`, and not from a running
-//! exporter. `promtool` evaluates the alert rules on them in simulated time.
+//! exporter. `promtool` evaluates the alert rules on them in simulated time. An [`AlertSimulation`]
+//! has two phases: a baseline, and the time after the values change.
+//!
+//! In a [`Failure`], `violated` means that the alert rules are wrong, and `broken` that the step
+//! could not decide.
 
 use crate::{
     plan::spec::{Property, declare},
@@ -44,10 +48,12 @@ async fn state_metric(world: &mut World, series: &str, value: SeriesValue) -> St
             "{series} is no series; write a name and its labels, {example}"
         )));
     };
-    if !matches!(value, SeriesValue::Is(number) | SeriesValue::Grows(number) if number.is_finite())
-    {
+    let is_finite =
+        matches!(value, SeriesValue::Is(number) | SeriesValue::Grows(number) if number.is_finite());
+    if !is_finite {
         return Err(Failure::broken(format!("the value of {series} is no finite number")));
     }
+    // Load the manifests if no earlier step has done so.
     if world.stage.set().is_err() {
         world.stage.read_set(".").await?;
     }
@@ -78,7 +84,7 @@ fn stated_metrics_and_rules(
     world: &World,
     alert_name: Option<&str>,
 ) -> StepResult<(AlertSimulation, Vec<Rule>)> {
-    let Some(course) = world.state.get::<StatedMetrics>().course.clone() else {
+    let Some(simulation) = world.state.get::<StatedMetrics>().course.clone() else {
         return Err(Failure::broken(
             "no earlier step states a metric; add: When the metric \"NAME\" is 600",
         ));
@@ -89,8 +95,8 @@ fn stated_metrics_and_rules(
     }
 
     // A stated series replaces the rule that records it.
-    rules.retain(|rule| rule.is_alert || !has_metric(&course, &rule.name));
-    Ok((course, rules))
+    rules.retain(|rule| rule.is_alert || !has_metric(&simulation, &rule.name));
+    Ok((simulation, rules))
 }
 
 /// Fails unless the rules have an alert of this name.
@@ -112,35 +118,39 @@ fn require_alert(rules: &[Rule], name: &str) -> StepResult {
 /// fire. Without a time, the check lasts an hour beyond the longest `for`.
 async fn check_silence(
     world: &mut World,
-    name: Option<&str>,
+    alert_name: Option<&str>,
     time: Option<Duration>,
 ) -> StepResult {
-    let (course, rules) = stated_metrics_and_rules(world, name)?;
-    let mut alerts = AlertInputs::all(&rules, &course);
-    require_each_metric_is_read(&alerts, &course)?;
+    let (simulation, rules) = stated_metrics_and_rules(world, alert_name)?;
+    let mut alerts = AlertInputs::all(&rules, &simulation);
+    require_each_metric_is_read(&alerts, &simulation)?;
 
-    if let Some(name) = name {
-        alerts.retain(|inputs| inputs.alert.name == name);
+    if let Some(alert_name) = alert_name {
+        alerts.retain(|inputs| inputs.alert.name == alert_name);
     }
-    alerts.retain(|inputs| course.series().any(|series| inputs.reads(series)));
+    alerts.retain(|inputs| simulation.series().any(|series| inputs.reads(series)));
 
-    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(AlertSimulation::REST));
-    let firing = firing_alerts(&rules, &alerts, &course, time).await?;
+    let extra_time = AlertSimulation::REST;
+    let time = time.unwrap_or_else(|| longest_for(&alerts).saturating_add(extra_time));
+    let firing = firing_alerts(&rules, &alerts, &simulation, time).await?;
     if let Some(alert) = firing.first() {
         return Err(AlertMistake::for_false_alarm(alert, None).into());
     }
-    report_untested_alerts(world, name, &alerts)
+    report_untested_alerts(world, alert_name, &alerts)
 }
 
 /// Skips the check if no alert reads one of the stated metrics.
-fn require_each_metric_is_read(alerts: &[AlertInputs<'_>], course: &AlertSimulation) -> StepResult {
-    let unread = course.series().find(|series| !alerts.iter().any(|alert| alert.reads(series)));
+fn require_each_metric_is_read(
+    alerts: &[AlertInputs<'_>],
+    simulation: &AlertSimulation,
+) -> StepResult {
+    let unread = simulation.series().find(|series| !alerts.iter().any(|alert| alert.reads(series)));
     let Some(unread) = unread else { return Ok(()) };
 
-    let read =
+    let read_names =
         list_sorted_names(alerts.iter().flat_map(AlertInputs::selectors).map(Selector::name));
     Err(Failure::skipped(format!(
-        "no alert reads {}, so their silence proves nothing; they read: {read}",
+        "no alert reads {}, so their silence proves nothing; they read: {read_names}",
         unread.name()
     )))
 }
@@ -150,7 +160,7 @@ fn longest_for(alerts: &[AlertInputs<'_>]) -> Duration {
     alerts
         .iter()
         .filter_map(|inputs| inputs.alert.pending())
-        .map(|(_, time)| time)
+        .map(|(_as_written, time)| time)
         .max()
         .unwrap_or_default()
 }
@@ -159,13 +169,13 @@ fn longest_for(alerts: &[AlertInputs<'_>]) -> Duration {
 /// proves nothing. Skips the check if no other alert is left.
 fn report_untested_alerts(
     world: &mut World,
-    name: Option<&str>,
+    alert_name: Option<&str>,
     alerts: &[AlertInputs<'_>],
 ) -> StepResult {
     if alerts.is_empty() {
         return Err(Failure::skipped(format!(
             "{} reads none of the stated metrics, so its silence proves nothing",
-            name.unwrap_or_default()
+            alert_name.unwrap_or_default()
         )));
     }
 
@@ -191,7 +201,7 @@ fn report_untested_alerts(
 async fn firing_alerts<'r>(
     rules: &[Rule],
     alerts: &[AlertInputs<'r>],
-    course: &AlertSimulation,
+    simulation: &AlertSimulation,
     time: Duration,
 ) -> StepResult<Vec<&'r Rule>> {
     if time > MAX_SIMULATED_TIME {
@@ -209,9 +219,11 @@ async fn firing_alerts<'r>(
     let tested_rules: Vec<Rule> =
         recording_rules.chain(candidates.iter().copied()).cloned().collect();
 
-    let course = course.clone().lasting(time);
-    let expected = AlertExpectation::Silence(AlertSimulation::CHANGE + time);
-    let Some(fired) = run_promtool(&tested_rules, &course, expected).await? else {
+    let simulation = simulation.clone().lasting(time);
+    // If promtool expects silence, it prints the alerts that fire.
+    let change_time = AlertSimulation::CHANGE;
+    let expected = AlertExpectation::Silence(change_time + time);
+    let Some(fired) = run_promtool(&tested_rules, &simulation, expected).await? else {
         return Ok(Vec::new());
     };
 
@@ -244,7 +256,8 @@ async fn the_metric_rises(
     if amount.is_sign_negative() {
         return Err(Failure::broken(format!("a counter cannot rise by {amount}")));
     }
-    state_metric(world, &series, SeriesValue::Grows(amount / time.0.as_secs_f64())).await
+    let growth_per_second = amount / time.0.as_secs_f64();
+    state_metric(world, &series, SeriesValue::Grows(growth_per_second)).await
 }
 
 declare!(the_alert_fires: ReadsMonitoring);
@@ -252,15 +265,15 @@ declare!(the_alert_fires: ReadsMonitoring);
 /// simulated, and counts from their change.
 #[then(expr = "the alert {string} fires within {duration}")]
 async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration) -> StepResult {
-    let (course, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
+    let (simulation, mut rules) = stated_metrics_and_rules(world, Some(&name))?;
     rules.retain(|rule| !rule.is_alert || rule.name == name);
     let delayed_rules = with_worst_case_delays(&rules);
-    let alerts = AlertInputs::all(&delayed_rules, &course);
+    let alerts = AlertInputs::all(&delayed_rules, &simulation);
     let reads_a_change = alerts
         .iter()
-        .any(|inputs| course.series_with_new_value().any(|series| inputs.reads(series)));
+        .any(|inputs| simulation.series_with_new_value().any(|series| inputs.reads(series)));
 
-    let firing = firing_alerts(&rules, &alerts, &course, limit.0).await?;
+    let firing = firing_alerts(&rules, &alerts, &simulation, limit.0).await?;
     if !firing.is_empty() {
         if reads_a_change {
             return Ok(());
@@ -272,20 +285,21 @@ async fn the_alert_fires(world: &mut World, name: String, limit: words::Duration
     }
 
     // The alert is silent. Give the most specific reason that is known.
-    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated_selector(&course)) {
+    if let Some(selector) = alerts.iter().find_map(|inputs| inputs.unstated_selector(&simulation)) {
         return Err(Failure::skipped(format!("{name} {}", unstated_metric_reason(selector))));
     }
     if reads_a_change {
-        let blames = why_silent(&rules, &course, "the stated values", limit.0);
-        if let Some(failure) = combine_blames(blames) {
+        let mistakes = why_silent(&rules, &simulation, "the stated values", limit.0);
+        if let Some(failure) = combine_blames(mistakes) {
             return Err(failure);
         }
     }
 
-    let read =
+    let read_names =
         list_sorted_names(alerts.iter().flat_map(AlertInputs::selectors).map(Selector::name));
-    let stated = list_sorted_names(course.series().map(Sample::name));
-    let message = format!("{name} does not fire: it reads {read}, and the steps state {stated}");
+    let stated_names = list_sorted_names(simulation.series().map(Sample::name));
+    let message =
+        format!("{name} does not fire: it reads {read_names}, and the steps state {stated_names}");
     Err(Failure::violated(message)
         .titled(&format!("the alert {name} does not fire"))
         .pointing_to(alerts.first().map(|inputs| inputs.alert.place.clone())))

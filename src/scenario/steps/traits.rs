@@ -1,6 +1,9 @@
 //! Evaluates the conditions of a step's `Fix` lines, such as `with Sentinels` or
 //! `without a budget`.
 //!
+//! These lines end the doc comment of a step function, and `advice.rs` reports those that apply
+//! when the step fails. A "trait" here is a characteristic of the deployment, and not a Rust trait.
+//!
 //! A condition is `with` or `without` and a term. There are three kinds of terms:
 //!
 //! * A name from the list in [`DeploymentTraits::has_named_trait`].
@@ -74,8 +77,8 @@ fn master_outlived(
     observation: &EventObservation,
     current: &HealthView,
 ) -> bool {
-    let Some(before) = observation.view_before(fault) else { return false };
-    let master = before.members.iter().find(|member| {
+    let Some(view_before) = observation.view_before(fault) else { return false };
+    let master = view_before.members.iter().find(|member| {
         !member.is_sentinel && member.pod == fault.master && member.run_id.is_some()
     });
     let Some(master) = master else { return false };
@@ -108,7 +111,8 @@ impl DeploymentTraits<'_> {
         self.has_named_trait(term)
     }
 
-    /// The same for a term that is a fixed name.
+    /// Whether the deployment has what a fixed name stands for. `None` if the name is unknown. A
+    /// budget is a PodDisruptionBudget, and a policy is a NetworkPolicy.
     fn has_named_trait(&self, term: &str) -> Option<bool> {
         let role = &self.redis.role;
         let sentinels = &self.roles.sentinels;
@@ -127,7 +131,8 @@ impl DeploymentTraits<'_> {
                     && strategy.is_none_or(|strategy| strategy != "Recreate")
             }
             "a budget" => !role.budgets.is_empty(),
-            // An overlay may set that field too, and a budget with both kinds of limit is refused.
+            // An overlay may set `minAvailable` too, and Kubernetes refuses a budget that has both
+            // `minAvailable` and `maxUnavailable`.
             "a budget of minAvailable" => role
                 .budgets
                 .iter()
@@ -158,13 +163,15 @@ impl DeploymentTraits<'_> {
         self.set.get(&self.redis.workload)?.at(pointer)
     }
 
+    /// Whether the Redis container or its pod spec has this field, given as a JSON pointer.
     fn has_container_or_pod_field(&self, field: &str) -> bool {
         let in_container = format!("{}{field}", self.redis.container_pointer());
         let in_pod = format!("{}/spec{field}", self.redis.template);
         self.workload_field(&in_container).is_some() || self.workload_field(&in_pod).is_some()
     }
 
-    /// `setting` is a name with the wanted value, or only a name, which must be set and not 0.
+    /// Whether the Redis config has this setting. `setting` is a name with the wanted value, or
+    /// only a name, which must then be set and not 0.
     fn has_setting(&self, setting: &str) -> bool {
         let config = &self.redis.role.server.config;
         match setting.split_once(' ') {
@@ -178,10 +185,11 @@ impl DeploymentTraits<'_> {
 
 /// Whether each quorum that is known is more than half of the Sentinel pods.
 fn has_majority_quorum(sentinels: &[Sentinel]) -> bool {
-    let pods: u64 = sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+    let pod_count: u64 =
+        sentinels.iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
     sentinels
         .iter()
         .flat_map(|sentinel| &sentinel.monitors)
         .filter_map(|monitor| monitor.quorum)
-        .all(|quorum| u64::from(quorum) > pods / 2)
+        .all(|quorum| u64::from(quorum) > pod_count / 2)
 }

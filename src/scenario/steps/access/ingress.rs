@@ -1,7 +1,8 @@
 //! Explains why the NetworkPolicies keep a pod from Redis, or which rule lets it in.
 //!
 //! This module makes no connection. It compares the pod with the ingress rules in the manifests, so
-//! that a failure can name the line to change.
+//! that a failure can name the line to change. A peer is an item in the `from` list of such a rule,
+//! and a term is one requirement, such as a port or a label.
 
 use crate::{
     manifest::{
@@ -60,6 +61,7 @@ impl<'a> IngressAttempt<'a> {
             "a NetworkPolicy keeps a pod of {} from port {} of Redis",
             self.namespace, self.port
         );
+        // The message replaces this title only if it is valid as a title.
         self.explain_blocked(message).titled(&title).titled(message)
     }
 
@@ -95,6 +97,7 @@ impl<'a> IngressAttempt<'a> {
             details.push_str(&format!("\n{}, at {}", term.text, term.place));
             places.push(term.place);
         }
+        // `standing_at` attaches the locations, and leaves the message as it is.
         Failure::violated(format!("{message}{details}")).standing_at(places).fixed_by(fix)
     }
 
@@ -141,8 +144,8 @@ impl<'a> IngressAttempt<'a> {
         ids
     }
 
-    /// Whether the connection is admitted only because of the label that the run gave the client's
-    /// namespace.
+    /// Whether the connection is admitted only because of the `name` label that the test run gave
+    /// the client's namespace when it created it.
     pub(super) fn needs_added_label(&self) -> bool {
         let has_namespace_manifest = self.set.named("Namespace", "", self.namespace).is_some();
         let admitting = self.admitting_entries();
@@ -177,8 +180,8 @@ impl<'a> IngressAttempt<'a> {
         PolicyPod::for_workload(self.set, &self.redis).policies(self.set, Direction::Ingress)
     }
 
-    /// Returns the entries of these policies. Those with an `ipBlock` are left out, because the
-    /// pods that an address range admits depend on the cluster.
+    /// Returns the entries of the policies that limit the ingress of Redis. Those with an `ipBlock`
+    /// are left out, because the pods that an address range admits depend on the cluster.
     fn entries(&self) -> Vec<IngressEntry<'a>> {
         let mut entries = Vec::new();
         for policy in self.policies() {
@@ -219,9 +222,10 @@ impl<'a> IngressAttempt<'a> {
 
         let port = self.port;
         let rule = entry.policy.at(&entry.rule_pointer);
-        if !rule.is_some_and(|rule| {
+        let allows_port = rule.is_some_and(|rule| {
             PolicyPod::for_workload(self.set, &self.redis).has_port_in(rule, port)
-        }) {
+        });
+        if !allows_port {
             terms.push(entry.unmet_term(
                 &format!("{}/ports", entry.rule_pointer),
                 &format!("does not list port {port} in this rule"),
@@ -237,8 +241,8 @@ impl<'a> IngressAttempt<'a> {
             namespace_labels: Some(&namespace_labels),
             spec: &Value::Null,
         };
-        for unmet in client.peer_mismatches(peer, entry.policy.namespace()) {
-            terms.push(entry.explain_unmet(&unmet, self.namespace));
+        for mismatch in client.peer_mismatches(peer, entry.policy.namespace()) {
+            terms.push(entry.explain_unmet(&mismatch, self.namespace));
         }
         terms
     }
@@ -271,8 +275,8 @@ impl IngressEntry<'_> {
     }
 
     /// Describes a requirement that a client pod in `namespace` does not meet.
-    fn explain_unmet(&self, unmet: &PeerMismatch, namespace: &str) -> UnmetTerm {
-        match unmet {
+    fn explain_unmet(&self, mismatch: &PeerMismatch, namespace: &str) -> UnmetTerm {
+        match mismatch {
             PeerMismatch::OwnNamespace => {
                 let text = format!(
                     "has no `namespaceSelector` here, so it admits only pods of {}",
@@ -315,7 +319,8 @@ impl IngressEntry<'_> {
         self.unmet_term(&selector_pointer, &text, fix)
     }
 
-    /// `text` completes a sentence that begins with the name of the policy.
+    /// Creates a term that points at `pointer` in the policy. `text` completes a sentence that
+    /// begins with the name of the policy.
     fn unmet_term(&self, pointer: &str, text: &str, fix: String) -> UnmetTerm {
         UnmetTerm {
             text: format!("NetworkPolicy {} {text}", self.policy.name()),
@@ -343,8 +348,8 @@ fn has_terms(selector: &Value) -> bool {
 }
 
 /// Whether a selector matches these labels, and not just because it is empty.
-fn selects_by_label(wanted: &Value, labels: &Map<String, Value>) -> bool {
-    has_terms(wanted) && selector::matches(wanted, labels)
+fn selects_by_label(label_selector: &Value, labels: &Map<String, Value>) -> bool {
+    has_terms(label_selector) && selector::matches(label_selector, labels)
 }
 
 #[cfg(test)]
