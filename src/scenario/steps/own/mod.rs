@@ -1,8 +1,13 @@
 //! Runs a team's own code in a scenario: its steps in Rust, and its commands on this machine. Both
 //! reach the deployment on loopback.
 //!
-//! The function of a Rust step runs on a worker thread. It sends requests to the scenario: to run
-//! built-in steps, or to open a port. This file answers them until the function returns.
+//! The team is the user of this tool, and a Rust step is a Gherkin step that the team implements
+//! with a Rust function. That function runs on a worker thread. It sends requests to the scenario:
+//! to run built-in steps, or to open a port. This file answers the requests until the function
+//! returns.
+//!
+//! A [`Failure`] is either a violation of the guarantee under test, or it gives no verdict:
+//! `Failure::broken` is inconclusive, and `Failure::skipped` leaves the check out.
 
 pub(super) mod command;
 mod inner;
@@ -48,7 +53,8 @@ pub(super) fn call_rust_step(
 }
 
 impl ScenarioStage {
-    /// Whether the scenario has code of the team, which may use any application.
+    /// Whether the scenario runs a Rust step or a local command. Such code may use any application
+    /// of the manifests.
     pub(in crate::scenario::steps) fn has_own_code(&self) -> bool {
         self.case.scenario.steps.iter().any(|step| {
             Property::RunsLocalCommand.applies_to(step) || RustStep::find(step).is_some()
@@ -57,7 +63,7 @@ impl ScenarioStage {
 }
 
 impl World {
-    /// Fails if a task has panicked since the last Rust step.
+    /// Fails if an async task that a Rust step spawned has panicked since the last Rust step.
     pub(crate) fn check_own_tasks(&mut self) -> StepResult {
         let worker = self.state.get_mut::<Option<StepWorker>>();
         let Some(panic) = worker.as_mut().and_then(StepWorker::take_panic) else {
@@ -69,19 +75,22 @@ impl World {
         Err(self.reassess_failure(failure))
     }
 
-    /// Whether the team's code has run steps, which the steps before them could not prepare for.
+    /// Whether the team's code has run built-in steps. The feature does not list those steps, so
+    /// earlier steps could not prepare for them.
     pub(in crate::scenario::steps) fn has_inserted_steps(&self) -> bool {
         self.inserted > 0
     }
 }
 
+/// Calls the team's function for this step on the worker thread, and answers its requests.
 async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
     if world.stage.reads_only_files {
         return Err(Failure::broken("Redis did not start"));
     }
     let rust_step =
         RustStep::find(step).ok_or_else(|| Failure::broken("the step has no function"))?;
-    let lines = world.stage.case.scenario.lines(world.step);
+    let source_lines = world.stage.case.scenario.lines(world.step);
+    // From now on, the scenario passes only if the team's code uses the deployment.
     world.grounds.reached.get_or_insert_default();
     ports::update_routes(world).await?;
 
@@ -89,23 +98,25 @@ async fn run_rust_step(world: &mut World, step: &gherkin::Step) -> StepResult {
         Some(worker) => worker,
         None => StepWorker::start()?,
     };
-    let returned = worker.call(rust_step, step);
+    let result_receiver = worker.call(rust_step, step);
 
-    // A step that sends a request reads the next step to find its check. After the steps that the
-    // function runs, that must not be a check of the feature, so a copy of this step goes between.
-    let copy = vec![step.clone()].into();
-    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step + 1, copy);
-    let result = Box::pin(serve(world, &mut worker, rust_step, returned)).await;
+    // A built-in step that sends a request looks at the next step to find the check of its answer.
+    // The last step that the function runs must not mistake a check of the feature for its own, so
+    // a copy of the Rust step separates the two while the function runs.
+    let separator = vec![step.clone()].into();
+    Arc::make_mut(&mut world.stage.case.scenario).steps.insert(world.step + 1, separator);
+    let result = Box::pin(serve(world, &mut worker, rust_step, result_receiver)).await;
     Arc::make_mut(&mut world.stage.case.scenario).steps.remove(world.step + 1..world.step + 2);
     *world.state.get_mut::<Option<StepWorker>>() = Some(worker);
 
-    result.map_err(|failure| with_line(failure, &lines))
+    result.map_err(|failure| with_line(failure, &source_lines))
 }
 
-/// Puts the line of the step before a violation. Reports name that line themselves only if the step
-/// is in a definition or gives no verdict.
-fn with_line(failure: Failure, lines: &[StepLine]) -> Failure {
-    match lines {
+/// Begins the message of a violation with the file and line of the step. Reports add that line
+/// themselves if the failure gives no verdict, or if the step is inside a step definition, in which
+/// case it has several `source_lines`.
+fn with_line(failure: Failure, source_lines: &[StepLine]) -> Failure {
+    match source_lines {
         [StepLine { place, .. }] if failure.is_violation() => {
             failure.within(&format!("{}:{}", place.file.display(), place.line))
         }
@@ -113,13 +124,13 @@ fn with_line(failure: Failure, lines: &[StepLine]) -> Failure {
     }
 }
 
-/// Answers the requests of the function until it returns. The first request that fails decides the
-/// step, however the function handles that.
+/// Answers the requests of the team's function until it returns or times out. If a request fails,
+/// the first such failure is the result of the step, even if the function handles the error.
 async fn serve(
     world: &mut World,
     worker: &mut StepWorker,
     rust_step: &RustStep,
-    mut returned: oneshot::Receiver<StepResult>,
+    mut result_receiver: oneshot::Receiver<StepResult>,
 ) -> StepResult {
     let started = Instant::now();
     let timeout = register::timeout();
@@ -127,10 +138,10 @@ async fn serve(
 
     let result = loop {
         let time_left = timeout.saturating_sub(started.elapsed());
-        let event = next_event(world, worker, &mut returned);
+        let event = next_event(world, worker, &mut result_receiver);
         let (request, reply_sender) =
             match at_most(time_left, "the function of the step", event).await {
-                Some(WorkerEvent::Asked(question)) => question,
+                Some(WorkerEvent::Asked(pending)) => pending,
                 Some(WorkerEvent::Returned(result)) => break result,
                 None => break Err(timed_out(rust_step, timeout)),
             };
@@ -152,23 +163,24 @@ async fn serve(
     }
 }
 
-/// An action of the function of a Rust step.
+/// The next thing that the team's function does on the worker thread.
 enum WorkerEvent {
     Asked(PendingRequest),
     Returned(StepResult),
 }
 
-/// Waits until the function sends a request or returns. The ports follow the master meanwhile.
+/// Waits until the function sends a request or returns. Meanwhile it keeps the master's loopback
+/// port routed to the current master.
 async fn next_event(
     world: &World,
     worker: &mut StepWorker,
-    returned: &mut oneshot::Receiver<StepResult>,
+    result_receiver: &mut oneshot::Receiver<StepResult>,
 ) -> WorkerEvent {
     let thread_ended = |_| Err(Failure::broken("the thread for steps in Rust has ended"));
     tokio::select! {
         biased;
-        result = returned => WorkerEvent::Returned(result.unwrap_or_else(thread_ended)),
-        Some(question) = worker.questions.recv() => WorkerEvent::Asked(question),
+        result = result_receiver => WorkerEvent::Returned(result.unwrap_or_else(thread_ended)),
+        Some(pending) = worker.questions.recv() => WorkerEvent::Asked(pending),
         never = ports::follow_master(world) => match never {},
     }
 }
@@ -181,9 +193,11 @@ fn timed_out(rust_step: &RustStep, timeout: Duration) -> Failure {
     ))
 }
 
+/// Executes one request of the team's function.
 async fn reply_to(world: &mut World, request: ScenarioRequest) -> StepResult<ScenarioReply> {
     match request {
         ScenarioRequest::Steps(text) => {
+            // The steps may contain a password, which reports must hide.
             world.evidence().redactor().learn_from_output(text.as_bytes());
             let steps = parse_steps(&text).map_err(Failure::broken)?;
             reply_to_steps(world, &steps, &[]).await
@@ -205,7 +219,8 @@ async fn reply_to(world: &mut World, request: ScenarioRequest) -> StepResult<Sce
     }
 }
 
-/// Runs one step for the team's own Cucumber. A `None` in `later` is a step of the team.
+/// Runs one built-in step for a team that uses a Cucumber runner of its own. `later` holds the
+/// remaining steps of that runner's scenario, with `None` for each step that the team implements.
 async fn reply_to_parsed_step(
     world: &mut World,
     step: ParsedStep,
@@ -213,24 +228,30 @@ async fn reply_to_parsed_step(
 ) -> StepResult<ScenarioReply> {
     let is_last_built_in = later.iter().all(Option::is_none);
     let steps = inner::restore_steps(world, step, later)?;
-    let reply = reply_to_steps(world, &steps[..1], &steps[1..]).await?;
-    if steps[0].ty == Keyword::Then || is_last_built_in {
+    let (current, later_steps) = steps.split_at(1);
+    let reply = reply_to_steps(world, current, later_steps).await?;
+
+    // Cucumber has no result for a check that holds only in part, and would show it as passed.
+    if current[0].ty == Keyword::Then || is_last_built_in {
         inner::require_complete(world)?;
     }
     Ok(reply)
 }
 
-/// Replies for the steps before the team's code, as if that code had run them.
+/// Returns the outcome of the steps that ran before the team's code, as if that code had run them.
 async fn reply_for_earlier_steps(world: &mut World) -> StepResult<ScenarioReply> {
     if let Some(failure) = world.stage.limit_hit().await {
         return Err(failure);
     }
+    // A premise is something that must have happened for a check to prove anything.
     if let Some(premise) = world.grounds.unmet.first() {
         return Err(Failure::skipped(premise.reason()));
     }
     Ok(ScenarioReply::Done(inner::new_notes(world)))
 }
 
+/// Runs built-in steps for the team's code, and replies with their notes and warnings. The `later`
+/// steps are not run, but `steps` may prepare for them.
 async fn reply_to_steps(
     world: &mut World,
     steps: &[gherkin::Step],
@@ -251,17 +272,18 @@ async fn reply_to_steps(
 /// Converts a failure to the error that the team's code receives, with its fix and without secrets.
 fn refusal(world: &World, failure: Failure) -> ScenarioRequestError {
     let failure = world.reassess_failure(failure);
+    // Only the message of the outcome is needed, so the step gets no name.
     let outcome = failure.clone().at(String::new());
     let (_, message) = step_and_message(&outcome);
-    let mut refusal =
+    let mut error =
         ScenarioRequestError::explained(message, failure.findings(), failure.is_violation());
 
     if failure.findings().is_empty()
         && let Some(fix) = failure.fix()
     {
-        refusal.text.push_str(&format!("\n  fix: {}", fix.text));
+        error.text.push_str(&format!("\n  fix: {}", fix.text));
     }
-    ScenarioRequestError { text: world.evidence().redactor().text(&refusal.text), ..refusal }
+    ScenarioRequestError { text: world.evidence().redactor().text(&error.text), ..error }
 }
 
 /// Drops the state of the Rust steps, and then closes the ports.

@@ -1,7 +1,8 @@
 //! Opens ports on loopback that lead to a Service or to the current master.
 //!
-//! The team's code runs on this machine and cannot reach pods, so a client pod relays each
-//! connection. A port stays the same for the whole scenario, and its route changes after a
+//! The team's own code, its Rust steps and local commands, runs on this machine and cannot reach
+//! pods. So each connection is relayed by a client pod, which this tool starts beside the
+//! deployment. A port stays the same for the whole scenario, and its route changes after a
 //! failover.
 
 use crate::{
@@ -39,24 +40,27 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The key of the master's port. No Service has it.
+/// The key of the master's port in [`LoopbackPorts::by_key`]. It cannot collide with the key of a
+/// Service.
 const MASTER_KEY: &str = "the master";
 /// The pause between two polls for the master, and after a failed `accept`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How many former masters a connection may have left to read.
+/// How many unread messages about former masters the channel keeps for each connection.
 const DEPOSED_CAPACITY: usize = 64;
 
 /// The open ports of a scenario. Dropping it closes them.
 #[derive(Default)]
 struct LoopbackPorts {
-    /// By the endpoint of the Service, or by [`MASTER_KEY`].
+    /// Each port under the endpoint of its Service, or under [`MASTER_KEY`].
     by_key: BTreeMap<String, LoopbackPort>,
+    /// For each port, the task that accepts its connections.
     listeners: JoinSet<()>,
 }
 
+/// A listening port on this machine, and the route along which its connections are relayed.
 struct LoopbackPort {
     address: SocketAddr,
-    /// The namespace of its client pod.
+    /// The namespace of the client pod that relays the connections.
     namespace: String,
     route: watch::Sender<RelayRoute>,
 }
@@ -70,11 +74,12 @@ impl LoopbackPort {
 /// Where the next connection goes.
 #[derive(Clone)]
 struct RelayRoute {
+    /// The client pod that relays the connection.
     client: Arc<Client>,
     endpoint: Endpoint,
-    /// The pod of the master when it was last seen.
+    /// The address of the master's pod at the last poll. `None` for the port of a Service.
     master: Option<SocketAddr>,
-    /// Names each server that is no longer master, so that its connections are closed.
+    /// Announces each server that is no longer master, so that the connections to it are closed.
     deposed: broadcast::Sender<SocketAddr>,
 }
 
@@ -93,12 +98,14 @@ impl RelayRoute {
 /// The master's loopback port with its login.
 pub(super) struct MasterPort {
     pub(super) address: SocketAddr,
+    /// The master's endpoint inside the cluster, which has the user, the password and the database.
     pub(super) login: Endpoint,
 }
 
 impl MasterPort {
+    /// Returns the `redis://` URL of the port, including the credentials.
     pub(super) fn url(&self) -> String {
-        // `redis-cli` treats an empty user as a user name.
+        // The user is always named, because `redis-cli` would log in with an empty user name.
         let user = percent_encoded(self.login.username.as_deref().unwrap_or("default"));
         let credentials = match &self.login.password {
             Some(password) => format!("{user}:{}@", percent_encoded(password.expose())),
@@ -120,27 +127,28 @@ fn percent_encoded(text: &str) -> String {
     encoded
 }
 
-/// Returns the loopback address for the Service of this name. Fails if a workload behind it may not
-/// start.
+/// Returns the loopback address for the Service of this name. Fails if the scenario is not allowed
+/// to start a workload behind that Service.
 pub(super) async fn port_of_service(world: &mut World, name: &str) -> StepResult<SocketAddr> {
-    let set = world.stage.set()?;
-    let (service, port) = names::service(&set, name)?;
-    for workload in set.workloads() {
-        if workload.lasts() && selects(&set, service, &workload) {
+    let manifests = world.stage.set()?;
+    let (service, port) = names::service(&manifests, name)?;
+    for workload in manifests.workloads() {
+        let is_long_running = workload.lasts();
+        if is_long_running && selects(&manifests, service, &workload) {
             world.stage.require_may_start(&workload.object.key())?;
         }
     }
-    port_of(world, &set, service, port).await
+    port_of(world, &manifests, service, port).await
 }
 
 /// Returns the loopback address for this port of the Service.
 pub(super) async fn port_of(
     world: &mut World,
-    set: &ManifestSet,
+    manifests: &ManifestSet,
     service: &Object,
     port: u64,
 ) -> StepResult<SocketAddr> {
-    let port = port_to_connect(set, service, port);
+    let port = port_to_connect(manifests, service, port);
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
 
     let key = service.key();
@@ -148,20 +156,24 @@ pub(super) async fn port_of(
     listen(world, endpoint.to_string(), key.namespace, endpoint).await
 }
 
-/// The name of a headless Service leads straight to the pods, so its clients use the target port.
-fn port_to_connect(set: &ManifestSet, service: &Object, port: u64) -> u64 {
+/// Returns the port to which clients of the Service connect. The name of a headless Service leads
+/// straight to the pods, so its clients use the target port.
+fn port_to_connect(manifests: &ManifestSet, service: &Object, port: u64) -> u64 {
     let is_headless = service.json["spec"]["clusterIP"] == "None";
     if !is_headless {
         return port;
     }
-    let Some(workload) = set.workloads().find(|workload| selects(set, service, workload)) else {
+    let Some(workload) =
+        manifests.workloads().find(|workload| selects(manifests, service, workload))
+    else {
         return port;
     };
     container_ports_behind(&[service], &workload, port).first().copied().unwrap_or(port)
 }
 
-fn selects(set: &ManifestSet, service: &Object, workload: &Workload<'_>) -> bool {
-    services(set, workload).any(|other| other.key() == service.key())
+/// Whether the Service selects the pods of the workload.
+fn selects(manifests: &ManifestSet, service: &Object, workload: &Workload<'_>) -> bool {
+    services(manifests, workload).any(|other| other.key() == service.key())
 }
 
 /// Returns the loopback address that leads to the current master, with its login.
@@ -175,6 +187,7 @@ pub(super) async fn port_of_master(world: &mut World) -> StepResult<MasterPort> 
     }
 
     let master = world.first_master().await?;
+    // Reports must hide the password, also in the form that it has in a URL.
     if let Some(password) = &master.endpoint.password {
         world.evidence().secret(password.expose());
         world.evidence().secret(&percent_encoded(password.expose()));
@@ -206,11 +219,11 @@ async fn listen(
     let address = listener.local_addr().map_err(cannot_open)?;
     world.evidence().timeline("port", json!({ "address": address, "to": key }));
 
-    let deposed = broadcast::Sender::new(DEPOSED_CAPACITY);
+    let former_masters = broadcast::Sender::new(DEPOSED_CAPACITY);
     let (route, route_receiver) =
-        watch::channel(RelayRoute { client, endpoint, master: None, deposed });
-    let reached = Arc::clone(world.grounds.reached.get_or_insert_default());
-    let accepting = accept(listener, route_receiver, reached, world.evidence().clone());
+        watch::channel(RelayRoute { client, endpoint, master: None, deposed: former_masters });
+    let has_connected = Arc::clone(world.grounds.reached.get_or_insert_default());
+    let accepting = accept(listener, route_receiver, has_connected, world.evidence().clone());
 
     let ports = world.state.get_mut::<LoopbackPorts>();
     ports.listeners.spawn(accepting);
@@ -245,8 +258,8 @@ async fn replace_ended_clients(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Polls Redis, and then updates the routes. A command that is sent again must reach the master of
-/// that moment.
+/// Polls Redis, and then updates the routes. A command that is sent again must reach the server
+/// that is master at that moment.
 pub(in crate::scenario::steps) async fn poll_and_update_routes(world: &mut World) -> StepResult {
     let run = world.run().await?;
     run.poll().await?;
@@ -254,13 +267,15 @@ pub(in crate::scenario::steps) async fn poll_and_update_routes(world: &mut World
     update_routes(world).await
 }
 
-/// After a fault, keeps polling while the team's code runs. So its connections and the scenario's
-/// clients follow the master.
+/// Never returns. If the scenario has injected a fault, it keeps polling Redis while the team's
+/// code runs, so that the connections of that code and the scenario's own clients follow the
+/// master.
 pub(super) async fn follow_master(world: &World) -> Infallible {
     let Some(run) = world.engine.run.as_ref().filter(|run| run.has_faults()) else {
         return std::future::pending().await;
     };
     loop {
+        // `watched(drop, …)` keeps the pause from being reported as the scenario's current wait.
         watched(drop, pause(POLL_INTERVAL)).await;
         if let Err(failure) = poll_master(world, run).await {
             world.evidence().timeline("port", json!({ "error": failure.to_string() }));
@@ -277,8 +292,8 @@ async fn poll_master(world: &World, run: &SurvivalRun) -> StepResult {
     }
 }
 
-/// Returns why connections may have failed although the deployment was right. `None` if all client
-/// pods still run.
+/// Returns a reason why connections may have failed through no fault of the deployment: a client
+/// pod has ended. Returns `None` if all client pods still run.
 pub(super) fn relay_problem(world: &World) -> Option<String> {
     let ports = world.state.get::<LoopbackPorts>();
     let has_lost_client = ports.by_key.values().any(LoopbackPort::has_lost_client);
@@ -294,26 +309,32 @@ pub(super) fn close_ports(world: &mut World) {
 async fn route_to_master(run: &SurvivalRun, route: &watch::Sender<RelayRoute>) -> StepResult {
     let pod = run.deployment.endpoint(&run.master())?;
     let master = pod.host.parse().ok().map(|ip| SocketAddr::new(ip, pod.port));
+    let are_sentinels = false;
+    let is_single_redis = run.expected_pods(are_sentinels) == 1;
+
     let endpoint = match through_sentinels(run, &pod) {
         Some(endpoint) => endpoint,
-        None if run.expected_pods(false) == 1 => run.service_endpoint().await?.unwrap_or(pod),
+        None if is_single_redis => run.service_endpoint().await?.unwrap_or(pod),
         None => pod,
     };
     route.send_modify(|route| route.redirect(endpoint, master));
     Ok(())
 }
 
-/// Returns an endpoint with which the client pod asks the Sentinels for the master at each
-/// connection, also while a step runs. `None` unless there is one master, and a Sentinel for it
-/// that no fault holds.
+/// Returns an endpoint that makes the client pod ask the Sentinels for the master at each
+/// connection, also while a step runs. Returns `None` unless there is exactly one master, and a
+/// Sentinel for it that is not under an unhealed fault.
 fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
-    let view_before = run.observation.borrow().before.view.clone();
+    // A view is the state of all Redis and Sentinel servers at one poll.
+    let view_before_faults = run.observation.borrow().before.view.clone();
     let view_now = run.view();
-    let first_master = view_before.master(None)?;
+    let any_slot = None;
+    let first_master = view_before_faults.master(any_slot)?;
     if run.shard_masters().len() != 1 {
         return None;
     }
-    let (_, monitor) = view_before.monitors().find(|(_, monitor)| monitor.names(first_master))?;
+    let (_, monitor) =
+        view_before_faults.monitors().find(|(_, monitor)| monitor.names(first_master))?;
 
     let sentinels: Vec<Endpoint> = view_now
         .sentinels()
@@ -326,11 +347,11 @@ fn through_sentinels(run: &SurvivalRun, login: &Endpoint) -> Option<Endpoint> {
 }
 
 /// Accepts connections until the task is dropped, and relays each along the current route. Sets
-/// `reached` at the first one.
+/// `has_connected` at the first connection, which shows that the team's code used the deployment.
 async fn accept(
     listener: TcpListener,
     route: watch::Receiver<RelayRoute>,
-    reached: Arc<AtomicBool>,
+    has_connected: Arc<AtomicBool>,
     evidence: Evidence,
 ) {
     let mut connections = JoinSet::new();
@@ -343,7 +364,7 @@ async fn accept(
                 continue;
             }
         };
-        reached.store(true, Ordering::Relaxed);
+        has_connected.store(true, Ordering::Relaxed);
 
         // Frees the tasks of closed connections.
         while connections.try_join_next().is_some() {}
@@ -356,8 +377,8 @@ async fn relay(socket: TcpStream, route: RelayRoute, evidence: Evidence) {
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!(%error, "replies may be delayed");
     }
-    let deposed = route.deposed.subscribe();
-    if let Err(error) = route.client.relay(socket, &route.endpoint, deposed).await {
+    let former_masters = route.deposed.subscribe();
+    if let Err(error) = route.client.relay(socket, &route.endpoint, former_masters).await {
         evidence.timeline("port", json!({ "error": error.to_string() }));
     }
 }

@@ -1,5 +1,8 @@
-//! The registry of the steps that a team has written in Rust and built into this program. As in
-//! Cucumber, there is one registry for the whole process.
+//! The registry of the Gherkin steps that a team, the user of this tool, has written in Rust and
+//! built into this program. As in Cucumber, there is one registry for the whole process.
+//!
+//! This file also matches the steps of a feature against the registered ones, and reports the
+//! registered steps that cannot run.
 
 use crate::{
     manifest::Place,
@@ -14,7 +17,7 @@ use futures::future::LocalBoxFuture;
 use std::{any::Any, panic::Location, sync::OnceLock, time::Duration};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The longest timeout. A longer time cannot be added to every clock.
+/// The longest timeout of a step, one year. Adding a longer time to a clock may overflow.
 const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
 static REGISTRY: OnceLock<RustStepRegistry> = OnceLock::new();
@@ -29,6 +32,7 @@ struct RustStepRegistry {
 pub(crate) struct StepInvocation {
     /// Sends the requests of the function to its scenario.
     pub(crate) asks: UnboundedSender<PendingRequest>,
+    /// The value of each parameter of the step's expression.
     pub(crate) arguments: Vec<String>,
     pub(crate) doc_string: Option<String>,
     pub(crate) table: Vec<Vec<String>>,
@@ -51,10 +55,11 @@ pub(crate) trait RustStepFunction: Send + Sync {
 pub(crate) struct RustStep {
     pub(crate) keyword: StepType,
     pub(crate) expression: String,
-    /// The line that registers the step.
+    /// The line of the team's source that registers the step.
     pub(crate) location: &'static Location<'static>,
     pub(super) function: Box<dyn RustStepFunction>,
-    /// Compiled at the first use, because each process in a pod runs the registration too.
+    /// The regular expression for `expression`. It is compiled at its first use, because this
+    /// program also runs inside pods, and each of those processes registers the steps too.
     pattern: OnceLock<Result<Regex, String>>,
 }
 
@@ -112,13 +117,15 @@ impl RustStep {
         self.pattern().is_ok_and(|pattern| pattern.is_match(text))
     }
 
+    /// Returns the values that the text of a step gives to the parameters of the expression.
     pub(super) fn arguments(&self, text: &str) -> Vec<String> {
         self.pattern().map(|pattern| arguments(pattern, text)).unwrap_or_default()
     }
 
-    /// Returns why the step cannot run, or `None` if it can. `replaced` are the texts of the steps
-    /// that a built-in definition has replaced.
-    fn problem(&self, replaced: &[String]) -> Option<String> {
+    /// Returns why the step cannot run, or `None` if it can. `replaced_texts` are the steps of the
+    /// features that a built-in definition has replaced, so that no Rust step would be called for
+    /// them.
+    fn problem(&self, replaced_texts: &[String]) -> Option<String> {
         let pattern = match self.pattern() {
             Ok(pattern) => pattern,
             Err(error) => {
@@ -138,13 +145,14 @@ impl RustStep {
             ));
         }
 
-        let built_in = replaced.iter().find(|text| self.matches(text))?;
+        let built_in = replaced_texts.iter().find(|text| self.matches(text))?;
         Some(format!("has the text of the built-in step `{built_in}`; rename it"))
     }
 }
 
 fn parameter_count(pattern: &Regex) -> usize {
-    // A `{string}` has a second group for the other kind of quotes.
+    // Each parameter is one group, except that a `{string}` has a second group for single quotes,
+    // whose name ends with `_1`. The first group is the whole match.
     let is_second_group = |name: Option<&str>| name.is_some_and(|name| name.ends_with("_1"));
     pattern.capture_names().skip(1).filter(|name| !is_second_group(*name)).count()
 }
@@ -154,7 +162,8 @@ fn compile(expression: &str) -> Result<Regex, String> {
         .map_err(|error| error.to_string().replace('\n', " "))
 }
 
-/// Returns the value of each parameter. A string is without its quotes, and `\"` in it is a quote.
+/// Returns the value of each parameter. A string loses its enclosing quotes, and the escaped quotes
+/// inside it are unescaped.
 fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     let Some(groups) = pattern.captures(text) else { return Vec::new() };
 
@@ -162,7 +171,8 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     for (name, group) in pattern.capture_names().zip(groups.iter()).skip(1) {
         let Some(group) = group else { continue };
         let value = group.as_str();
-        // Only the groups of a `{string}` have names: one for double quotes, one for single quotes.
+        // Only the groups of a `{string}` have names: `…_0` for double quotes, `…_1` for single
+        // quotes.
         values.push(match name {
             Some(name) if name.ends_with("_0") => value.replace("\\\"", "\""),
             Some(_) => value.replace("\\'", "'"),
@@ -172,17 +182,17 @@ fn arguments(pattern: &Regex, text: &str) -> Vec<String> {
     values
 }
 
-/// Returns an error for each Rust step that cannot run in this system, at the line that registers
-/// it.
+/// Returns an error for each Rust step that cannot run with the features of this system. Each error
+/// points to the line that registers the step.
 pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
     if rust_steps().is_empty() {
         return Vec::new();
     }
 
-    let replaced = replaced_step_texts(system);
+    let replaced_texts = replaced_step_texts(system);
     let mut errors = Vec::new();
     for step in rust_steps() {
-        let Some(problem) = step.problem(&replaced) else { continue };
+        let Some(problem) = step.problem(&replaced_texts) else { continue };
         let place = Place {
             line: step.location.line().into(),
             column: step.location.column().into(),
@@ -194,7 +204,8 @@ pub(crate) fn registration_errors(system: &System) -> Vec<SpecError> {
     errors
 }
 
-/// Returns the text, as it was written, of each step that a definition has replaced by others.
+/// Returns the original text of each step that a definition has replaced. A definition is a named
+/// list of steps, which takes the place of each step that uses its name.
 fn replaced_step_texts(system: &System) -> Vec<String> {
     let guarantees = system.documents.iter().flat_map(|document| &document.guarantees);
     let mut texts = Vec::new();

@@ -1,5 +1,9 @@
-//! The thread on which the Rust steps of one scenario run. A panic or a blocking call there
-//! stops no other scenario.
+//! The thread on which the Rust steps of one scenario run. A Rust step is a Gherkin step that a
+//! team, the user of this tool, implements with a Rust function. A panic or a blocking call on this
+//! thread stops no other scenario.
+//!
+//! The steps of a scenario share one value of the team's own type, their state, which lives on this
+//! thread.
 
 use super::register::{RustStep, RustStepFunction, StepInvocation};
 use crate::{
@@ -33,7 +37,8 @@ const STACK_SIZE: usize = 8 << 20;
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 thread_local! {
-    /// Receives the message and the location of each panic. Set only on the threads of a worker.
+    /// Takes the message and the location of each panic to the scenario. It is set only on a worker
+    /// thread and on the threads of its runtime.
     static PANICS: RefCell<Option<UnboundedSender<String>>> = const { RefCell::new(None) };
 }
 
@@ -47,30 +52,31 @@ struct StepJob {
 /// The scenario's handle to its worker thread.
 pub(super) struct StepWorker {
     jobs: UnboundedSender<StepJob>,
-    /// Each function gets a clone, through which it sends to `questions`.
+    /// Each function gets a clone of this sender, with which it sends requests to the scenario.
     question_sender: UnboundedSender<PendingRequest>,
+    /// The requests of the running function, such as to run a built-in step.
     pub(super) questions: UnboundedReceiver<PendingRequest>,
     panics: UnboundedReceiver<String>,
-    /// Closed once the state of the steps is dropped.
+    /// This channel closes once the thread has dropped the state of the steps.
     ended: oneshot::Receiver<()>,
 }
 
 impl StepWorker {
     pub(super) fn start() -> StepResult<Self> {
         let (jobs, job_receiver) = unbounded_channel();
-        let (question_sender, questions) = unbounded_channel();
+        let (request_sender, requests) = unbounded_channel();
         let (panic_sender, panics) = unbounded_channel();
-        let (alive, ended) = oneshot::channel::<()>();
+        let (alive_guard, ended) = oneshot::channel::<()>();
 
         let builder = thread::Builder::new().name(THREAD_NAME.into()).stack_size(STACK_SIZE);
         let spawned = builder.spawn(move || {
             run_thread(job_receiver, panic_sender);
-            drop(alive);
+            drop(alive_guard);
         });
         spawned.map_err(|error| {
             Failure::broken(format!("the thread for steps in Rust does not start: {error}"))
         })?;
-        Ok(Self { jobs, question_sender, questions, panics, ended })
+        Ok(Self { jobs, question_sender: request_sender, questions: requests, panics, ended })
     }
 
     /// Starts the function of the step, and returns a receiver for its result. Dropping the
@@ -95,14 +101,15 @@ impl StepWorker {
         result
     }
 
-    /// Returns the first panic of a function or a task since the last call, and drops the others.
+    /// Returns the first panic of a function or a task since this method was last called, as a
+    /// violation. Discards any further panics.
     pub(super) fn take_panic(&mut self) -> Option<Failure> {
         let first = self.panics.try_recv().ok()?;
         while self.panics.try_recv().is_ok() {}
         Some(Failure::violated(first))
     }
 
-    /// Stops the thread. One that is blocked is left behind, and ends with the run.
+    /// Stops the thread. A thread that is blocked is left behind, and ends with the run.
     pub(super) async fn end(self) {
         drop(self.jobs);
         drop(self.questions);
@@ -110,13 +117,14 @@ impl StepWorker {
     }
 }
 
-/// Drops the rest of the opening line, such as the `json` of `"""json`, which the parser keeps.
+/// Returns the content of a Gherkin doc string. The parser keeps the rest of the opening line, such
+/// as the `json` of `"""json`, so this function removes it.
 fn doc_string_body(text: &str) -> String {
     let body = text.split_once('\n').map_or(text, |(_, body)| body);
     body.trim_end().to_owned()
 }
 
-/// The body of the worker thread. It has a runtime of its own.
+/// The body of the worker thread, which has a Tokio runtime of its own.
 fn run_thread(jobs: UnboundedReceiver<StepJob>, panics: UnboundedSender<String>) {
     let collect_panics = move || PANICS.set(Some(panics.clone()));
     collect_panics();
@@ -139,23 +147,24 @@ async fn run_jobs(mut jobs: UnboundedReceiver<StepJob>) {
     let mut state = None;
     while let Some(StepJob { function, invocation, mut result_sender }) = jobs.recv().await {
         let call = AssertUnwindSafe(function.invoke(&mut state, invocation)).catch_unwind();
-        let returned = tokio::select! {
-            returned = call => returned,
+        let result_or_panic = tokio::select! {
+            result_or_panic = call => result_or_panic,
             () = result_sender.closed() => return,
         };
 
-        // A task that the function has just spawned gets its turn within the step.
+        // Let a task that the function has just spawned run before the step ends.
         yield_now().await;
 
-        let result = returned.unwrap_or_else(|_| Err(Failure::violated("the step panicked")));
+        let result =
+            result_or_panic.unwrap_or_else(|_| Err(Failure::violated("the step panicked")));
         if result_sender.send(result).is_err() {
             return;
         }
     }
 }
 
-/// For the panic hook: passes a panic of the team's code to the scenario of this thread. The report
-/// of the scenario removes secrets from the message.
+/// Passes a panic of the team's code to the scenario that owns this thread. The panic hook calls
+/// it. The report of the scenario removes secrets from the message.
 pub(crate) fn record_panic(panic: &PanicHookInfo<'_>) {
     let location = panic.location().map(|location| format!(" (at {location})")).unwrap_or_default();
     let text = format!("{}{location}", panic.payload_as_str().unwrap_or("the step panicked"));

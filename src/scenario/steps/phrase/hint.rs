@@ -1,7 +1,10 @@
 //! Finds the known step that is nearest to an undefined one, for a "did you mean" hint.
 //!
-//! Texts are compared by their shape, without the values of their parameters. A cheap similarity
-//! picks a few candidates, and the edit distance decides between them.
+//! Texts are compared by their shape, which is the text without the values of its parameters. A
+//! cheap similarity picks a few candidates, and the edit distance decides between them.
+//!
+//! Some parameter types have several forms. For example, `{victim}` may be written `the master` or
+//! `a Sentinel`. The hint shows the form that is closest to the undefined step.
 
 use super::documented_steps;
 use crate::{
@@ -22,31 +25,33 @@ struct HintCandidate {
     expression: String,
 }
 
-/// Returns the nearest step with its keyword, such as `When the master is killed`. It may be one of
-/// the team's `definitions` or Rust steps.
+/// Returns the nearest step with its keyword, such as `When the master is killed`. It may be a
+/// built-in step, or one that the user has written in Gherkin (`definitions`) or in Rust.
 pub(crate) fn nearest_step(step: &Step, built_ins: BuiltIns, definitions: &[Definition]) -> String {
-    let written = shape(&step.value);
+    let written_shape = shape(&step.value);
     let keyword = definitions::keyword(step.ty);
 
     let mut ranked: Vec<(f64, HintCandidate)> =
-        candidates(&written, keyword, built_ins, definitions)
+        candidates(&written_shape, keyword, built_ins, definitions)
             .into_iter()
-            .map(|candidate| (similarity(&written, &candidate.expression), candidate))
+            .map(|candidate| (similarity(&written_shape, &candidate.expression), candidate))
             .collect();
     ranked.sort_by(|(left, _), (right, _)| right.total_cmp(left));
 
     // Of two steps at the same distance, the one with the written keyword wins.
     let shortlist = ranked.into_iter().take(SHORTLIST_SIZE).map(|(_, candidate)| candidate);
     let best = shortlist.min_by_key(|candidate| {
-        let distance = strsim::osa_distance(&written, &shape_of_expression(&candidate.expression));
+        let distance =
+            strsim::osa_distance(&written_shape, &shape_of_expression(&candidate.expression));
         (distance, candidate.keyword != keyword)
     });
     best.map(|best| format!("{} {}", best.keyword, best.expression)).unwrap_or_default()
 }
 
-/// Returns all known steps, the team's first. Its definitions get the written `keyword`.
+/// Returns all known steps, the user's own first. Each of the `definitions` gets `keyword`, the
+/// keyword of the undefined step.
 fn candidates(
-    written: &str,
+    written_shape: &str,
     keyword: &'static str,
     built_ins: BuiltIns,
     definitions: &[Definition],
@@ -60,16 +65,18 @@ fn candidates(
         candidates.push(HintCandidate { keyword: step.keyword_name(), expression });
     }
     for step in documented_steps(built_ins) {
-        let expression = spelled_like(written, &step.expression);
+        let expression = spelled_like(written_shape, &step.expression);
         candidates.push(HintCandidate { keyword: step.keyword, expression });
     }
     candidates
 }
 
-/// Returns the text of a step in lower case, with each quoted text emptied and each number as `1`.
+/// Returns the text of a step in lower case, with each quoted text emptied, each number as `1`, and
+/// `each` for `every`.
 fn shape(text: &str) -> String {
     let outside_quotes: Vec<&str> = text.split('"').step_by(2).collect();
 
+    // A run of digits becomes a single `1`.
     let mut shape = String::new();
     for character in outside_quotes.join("\"\"").chars() {
         if !character.is_ascii_digit() {
@@ -90,46 +97,50 @@ fn shape_of_expression(expression: &str) -> String {
     shape(&text.replace("{string}", "\"\"").replace("{duration}", "1 seconds"))
 }
 
-/// Compares the shape of the written step with an expression. The result is from 0 to 1.
-fn similarity(written: &str, expression: &str) -> f64 {
-    strsim::sorensen_dice(written, &shape_of_expression(expression))
+/// Compares the shape of the undefined step with an expression. The result is from 0 for nothing in
+/// common to 1 for equal shapes.
+fn similarity(written_shape: &str, expression: &str) -> f64 {
+    strsim::sorensen_dice(written_shape, &shape_of_expression(expression))
 }
 
 /// Replaces each parameter that has several forms, such as `{victim}`, by the form that is most
 /// similar to the written step.
-fn spelled_like(written: &str, expression: &str) -> String {
-    let choices = GRAMMAR.choices(expression);
-    if choices.is_empty() {
+fn spelled_like(written_shape: &str, expression: &str) -> String {
+    let forms_by_parameter = GRAMMAR.choices(expression);
+    if forms_by_parameter.is_empty() {
         return expression.to_owned();
     }
 
-    // The best form of one parameter depends on the others, so each is chosen twice.
-    let mut chosen = vec![0; choices.len()];
+    // Each parameter starts with its form at index 0. The best form of one parameter depends on the
+    // forms of the others, so there are two rounds.
+    let mut chosen_forms = vec![0; forms_by_parameter.len()];
     for _ in 0..2 {
-        for (parameter, forms) in choices.iter().enumerate() {
-            chosen[parameter] = best_form(written, expression, &chosen, parameter, forms.len());
+        for (parameter, forms) in forms_by_parameter.iter().enumerate() {
+            chosen_forms[parameter] =
+                best_form(written_shape, expression, &chosen_forms, parameter, forms.len());
         }
     }
 
     // A form may have parameters of its own.
-    spelled_like(written, &with_forms(expression, &chosen))
+    spelled_like(written_shape, &with_forms(expression, &chosen_forms))
 }
 
-/// Returns the index of the first form of `parameter` that is most similar to the written step. The
-/// other parameters keep their `chosen` forms.
+/// Returns the index of the form that makes the expression most similar to the written step, for
+/// the parameter with the index `parameter`. The first form wins a tie. The other parameters keep
+/// their `chosen_forms`.
 fn best_form(
-    written: &str,
+    written_shape: &str,
     expression: &str,
-    chosen: &[usize],
+    chosen_forms: &[usize],
     parameter: usize,
     form_count: usize,
 ) -> usize {
-    let mut trial = chosen.to_vec();
+    let mut trial = chosen_forms.to_vec();
     let mut best = 0;
     let mut best_score = f64::NEG_INFINITY;
     for form in 0..form_count {
         trial[parameter] = form;
-        let score = similarity(written, &with_forms(expression, &trial));
+        let score = similarity(written_shape, &with_forms(expression, &trial));
         if score > best_score {
             best = form;
             best_score = score;
@@ -138,9 +149,10 @@ fn best_form(
     best
 }
 
-/// Replaces each parameter that has forms by the one whose index is in `chosen`.
-fn with_forms(expression: &str, chosen: &[usize]) -> String {
-    GRAMMAR.expand_forms(expression, |parameter, forms| forms[chosen[parameter]])
+/// Replaces each parameter that has forms by one of them. `chosen_forms` has the index of that form
+/// for each such parameter.
+fn with_forms(expression: &str, chosen_forms: &[usize]) -> String {
+    GRAMMAR.expand_forms(expression, |parameter, forms| forms[chosen_forms[parameter]])
 }
 
 #[cfg(test)]

@@ -1,5 +1,10 @@
-//! Finds the mistakes in the parameters of a step, and the objects that it names, without running
-//! it.
+//! Examines a built-in step without running it: finds the errors in its parameters, and the objects
+//! that it names.
+//!
+//! A step names an object in one of two ways. Its function declares that an argument is a name
+//! (`Property::Names`), or a parameter is written in a form that contains a name, such as
+//! `the Service "writes"`. A name is returned as a pair of its kind and the name itself, such as
+//! `("Service", "writes")`.
 
 use super::expression_of_pattern;
 use crate::{
@@ -19,13 +24,14 @@ fn named_in_forms(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
     let expression = function
         .map(|function| expression_of_pattern(function.pattern.as_str()))
         .unwrap_or_default();
+    // A quoted string without a kind is no name.
     let strings = GRAMMAR.strings_in_forms(&expression, &step.value)?;
     Ok(strings.into_iter().filter_map(|(kind, name)| Some((kind?, name))).collect())
 }
 
 /// Returns the files that a built-in step reads, or expects to be absent.
 pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
-    // A step with a wrong parameter never runs.
+    // A step with a wrong parameter never runs, so it reads no file.
     named_in_forms(step)
         .unwrap_or_default()
         .into_iter()
@@ -34,8 +40,8 @@ pub(crate) fn files_read_by(step: &Step) -> Vec<String> {
         .collect()
 }
 
-/// Returns the kind and the name of each thing that the step names, even if its comparison is
-/// wrong.
+/// Returns the kind and the name of each thing that the step names. Unlike [`inspect`], it does not
+/// validate the comparison that the step makes.
 pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, String)> {
     let declared = Property::named_by(step).into_iter().map(|(kind, name)| (kind, unescaped(name)));
     declared.chain(named_in_forms(step).unwrap_or_default()).collect()
@@ -47,15 +53,16 @@ pub(crate) fn named_by(step: &Step) -> Vec<(&'static str, String)> {
 /// # Errors
 /// Fails with a message that names the wrong parameter and says how to write it.
 pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String> {
-    let in_forms = named_in_forms(step)?;
-    if let Some(line) = Property::SendsRedisCommand.first_argument(step) {
-        unescaped(line).parse::<StepCommand>()?;
+    let names_in_forms = named_in_forms(step)?;
+    if let Some(command_line) = Property::SendsRedisCommand.first_argument(step) {
+        unescaped(command_line).parse::<StepCommand>()?;
     }
     let check = StepCheck::from_step_text(&step.value);
     if let Some(check) = &check {
         check.validate()?;
     }
 
+    // A rule is a check of this tool, and no object of the manifests.
     let mut needed = Vec::new();
     for (kind, name) in Property::named_by(step) {
         if kind != "rule" {
@@ -67,8 +74,9 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
         }
     }
 
+    // A step that checks whether an object or a file exists does not need it to exist.
     let checks_existence = check.is_some_and(|check| check.is_about_existence());
-    for (kind, name) in in_forms {
+    for (kind, name) in names_in_forms {
         let may_be_absent = checks_existence && matches!(kind, "object" | "file");
         if !may_be_absent {
             needed.push((kind, name));
@@ -77,9 +85,10 @@ pub(crate) fn inspect(step: &Step) -> Result<Vec<(&'static str, String)>, String
     Ok(needed)
 }
 
-/// Whether the step uses an application, by itself or as the recipient of a request.
+/// Whether the step needs the applications, the workloads that use Redis, to run. Its function may
+/// declare that, or the step may name a workload or send a Redis command to a Service.
 pub(crate) fn needs_applications(step: &Step) -> bool {
-    // A step with a wrong parameter never runs.
+    // A step with a wrong parameter never runs, so the error can be ignored.
     let kinds: Vec<&str> =
         inspect(step).unwrap_or_default().into_iter().map(|(kind, _)| kind).collect();
     let sends_to_a_service =

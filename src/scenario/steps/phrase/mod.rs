@@ -2,6 +2,9 @@
 //!
 //! The explanation is the doc comment of the step function, which `build.rs` collects. That comment
 //! may end with `Fix: …` lines, which reports show when the step fails.
+//!
+//! Most built-in steps are Rust functions. The others are aliases, which are defined in Gherkin as
+//! a list of other steps.
 
 mod hint;
 mod inspect;
@@ -21,10 +24,11 @@ pub(crate) use hint::nearest_step;
 pub(crate) use inspect::{files_read_by, inspect, named_by, needs_applications};
 use std::{path::PathBuf, sync::Arc};
 
-/// The doc comments of step functions, with file and line of their attributes.
+/// For each step function: the file and the line of its attribute, and its doc comment.
 static EXPLANATIONS: &[(&str, u64, &str)] = include!(concat!(env!("OUT_DIR"), "/explanations.rs"));
 
-/// A `{string}` is recognised only among this many first parameters of a step.
+/// [`expression_of_pattern`] recognises a `{string}` only among this many leading parameters of a
+/// step.
 const MAX_PARAMETERS: usize = 9;
 
 /// A built-in step with its keyword and its documentation.
@@ -42,7 +46,7 @@ pub struct DocumentedStep {
     pub place: Place,
 }
 
-/// The released name.
+/// The name under which [`DocumentedStep`] was released.
 pub use self::DocumentedStep as Phrase;
 
 impl DocumentedStep {
@@ -57,8 +61,11 @@ impl DocumentedStep {
 /// The key by which steps are sorted. The fields are compared from first to last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ReadingOrder {
+    /// The index of the step's topic.
     topic: usize,
+    /// `Given` comes first, then `When`, then `Then`.
     keyword: usize,
+    /// The index of the entry that lists the step in its topic.
     part: usize,
 }
 
@@ -75,8 +82,8 @@ pub(crate) fn documented_steps(built_ins: BuiltIns) -> Vec<DocumentedStep> {
 }
 
 fn describe_alias(definition: &'static Definition) -> DocumentedStep {
-    let (explanation, _) = split_doc_comment(&definition.explanation);
-    let (topic, _) = topics::ALIASES;
+    let (explanation, _fixes) = split_doc_comment(&definition.explanation);
+    let (topic, _parts) = topics::ALIASES;
     DocumentedStep {
         keyword: definition.keywords[0],
         expression: definition.expression.clone(),
@@ -92,7 +99,7 @@ fn describe_function(
 ) -> (ReadingOrder, DocumentedStep) {
     let StepFunction { keyword, pattern, location, .. } = function;
     let expression = expression_of_pattern(pattern.as_str());
-    let (explanation, _) = split_doc_comment(doc_comment(location));
+    let (explanation, _fixes) = split_doc_comment(doc_comment(location));
     let place = Place {
         file: Arc::new(PathBuf::from(location.path)),
         line: u64::from(location.line),
@@ -109,11 +116,12 @@ fn describe_function(
 }
 
 /// Returns the doc comment of the step function at this location, or an empty text.
-pub(super) fn doc_comment(step: cucumber::step::Location) -> &'static str {
-    // If the package is built as a dependency, the location has its whole path.
+pub(super) fn doc_comment(location: cucumber::step::Location) -> &'static str {
+    // If the package is built as a dependency, the location has the whole path of the file, so only
+    // its end is compared.
     let entry = EXPLANATIONS
         .iter()
-        .find(|(file, line, _)| u64::from(step.line) == *line && step.path.ends_with(file));
+        .find(|(file, line, _)| u64::from(location.line) == *line && location.path.ends_with(file));
     entry.map_or("", |(.., comment)| comment)
 }
 
@@ -130,12 +138,12 @@ fn expression_of_pattern(pattern: &str) -> String {
         text = text.replace(&string, "{string}");
     }
 
-    // Our own types of parameters.
+    // Restore the parameter types that this crate adds, such as `{victim}`.
     for (name, pattern) in PATTERNS.iter() {
         text = text.replace(&format!("({pattern})"), &format!("{{{name}}}"));
     }
 
-    // Cucumber's other types.
+    // Restore the remaining parameter types of Cucumber.
     let float = r"([+-]?(?:inf|NaN|(?:\d+|\d+\.\d*|\d*\.\d+)(?:[eE][+-]?\d+)?))";
     for (pattern, name) in [
         (r"((?:-?\d+)|(?:\d+))", "{int}"),
@@ -168,7 +176,7 @@ const UNSAFE_FIX_MARK: &str = " Unsafe fix";
 /// One `Fix` line in the doc comment of a step.
 #[derive(Clone, Debug)]
 pub(crate) struct ConditionalFix {
-    /// The fix applies only if all of these hold, such as `with Sentinels`.
+    /// The fix applies only if all of these conditions hold. An example is `with Sentinels`.
     pub(in crate::scenario::steps) conditions: Vec<String>,
     pub(in crate::scenario::steps) fix: Fix,
 }
@@ -188,7 +196,8 @@ pub(super) fn split_doc_comment(comment: &str) -> (&str, Vec<ConditionalFix>) {
             .filter(|condition| !condition.is_empty())
             .map(str::to_owned)
             .collect();
-        let fix = Fix::advice(text.to_owned(), mark == SAFE_FIX_MARK);
+        let is_safe_for_existing_data = mark == SAFE_FIX_MARK;
+        let fix = Fix::advice(text.to_owned(), is_safe_for_existing_data);
         fixes.insert(0, ConditionalFix { conditions, fix });
         explanation = &explanation[..start];
     }

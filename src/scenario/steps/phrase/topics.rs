@@ -1,10 +1,14 @@
 //! Groups the built-in steps into topics, in the order in which the author of a feature needs them.
+//! The topics are the headings in the list of steps that the command line and the manual show.
 
 use crate::plan::built_in::{BuiltIns, StepTopic};
 use std::path::Path;
 
-/// The title and the parts of each topic. A part is the expression of a step, or a file or folder
-/// below a folder `steps`. A step that is listed by its expression is not listed with its file.
+/// The topics that belong to no particular built-in system, each as its title and its parts.
+///
+/// A part is the expression of one step, or it is a file or folder below a folder `steps` and
+/// stands for all steps there. A step that is listed by its expression is not listed again with its
+/// file.
 static GENERAL: &[StepTopic] = &[
     (
         "Start",
@@ -139,9 +143,11 @@ static GENERAL: &[StepTopic] = &[
     ("Metrics, alerts and dashboards", &["monitoring.rs"]),
 ];
 
+/// The last topic. An alias is a built-in step that stands for other steps.
 pub(super) const ALIASES: StepTopic = ("Aliases", &["aliases.rs"]);
 
-/// Returns the general topics, those of the built-in systems, and the aliases.
+/// Returns all topics in order: the general ones, those of the built-in systems (the example
+/// deployments that ship with this tool), and the aliases.
 pub(super) fn all(built_ins: BuiltIns) -> impl Iterator<Item = StepTopic> {
     GENERAL
         .iter()
@@ -155,7 +161,7 @@ pub(super) const MANUAL_TOPIC_COUNT: usize = 8;
 
 /// The place of a step in the list of topics.
 pub(super) struct TopicPosition {
-    /// The index in [`all`]. It is the number of topics if the step has none.
+    /// The index in [`all`]. For a step without a topic, it is one past the last index.
     pub(super) topic: usize,
     /// The index among the parts of the topic.
     pub(super) part: usize,
@@ -168,12 +174,15 @@ pub(super) fn position(built_ins: BuiltIns, expression: &str, file: &Path) -> To
     }
 
     let file = file.to_string_lossy();
-    let in_steps = path_below(&file, "/steps/");
-    let in_systems = path_below(&file, "/systems/");
-    find_part(built_ins, |part| in_steps.starts_with(part) || in_systems.starts_with(part))
-        .unwrap_or_else(|| TopicPosition { topic: all(built_ins).count(), part: 0 })
+    let path_in_steps = path_below(&file, "/steps/");
+    let path_in_systems = path_below(&file, "/systems/");
+    find_part(built_ins, |part| {
+        path_in_steps.starts_with(part) || path_in_systems.starts_with(part)
+    })
+    .unwrap_or_else(|| TopicPosition { topic: all(built_ins).count(), part: 0 })
 }
 
+/// Returns the position of the first matching part in any topic.
 fn find_part(built_ins: BuiltIns, is_match: impl Fn(&str) -> bool) -> Option<TopicPosition> {
     for (topic, (_, parts)) in all(built_ins).enumerate() {
         if let Some(part) = parts.iter().position(|part| is_match(part)) {

@@ -1,7 +1,10 @@
 //! Steps about memory: which keys Redis evicts when it is full, and whether the memory limit leaves
 //! enough room above `maxmemory`.
 //!
-//! A `When` step fills Redis and records the outcome. The `Then` steps after it check that record.
+//! A `When` step fills Redis and records a [`PressureOutcome`]. The `Then` steps after it check
+//! that record. They return `Failure::violated` if Redis breaks the guarantee, and
+//! `Failure::broken` if they cannot decide. They also state premises: things that must have
+//! happened for a pass to prove anything.
 
 use crate::{
     base::wait::{Look, Until},
@@ -17,8 +20,9 @@ use cucumber::{then, when};
 use std::{ops::Range, time::Duration};
 
 /// The size of a value in bytes. It is large enough to fill hundreds of megabytes in a second or
-/// two, and small compared with those. With its header it still fits jemalloc's largest small size
-/// class, 14 KiB. A larger value would take an extra page, which is a quarter of its size.
+/// two, yet one value is a tiny share of that memory. With its header, a value still fits
+/// jemalloc's largest small size class, 14 KiB. A larger value would take an extra page, which adds
+/// a quarter to its size.
 const VALUE_SIZE: usize = 14_000;
 /// The value sizes of a message bus that carries jobs of every kind: all lengths in this range,
 /// mixed. If all values became shorter or longer at once, Redis would need far more memory for a
@@ -29,12 +33,16 @@ const WRITE_OVERHEAD: u64 = 4096;
 /// How many entries each stream gets, in one command.
 const STREAM_ENTRIES: u64 = 10;
 
-/// The unread replies grow by this many bytes at a time.
+/// Redis must buffer the replies that a client does not read. A step adds this many bytes of such
+/// unread replies at a time.
 const UNREAD_STEP: u64 = 16 << 20;
 /// Redis must survive this many bytes of unread replies.
 const UNREAD_GUARANTEED: u64 = 64 << 20;
 /// The most bytes of unread replies that are tried.
 const UNREAD_MAX: u64 = 512 << 20;
+
+/// The database that the steps fill.
+const DATABASE: u64 = 0;
 
 /// The settings that decide which keys are evicted.
 const EVICTION_SETTINGS: [&str; 2] = ["maxmemory-policy", "maxmemory"];
@@ -53,8 +61,9 @@ pub(in crate::scenario::steps) struct PressureOutcome {
     partial_streams: u64,
     /// `evicted_keys` of `INFO`.
     evicted: u64,
-    /// The step had to cause more evictions than this.
+    /// The number of evictions that the step was asked to exceed.
     eviction_goal: u64,
+    /// How many of the step's writes were acknowledged, refused or left without an answer.
     writes: Tally,
     /// Whether the step watched for an exit of Redis.
     watched_for_exit: bool,
@@ -67,7 +76,8 @@ impl PressureOutcome {
         self.idle_gone + self.busy_gone + self.fresh_gone
     }
 
-    /// A handful of evictions says nothing about their order.
+    /// Fails unless the step exceeded its goal. A handful of evictions says nothing about the order
+    /// in which Redis evicts.
     fn require_enough_evictions(&self) -> StepResult {
         if self.evicted > self.eviction_goal {
             return Ok(());
@@ -130,7 +140,7 @@ async fn require_maxmemory(world: &mut World) -> StepResult<u64> {
     Ok(maxmemory)
 }
 
-/// Sends the writes, and adds their outcomes to `total`.
+/// Sends the command of `load` once for each number of its range, and adds the outcomes to `total`.
 async fn send_writes(
     client: &Client,
     endpoint: &Endpoint,
@@ -146,27 +156,30 @@ async fn send_writes(
     Ok(())
 }
 
-/// Counts the keys that are gone. Each number of the range replaces the `{}` in `key`.
+/// Counts the keys that are gone. The keys are `key_pattern` with each number of the range in place
+/// of `{}`.
 async fn count_gone(
     client: &Client,
     endpoint: &Endpoint,
-    key: &str,
+    key_pattern: &str,
     range: Range<u64>,
 ) -> StepResult<u64> {
-    let existing = client.load(endpoint, Load::command(&["EXISTS", key], range.clone())).await?;
+    let existing =
+        client.load(endpoint, Load::command(&["EXISTS", key_pattern], range.clone())).await?;
     Ok((range.end - range.start).saturating_sub(existing.hit_count()))
 }
 
 /// Fills Redis up to `maxmemory` and keeps writing, so that it has to choose which keys to evict.
 #[when(expr = "keys are written until more than {int} have been evicted, while half of the keys \
                are read again and again")]
-async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> StepResult {
-    let endpoint = world.endpoint(0).await?;
+async fn keys_are_written_under_pressure(world: &mut World, eviction_goal: u64) -> StepResult {
+    let endpoint = world.endpoint(DATABASE).await?;
     let client = world.client().await?;
-    // While the append-only file is rewritten, Redis counts no use of any key.
+    // Turn off rewrites of the append-only file, during which Redis records no use of any key.
     world.command(&endpoint, &["CONFIG", "SET", "auto-aof-rewrite-percentage", "0"]).await?;
 
-    // The idle keys and the busy keys each take 45% of the memory, which leaves a tenth free.
+    // Idle keys are never read, and busy keys are read all the time. Each group takes 45% of the
+    // memory, which leaves a tenth free.
     let group_size = require_maxmemory(world).await? * 45 / 100 / VALUE_SIZE as u64;
     let mut writes = Tally::default();
     for key in ["idle:{}", "busy:{}"] {
@@ -175,13 +188,13 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
     }
     await_idle_keys(&client, &endpoint, group_size).await?;
 
-    // Filling Redis four times is more than any eviction needs. Without evictions, the loop would
-    // be endless.
+    // Write fresh keys until enough are evicted. `max_writes` fills Redis about four times, which
+    // is more than any eviction needs. It ends the loop if Redis never evicts.
     let max_writes = group_size * 8;
     let batch_size = group_size / 20;
     let mut written = 0;
     let mut evicted = 0;
-    while evicted <= evictions && written < max_writes && writes.refusals() == 0 {
+    while evicted <= eviction_goal && written < max_writes && writes.refusals() == 0 {
         read_busy_keys(&client, &endpoint, group_size).await?;
         let load = Load::set("fresh:{}", written..written + batch_size, VALUE_SIZE);
         send_writes(&client, &endpoint, load, &mut writes).await?;
@@ -194,7 +207,7 @@ async fn keys_are_written_under_pressure(world: &mut World, evictions: u64) -> S
         busy_gone: count_gone(&client, &endpoint, "busy:{}", 0..group_size).await?,
         fresh_gone: count_gone(&client, &endpoint, "fresh:{}", 0..written).await?,
         evicted,
-        eviction_goal: evictions,
+        eviction_goal,
         writes,
         ..PressureOutcome::default()
     });
@@ -217,6 +230,7 @@ async fn await_idle_keys(client: &Client, endpoint: &Endpoint, key_count: u64) -
         .await
 }
 
+/// Is ready once the key has been idle for three seconds, or if Redis does not track idle time.
 async fn poll_idle_time(client: &Client, endpoint: &Endpoint, key: String) -> StepResult<Look<()>> {
     let reply = client.command(endpoint, &["OBJECT", "IDLETIME", &key]).await?;
     Ok(match (reply.number(), &reply.answer) {
@@ -248,13 +262,13 @@ async fn no_write_was_refused(world: &mut World) -> StepResult {
     Err(blame_policy(world, failure, |policy| is_full && !policy.starts_with("allkeys-")))
 }
 
-/// Points the failure at the eviction policy. If the policy in the manifests `explains` the
-/// failure, also asks for `allkeys-lru`.
-fn blame_policy(world: &World, failure: Failure, explains: impl Fn(&str) -> bool) -> Failure {
+/// Points the failure at the eviction policy in the manifests. If `is_cause` is true for that
+/// policy, the failure also suggests `allkeys-lru` as its fix.
+fn blame_policy(world: &World, failure: Failure, is_cause: impl Fn(&str) -> bool) -> Failure {
     let Ok(redis) = world.stage.redis() else { return failure };
     let server = &redis.role.server;
     let policy = server.config.value("maxmemory-policy").unwrap_or("noeviction");
-    if explains(policy) {
+    if is_cause(policy) {
         failure
             .pointing_to(Some(server.place_of_setting("maxmemory-policy")))
             .needing_setting("maxmemory-policy", "allkeys-lru")
@@ -333,21 +347,21 @@ async fn used_memory_stays_within_maxmemory(world: &mut World) -> StepResult {
     let maxmemory = info_number(world, &endpoint, "maxmemory").await?;
 
     let one_write = VALUE_SIZE as u64 + WRITE_OVERHEAD;
-    let counted = used.saturating_sub(not_counted);
-    if counted > maxmemory + one_write {
+    let counted_bytes = used.saturating_sub(not_counted);
+    if counted_bytes > maxmemory + one_write {
         let failure = Failure::violated(format!(
-            "{counted} bytes count, over maxmemory {maxmemory} and one write of {one_write}"
+            "{counted_bytes} bytes count, over maxmemory {maxmemory} and one write of {one_write}"
         ));
         return Err(failure.pointing_to(world.stage.place_of_setting(&["maxmemory"])));
     }
-    world.stage.note(format!("{counted} bytes of at most {maxmemory} are used"));
+    world.stage.note(format!("{counted_bytes} bytes of at most {maxmemory} are used"));
     Ok(())
 }
 
 /// Fills Redis with streams of 10 entries and keeps writing until it has evicted enough of them.
 #[when(expr = "streams are written until more than {int} keys have been evicted")]
-async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -> StepResult {
-    let endpoint = world.endpoint(0).await?;
+async fn streams_are_written_under_pressure(world: &mut World, eviction_goal: u64) -> StepResult {
+    let endpoint = world.endpoint(DATABASE).await?;
     let client = world.client().await?;
 
     // A batch fills a fifth of the memory, and all batches together fill it eight times.
@@ -355,8 +369,8 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
     let batch_size = require_maxmemory(world).await? / (entry_size as u64 * STREAM_ENTRIES) / 5;
     let max_streams = batch_size * 40;
 
-    // One command writes a whole stream. A stream that is evicted between two of its entries would
-    // start again with the later ones.
+    // One command writes a whole stream. Otherwise Redis could evict a stream between two of its
+    // entries, and the later entries would create it again with only a part of them.
     let script = format!(
         "for i=1,{STREAM_ENTRIES} do redis.call('XADD', KEYS[1], '*', 'value', ARGV[1]) end return \
          1"
@@ -366,7 +380,7 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
     let mut writes = Tally::default();
     let mut written = 0;
     let mut evicted = 0;
-    while evicted <= evictions && written < max_streams && writes.refusals() == 0 {
+    while evicted <= eviction_goal && written < max_streams && writes.refusals() == 0 {
         let load = Load::command(&command, written..written + batch_size).value(entry_size);
         send_writes(&client, &endpoint, load, &mut writes).await?;
         written += batch_size;
@@ -378,7 +392,7 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
         streams_written: written,
         partial_streams,
         evicted,
-        eviction_goal: evictions,
+        eviction_goal,
         writes,
         ..PressureOutcome::default()
     });
@@ -389,13 +403,13 @@ async fn streams_are_written_under_pressure(world: &mut World, evictions: u64) -
 async fn count_partial_streams(
     client: &Client,
     endpoint: &Endpoint,
-    written: u64,
+    stream_count: u64,
 ) -> StepResult<u64> {
     let script = format!(
         "local n = redis.call('XLEN', KEYS[1]) if n == 0 or n == {STREAM_ENTRIES} then return 0 \
          end return n"
     );
-    let load = Load::command(&["EVAL", &script, "1", "stream:{}"], 0..written);
+    let load = Load::command(&["EVAL", &script, "1", "stream:{}"], 0..stream_count);
     let tally = client.load(endpoint, load).await?;
 
     let failed = tally.unknown + tally.refusals();
@@ -418,10 +432,10 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
         )));
     }
 
-    let at_policy =
+    let point_to_policy =
         |failure: Failure| failure.pointing_to(world.stage.place_of_setting(&EVICTION_SETTINGS));
-    require_all_acknowledged(&pressure.writes).map_err(at_policy)?;
-    pressure.require_enough_evictions().map_err(at_policy)?;
+    require_all_acknowledged(&pressure.writes).map_err(point_to_policy)?;
+    pressure.require_enough_evictions().map_err(point_to_policy)?;
     if pressure.partial_streams > 0 {
         return Err(Failure::violated(format!(
             "{} streams have lost some of their entries",
@@ -433,6 +447,7 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
     let has_streams = pressure.streams_written > 0;
     world.require_premise(Premise::AtLeastOne("stream"), has_streams);
     world.stage.note(note);
+    // The prefix marks a note that contradicts a claim of the document under test.
     world.stage.note(format!(
         "{}Redis evicts whole streams, never their old entries",
         crate::verdicts::REFUTED
@@ -444,17 +459,19 @@ async fn each_stream_is_whole_or_gone(world: &mut World) -> StepResult {
 /// Redis is killed.
 #[when("the store is filled, fragmented, and clients hold 64 MB of unread replies")]
 async fn the_store_is_filled(world: &mut World) -> StepResult {
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DATABASE).await?;
     let client = world.client().await?;
     let maxmemory = require_maxmemory(world).await?;
-    // Taken before the first write, because the writes alone may get Redis killed.
+    // Record the master's process before the first write, because the writes alone may get Redis
+    // killed.
     let run = world.run().await?;
     let master = run.master();
 
     let mut writes = Tally::default();
     send_writes(&client, &endpoint, fragmenting_load(maxmemory), &mut writes).await?;
 
-    let mut exit = await_answer_or_exit(&run, &master, 0).await?;
+    let unread_bytes = 0;
+    let mut exit = await_answer_or_exit(&run, &master, unread_bytes).await?;
     if exit.is_none() {
         require_full_memory(world, &endpoint, maxmemory).await?;
         exit = hold_unread_replies(&client, &endpoint, &run, &master).await?;
@@ -469,8 +486,8 @@ async fn the_store_is_filled(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Returns writes of mixed sizes that fill the memory twice. So each key of the first half makes
-/// room for one of another length.
+/// Returns writes of mixed sizes that fill the memory twice. So each key of the first half is
+/// evicted for a key of another length, which fragments the memory.
 fn fragmenting_load(maxmemory: u64) -> Load {
     let sizes = MIXED_VALUE_SIZES;
     let mean_size = (sizes.start + sizes.end) as u64 / 2;
@@ -504,56 +521,55 @@ async fn hold_unread_replies(
     run: &SurvivalRun,
     master: &Member,
 ) -> StepResult<Option<RedisExit>> {
-    let mut holdings = Vec::new();
-    let mut unread = 0;
+    let mut stalled_connections = Vec::new();
+    let mut unread_bytes = 0;
     let mut exit = None;
-    while exit.is_none() && unread < UNREAD_MAX {
-        let holding = client.hold(endpoint, UNREAD_STEP).await;
-        unread += UNREAD_STEP;
-        exit = await_answer_or_exit(run, master, unread).await?;
+    while exit.is_none() && unread_bytes < UNREAD_MAX {
+        let connection = client.hold(endpoint, UNREAD_STEP).await;
+        unread_bytes += UNREAD_STEP;
+        exit = await_answer_or_exit(run, master, unread_bytes).await?;
         // An error of the client counts only if Redis still runs.
         if exit.is_none() {
-            holdings.push(holding?);
+            stalled_connections.push(connection?);
         }
     }
 
-    for holding in holdings {
-        holding.release().await?;
+    for connection in stalled_connections {
+        connection.release().await?;
     }
     Ok(exit)
 }
 
-/// Waits until the process of `before` answers, or its container has restarted. Returns `None` if
-/// it answers.
+/// Waits until the Redis process that ran as `master_before` answers, or its container has
+/// restarted. Returns `None` if it answers. `unread_bytes` is only recorded in the exit.
 async fn await_answer_or_exit(
     run: &SurvivalRun,
-    before: &Member,
-    unread: u64,
+    master_before: &Member,
+    unread_bytes: u64,
 ) -> StepResult<Option<RedisExit>> {
-    let poll = || poll_exit(run, before, unread);
+    let poll = || poll_exit(run, master_before, unread_bytes);
     Until::within(Duration::from_secs(70)).met("Redis to answer or to restart", poll).await
 }
 
 async fn poll_exit(
     run: &SurvivalRun,
-    before: &Member,
-    unread: u64,
+    master_before: &Member,
+    unread_bytes: u64,
 ) -> StepResult<Look<Option<RedisExit>>> {
     let view = run.poll().await?;
-    let same_container = view
-        .members
-        .iter()
-        .find(|member| member.uid == before.uid && member.container == before.container);
-    let Some(now) = same_container else { return Ok(Look::NotYet(view.to_string())) };
+    let same_container = view.members.iter().find(|member| {
+        member.uid == master_before.uid && member.container == master_before.container
+    });
+    let Some(master_now) = same_container else { return Ok(Look::NotYet(view.to_string())) };
 
-    if now.restarts > before.restarts {
-        let reason = match &now.last_exit {
-            Some((reason, _)) => reason.clone(),
+    if master_now.restarts > master_before.restarts {
+        let reason = match &master_now.last_exit {
+            Some((reason, _exit_code)) => reason.clone(),
             None => "the kubelet reports no reason".to_owned(),
         };
-        return Ok(Look::Ready(Some(RedisExit { unread, reason })));
+        return Ok(Look::Ready(Some(RedisExit { unread: unread_bytes, reason })));
     }
-    if now.answers() && now.run_id == before.run_id {
+    if master_now.answers() && master_now.run_id == master_before.run_id {
         return Ok(Look::Ready(None));
     }
     Ok(Look::NotYet(view.to_string()))
@@ -564,15 +580,16 @@ async fn poll_exit(
 /// Fix otherwise: Raise the memory limit, or lower `maxmemory`.
 #[then("Redis was not OOM-killed")]
 async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
-    let limit = format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
-    let has_limit = world.stage.redis_object()?.at(&limit).is_some();
+    let limit_pointer =
+        format!("{}/resources/limits/memory", world.stage.redis()?.container_pointer());
+    let has_limit = world.stage.redis_object()?.at(&limit_pointer).is_some();
     world.require_premise(Premise::AtLeastOne("memory limit"), has_limit);
     let watched_for_exit = recorded_pressure(world)?.watched_for_exit;
     world.require_premise(Premise::AtLeastOne("full store with unread replies"), watched_for_exit);
 
     let Some(exit) = &recorded_pressure(world)?.exit else { return Ok(()) };
-    // Nothing is guaranteed beyond that, so the reason does not matter: a shell around a killed
-    // Redis exits for a reason of its own.
+    // Redis need not survive more than the guaranteed bytes, so the reason for such an exit does
+    // not matter. A shell that wraps a killed Redis exits with a reason of its own.
     if exit.unread > UNREAD_GUARANTEED {
         return Ok(());
     }
@@ -584,6 +601,7 @@ async fn redis_was_not_killed_for_memory(world: &mut World) -> StepResult {
         )));
     }
 
+    // The second title replaces the first, unless it turns out too long.
     let failure = Failure::violated(format!("{} Redis ended: {}", exit.when(), exit.reason))
         .titled("Redis was ended while its memory filled")
         .titled(&format!("Redis ended while its memory filled: {}", exit.reason));

@@ -1,6 +1,11 @@
 //! Steps about Redis itself: that it runs, what it answers, under which user.
 //!
 //! The steps that inspect its data directory and the log of its shutdown are here too.
+//!
+//! A step returns `Failure::violated` if the manifests break the guarantee, and `Failure::broken`
+//! if it cannot decide. `world.stage` holds the scenario's manifests and the environment that runs
+//! them. "The document" is the text whose claims a feature tests. `declare!` states facts about a
+//! step that are needed before it runs.
 
 pub(crate) mod memory;
 pub(super) mod sentinels;
@@ -37,8 +42,13 @@ const SERVICE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the log of a container that has exited.
 const PREVIOUS_LOG_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The name that loads the manifests themselves, and none of their variants.
+const BASE_MANIFESTS: &str = ".";
+const DEFAULT_DATABASE: u64 = 0;
+
 impl World {
-    /// Returns a setting of the first master. Any other masters are recorded as not asked.
+    /// Returns a setting of the first master. If there are other masters, the result of the
+    /// scenario says that they were not checked.
     pub(crate) async fn setting(&mut self, name: &str) -> StepResult<String> {
         let master = self.first_master().await?;
         self.setting_of(&master, name).await?.ok_or_else(|| unknown_setting(name))
@@ -48,12 +58,12 @@ impl World {
 /// Waits until `accepts` is true for the numeric field `name` of the master's `INFO`.
 pub(crate) async fn await_info(
     world: &mut World,
-    limit: Duration,
+    timeout: Duration,
     description: &str,
     name: &str,
     accepts: impl Fn(u64) -> bool,
 ) -> StepResult {
-    let endpoint = world.endpoint(0).await?;
+    let endpoint = world.endpoint(DEFAULT_DATABASE).await?;
     let client = world.client().await?;
 
     let poll = || async {
@@ -64,7 +74,7 @@ pub(crate) async fn await_info(
             Ok(Look::NotYet(format!("{name} is {number}")))
         }
     };
-    Until::within(limit).met(description, poll).await
+    Until::within(timeout).met(description, poll).await
 }
 
 async fn read_info_number(client: &Client, endpoint: &Endpoint, name: &str) -> StepResult<u64> {
@@ -102,6 +112,7 @@ async fn check_setting_of_masters(
     if wrong_values.is_empty() {
         return Ok(());
     }
+    // The message names only the first location, and the report lists all of them.
     Err(Failure::violated(format!("{name} is {}", wrong_values.join(", ")))
         .pointing_to(places.first().cloned())
         .standing_at(places))
@@ -116,8 +127,8 @@ declare!(redis_runs: StartsRedis, TakesManifestsAsWritten);
 /// replicas, Sentinels, a Cluster and Compose.
 #[given("Redis runs")]
 pub(super) async fn redis_runs(world: &mut World) -> StepResult {
-    let set = world.stage.take_set(".").await?;
-    world.stage.apply(&set.objects).await?;
+    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
+    world.stage.apply(&manifests.objects).await?;
     world.redis_becomes_ready(None).await
 }
 
@@ -126,13 +137,14 @@ declare!(this_redis_runs: StartsRedis, TakesManifestsAsWritten, Names(1, "Redis"
 /// service.
 #[given(expr = "Redis {string} runs")]
 async fn this_redis_runs(world: &mut World, name: String) -> StepResult {
-    let set = world.stage.take_set(".").await?;
+    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
     let roles = world.stage.roles()?;
-    let chosen = names::redis(&set, &roles, &name)?.key();
+    let chosen_workload = names::redis(&manifests, &roles, &name)?.key();
+    // Later steps find the chosen Redis by its index among all Redis of the manifests.
     world.stage.case.redis =
-        roles.redis.iter().position(|redis| redis.server.id.workload == chosen);
+        roles.redis.iter().position(|redis| redis.server.id.workload == chosen_workload);
 
-    world.stage.apply(&set.objects).await?;
+    world.stage.apply(&manifests.objects).await?;
     world.redis_becomes_ready(None).await
 }
 
@@ -141,8 +153,8 @@ declare!(the_manifests_are_applied: AppliesManifests, TakesManifestsAsWritten);
 /// all.
 #[when("the manifests are applied")]
 async fn the_manifests_are_applied(world: &mut World) -> StepResult {
-    let set = world.stage.take_set(".").await?;
-    world.stage.apply(&set.objects).await
+    let manifests = world.stage.take_set(BASE_MANIFESTS).await?;
+    world.stage.apply(&manifests.objects).await
 }
 
 /// The manifests must have a Service for Redis, and a client must get an answer through it within
@@ -160,6 +172,7 @@ async fn clients_reach_redis_through_a_service(world: &mut World) -> StepResult 
     Ok(())
 }
 
+/// Builds the violation for a Redis workload to whose port no Service leads.
 fn missing_service(world: &World, workload: &ObjectKey, port: u16) -> Failure {
     let message = format!(
         "no Service leads to port {port} of {workload}: its selector or its target port leads \
@@ -191,10 +204,10 @@ async fn the_directory_lies_on_the_claim(world: &mut World, claim: String) -> St
 async fn require_on_claim(world: &mut World, directory: &str, claim: &str) -> StepResult {
     let pod = world.stage.redis_pod().await?;
     let redis = world.stage.redis()?;
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
 
     // A Compose volume has a different name once it is converted to a claim.
-    let name_in_manifests = set
+    let name_in_manifests = manifests
         .of_kind("PersistentVolumeClaim")
         .find(|object| object.is_called(claim))
         .map_or(claim, Object::name);
@@ -236,8 +249,8 @@ declare!(the_append_only_files_lie_on_the_claim: Names(1, "claim"));
 #[then(expr = "the append-only files are on the claim {string} and are not empty")]
 async fn the_append_only_files_lie_on_the_claim(world: &mut World, claim: String) -> StepResult {
     let directory = world.setting("dir").await?;
-    let folder = world.setting("appenddirname").await?;
-    let aof_directory = format!("{directory}/{folder}");
+    let aof_folder_name = world.setting("appenddirname").await?;
+    let aof_directory = format!("{directory}/{aof_folder_name}");
     require_on_claim(world, &aof_directory, &claim).await?;
 
     let container = world.stage.redis_container().await?;
@@ -268,7 +281,7 @@ struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// The failure for a directory that holds files that it should not hold.
+    /// Builds the violation for a directory that holds files which it should not hold.
     fn unexpected_files(&self) -> Failure {
         let names = self.names.join(", ");
         Failure::violated(format!("{} holds {names}", self.label))
@@ -317,6 +330,7 @@ async fn note_possible_snapshot(world: &mut World, name: Option<&str>) -> StepRe
 async fn the_data_directory_holds(world: &mut World, name: String) -> StepResult {
     for DataDirectory { label, names, .. } in data_directories(world).await? {
         if !names.contains(&name) {
+            // The second title replaces the first, unless it turns out too long.
             return Err(Failure::violated(format!("{label} holds {names:?} and no {name}"))
                 .titled("the data directory lacks an expected file")
                 .titled(&format!("the data directory has no {name}"))
@@ -335,7 +349,8 @@ async fn the_data_directory_does_not_hold(world: &mut World, name: String) -> St
         .iter()
         .flat_map(|directory| &directory.names)
         .find(|other| **other != name && is_same_kind_of_file(&name, other));
-    // A built-in document is about the name itself, which changed with Redis 7.
+    // A built-in feature asks about the exact name, which changed with Redis 7. For a user's
+    // feature, a similar file puts a caveat on the pass.
     if let Some(other) = similar_file
         && !world.stage.case.is_built_in()
     {
@@ -384,7 +399,7 @@ async fn the_data_directory_is_empty(world: &mut World) -> StepResult {
 }
 
 /// Whether a path in the data directory is a file from a ConfigMap or Secret, or a parent of such a
-/// file. Redis did not write those.
+/// file. Redis did not write those. `data` describes the volumes of the directory.
 fn is_read_only_mount(data: &Data, path: &str) -> bool {
     data.below.iter().any(|(mount, volume)| {
         volume.is_read_only() && std::path::Path::new(mount).starts_with(path)
@@ -396,10 +411,12 @@ fn is_read_only_mount(data: &Data, path: &str) -> bool {
 /// `shutdown-on-sigterm`: Remove `shutdown-on-sigterm`.
 #[then("the log shows that Redis saved nothing at shutdown")]
 async fn the_log_tells_that_it_saved_nothing(world: &mut World) -> StepResult {
-    // The directory is gone with the container, so only the log can show a snapshot.
+    // The data directory is gone with the container, so only the log can show a snapshot.
     world.redis_becomes_ready(None).await?;
     require_no_snapshot_on_shutdown(world).await?;
 
+    // Redis was killed if SIGTERM did not stop it within the grace period. `update_fault` only
+    // reads the record of the latest fault here.
     let was_killed = world.run().await?.update_fault(|fault| fault.outlived_grace);
     if was_killed {
         world.stage.note(
@@ -471,6 +488,7 @@ async fn previous_log(world: &mut World) -> StepResult<String> {
     let run = world.run().await?;
 
     let uid = json::text(&pod, "/metadata/uid");
+    // `before` is the state of the deployment before any fault.
     let is_new_pod =
         run.observation.borrow().before.view.members.iter().all(|member| member.uid != uid);
     if is_new_pod && restarts(&pod, &container.container) == 0 {
@@ -485,7 +503,8 @@ async fn previous_log(world: &mut World) -> StepResult<String> {
 }
 
 async fn poll_previous_log(target: &dyn Target, container: &ContainerRef) -> Look<String> {
-    match target.logs(container, true).await {
+    let of_previous_container = true;
+    match target.logs(container, of_previous_container).await {
         Ok(log) => Look::Ready(String::from_utf8_lossy(&log).into_owned()),
         Err(error) => Look::NotYet(error.to_string()),
     }
@@ -497,9 +516,9 @@ fn shutdown_line(log: &str) -> StepResult<&str> {
     let shutdown =
         log.lines().rfind(|line| Logged::Sigterm.is_in(line) || Logged::ShutdownBegins.is_in(line));
     let Some(shutdown) = shutdown else {
-        let last = log.lines().last().unwrap_or("it is empty");
+        let last_line = log.lines().last().unwrap_or("it is empty");
         return Err(Failure::broken(format!(
-            "the log of the ended Redis does not speak of its end: {last}"
+            "the log of the ended Redis does not speak of its end: {last_line}"
         )));
     };
 
@@ -594,7 +613,7 @@ fn status_field<'text>(status: &'text str, name: &str) -> &'text str {
 /// namespace.
 #[then(expr = "PING from a client pod to {string} port {int} is answered with PONG")]
 async fn ping_is_answered(world: &mut World, host: String, port: u16) -> StepResult {
-    let endpoint = world.endpoint(0).await?.at(host, port);
+    let endpoint = world.endpoint(DEFAULT_DATABASE).await?.at(host, port);
     ping(world, &endpoint).await
 }
 
@@ -611,6 +630,7 @@ async fn ping_to_that_address_is_answered(world: &mut World) -> StepResult {
     ping(world, &endpoint).await
 }
 
+/// Sends `PING` from a client pod, and fails unless the reply is `PONG`.
 async fn ping(world: &mut World, endpoint: &Endpoint) -> StepResult {
     let client = world.client().await?;
     let reply = client.command(endpoint, &["PING"]).await?;
@@ -668,8 +688,8 @@ async fn redis_may_not_write(world: &mut World) -> StepResult {
 /// Ends a scenario that shows a claim of the document to be wrong. The report lists this text in a
 /// section of its own.
 #[then(expr = "this refutes the document: {string}")]
-async fn this_refutes_the_document(world: &mut World, finding: String) -> StepResult {
-    world.stage.note(format!("{REFUTED}{finding}"));
+async fn this_refutes_the_document(world: &mut World, refutation: String) -> StepResult {
+    world.stage.note(format!("{REFUTED}{refutation}"));
     Ok(())
 }
 

@@ -1,4 +1,11 @@
 //! Steps about a master, its replicas and the Sentinels that watch them.
+//!
+//! The steps observe the deployment through a [`SurvivalRun`]. Each of its polls gives a view: the
+//! state of every member, which is a Redis or a Sentinel. A "monitor" is what one Sentinel reports
+//! about its master.
+//!
+//! A built-in scenario tests an example deployment that ships with this tool against the claims of
+//! a document. Some steps are stricter for such a scenario than for a user's own.
 
 use crate::{
     base::{
@@ -24,13 +31,26 @@ use std::{rc::Rc, time::Duration};
 const NO_SENTINEL: &str = "no container runs Sentinel";
 
 /// How long Sentinels may take to discover all members. A Sentinel announces itself every two
-/// seconds, and asks the master for its replicas every ten; it may just have done either. Source:
+/// seconds, and asks the master for its replicas every ten. It may have done either just before the
+/// wait begins. Source:
 /// <https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/#sentinels-and-replicas-auto-discovery>.
 const DISCOVERY_TIME: Duration = Duration::from_secs(2 * (2 + 10));
 /// How often the members are counted while waiting.
 const COUNT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often replication offsets are compared while waiting.
 const OFFSET_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns how many Redis pods the manifests ask for.
+fn expected_redis_pods(run: &SurvivalRun) -> usize {
+    let are_sentinels = false;
+    run.expected_pods(are_sentinels)
+}
+
+/// Returns how many Sentinel pods the manifests ask for.
+fn expected_sentinel_pods(run: &SurvivalRun) -> usize {
+    let are_sentinels = true;
+    run.expected_pods(are_sentinels)
+}
 
 /// Returns the first Sentinel's report about the master, from before any fault. Steps about
 /// Sentinels call this first, because it fails if no Sentinel monitors a master.
@@ -41,20 +61,21 @@ pub(in crate::scenario::steps) async fn first_monitor(
     let Some(sentinel) = roles.sentinels.first() else {
         return Err(Failure::absent(NO_SENTINEL));
     };
-    let id = &sentinel.server.id;
+    let container = &sentinel.server.id;
 
     let run = world.run().await?;
-    if let Some(left_out) = run.plan.applied.left_out(&id.workload, &id.name) {
-        return Err(missing_image(left_out, "redis-sentinel"));
+    if let Some(not_started) = run.plan.applied.left_out(&container.workload, &container.name) {
+        return Err(missing_image(not_started, "redis-sentinel"));
     }
 
-    let before = run.observation.borrow().before.clone();
-    if let Some((_, monitor)) = before.view.monitors().next() {
+    let before_faults = run.observation.borrow().before.clone();
+    if let Some((_, monitor)) = before_faults.view.monitors().next() {
         return Ok(monitor.clone());
     }
     let failure =
-        diagnose::unhealthy_failure(world, &run, "no Sentinel monitors a master", before).await;
-    Err(failure.pointing_to(Some(id.place.clone())))
+        diagnose::unhealthy_failure(world, &run, "no Sentinel monitors a master", before_faults)
+            .await;
+    Err(failure.pointing_to(Some(container.place.clone())))
 }
 
 /// Returns the Sentinels' `down-after-milliseconds`.
@@ -72,8 +93,8 @@ pub(in crate::scenario::steps) async fn await_agreed_master(
 }
 
 fn expects_sentinels(world: &World) -> StepResult<bool> {
-    // The built-in documents guarantee Sentinels, so a set without them must not pass. A team may
-    // run plain replicas.
+    // The built-in documents guarantee Sentinels, so manifests without them must not pass. A user's
+    // own deployment may have replicas without Sentinels.
     Ok(world.stage.case.is_built_in() || !world.stage.roles()?.sentinels.is_empty())
 }
 
@@ -91,13 +112,14 @@ pub(in crate::scenario::steps) async fn await_settled(
 /// Waits until the pods agree on their masters. The timeout includes `down_after`, the time that it
 /// takes to notice a lost master.
 async fn await_agreement(world: &mut World, down_after: Duration) -> StepResult<Rc<SurvivalRun>> {
-    let limit = world.stage.start_limit()? + down_after + DISCOVERY_TIME;
+    let timeout = world.stage.start_limit()? + down_after + DISCOVERY_TIME;
     let run = world.run().await?;
 
-    // Without a fault, the pods have already had that time during the start.
-    let limit = run.has_faults().then_some(limit);
-    let settling = run.await_goal(WaitGoal::Agreed, limit).await?;
-    world.ensure_settled(&run, "the servers do not agree on one master", settling).await?;
+    // Without a fault, the pods have already had that time during the start, so only the timeouts
+    // of the manifests apply.
+    let timeout = run.has_faults().then_some(timeout);
+    let final_state = run.await_goal(WaitGoal::Agreed, timeout).await?;
+    world.ensure_settled(&run, "the servers do not agree on one master", final_state).await?;
     Ok(run)
 }
 
@@ -120,8 +142,8 @@ async fn await_exact_member_counts(world: &mut World) -> StepResult<Rc<SurvivalR
 
 async fn poll_member_counts(run: &SurvivalRun) -> StepResult<Look<()>> {
     let view = run.poll().await?;
-    let expected_replicas = (run.expected_pods(false) as u64).saturating_sub(1);
-    let expected_other_sentinels = (run.expected_pods(true) as u64).saturating_sub(1);
+    let expected_replicas = (expected_redis_pods(run) as u64).saturating_sub(1);
+    let expected_other_sentinels = (expected_sentinel_pods(run) as u64).saturating_sub(1);
 
     for (member, monitor) in view.monitors() {
         let MonitoredMaster { replicas, other_sentinels, .. } = monitor;
@@ -136,7 +158,8 @@ async fn poll_member_counts(run: &SurvivalRun) -> StepResult<Look<()>> {
     Ok(Look::Ready(()))
 }
 
-/// Checks that each Redis has every acknowledged write of the ledger.
+/// Checks that each Redis has every acknowledged write of the ledger, which is the record of what
+/// the scenario's clients wrote.
 pub(in crate::scenario::steps) async fn require_all_writes(
     world: &mut World,
     run: &SurvivalRun,
@@ -163,6 +186,7 @@ pub(in crate::scenario::steps) async fn require_all_writes(
         instances.len(),
         ledger.acknowledged()
     ));
+    // Code in the manifests that deletes keys in bulk could still lose the writes later.
     Box::pin(later_loss::qualify_deletions(world)).await
 }
 
@@ -183,7 +207,7 @@ async fn await_replication(world: &mut World, run: &SurvivalRun) -> StepResult {
 async fn poll_offsets(run: &SurvivalRun, offset: u64) -> StepResult<Look<()>> {
     let view = run.poll().await?;
     let caught_up = view.redis().filter(|(_, redis)| redis.offset >= offset).count();
-    if caught_up >= run.expected_pods(false) {
+    if caught_up >= expected_redis_pods(run) {
         Ok(Look::Ready(()))
     } else {
         Ok(Look::NotYet(view.to_string()))
@@ -199,10 +223,10 @@ async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
     let has_sentinels = expects_sentinels(world)?;
     let down_after = if has_sentinels { down_after_time(world).await? } else { Duration::ZERO };
     if world.run().await?.view().topology() == RedisTopology::Cluster {
-        let instead =
+        let alternative =
             "send \"INFO replication\" to each master and check the field \"connected_slaves\"";
         return Err(Failure::skipped(format!(
-            "a Redis Cluster has a master for each shard; {instead}"
+            "a Redis Cluster has a master for each shard; {alternative}"
         )));
     }
     require_redis_pods(world, replicas + 1).await?;
@@ -226,7 +250,8 @@ async fn one_is_master(world: &mut World, replicas: u64) -> StepResult {
 
 /// Fails unless the manifests ask for exactly this many Redis pods.
 async fn require_redis_pods(world: &mut World, expected: u64) -> StepResult {
-    let requested = world.run().await?.expected_pods(false) as u64;
+    let run = world.run().await?;
+    let requested = expected_redis_pods(&run) as u64;
     if requested == expected {
         return Ok(());
     }
@@ -237,7 +262,7 @@ async fn require_redis_pods(world: &mut World, expected: u64) -> StepResult {
         .fixed_by(format!("Run {expected} Redis pods: set `replicas`.")))
 }
 
-/// Ready once there is a single master and it has this many replicas.
+/// Polls the deployment. Is ready once there is a single master and it has this many replicas.
 async fn poll_replicas(run: &SurvivalRun, replicas: u64) -> StepResult<Look<HealthView>> {
     let view = run.poll().await?;
     let replicas_per_master: Vec<u64> =
@@ -271,25 +296,27 @@ async fn master_and_replicas_have_every_write(world: &mut World) -> StepResult {
         ));
     }
 
-    let settling = await_settled(world).await.map(drop);
+    let agreement = await_settled(world).await.map(drop);
     let run = world.run().await?;
-    if let Err(failure) = settling {
-        // Sentinels that disagree lose no data. The built-in runbooks rely on this step to show
-        // that the whole set is healthy.
+    if let Err(failure) = agreement {
+        // Sentinels that disagree lose no data, so a warning is enough if all replicas follow one
+        // master. But the built-in runbooks rely on this step to show that the whole deployment is
+        // healthy.
         if world.stage.case.is_built_in() || !all_follow_one_master(&run) {
             return Err(failure);
         }
         world.warn(failure)?;
     }
 
-    world.require_premise(Premise::AtLeastOne("replica"), run.expected_pods(false) > 1);
+    // Without a replica, a pass would prove nothing.
+    world.require_premise(Premise::AtLeastOne("replica"), expected_redis_pods(&run) > 1);
     require_all_writes(world, &run, &ledger).await
 }
 
 fn all_follow_one_master(run: &SurvivalRun) -> bool {
     let view = run.view();
     view.masters()
-        .any(|(master, _)| view.replicas_of(master).count() + 1 == run.expected_pods(false))
+        .any(|(master, _)| view.replicas_of(master).count() + 1 == expected_redis_pods(run))
 }
 
 /// Slows down the master's snapshots with `rdb-key-save-delay`. The master must hold data already.
@@ -353,8 +380,8 @@ async fn an_odd_number_watches(world: &mut World) -> StepResult {
         return Ok(());
     }
 
-    let set = world.stage.set()?;
-    let workload = set.get(&sentinels[0].server.id.workload);
+    let manifests = world.stage.set()?;
+    let workload = manifests.get(&sentinels[0].server.id.workload);
     let message = format!("{count} Sentinels bear the loss of no more than one fewer would");
     Err(Failure::violated(message)
         .titled(&format!("there are {count} Sentinels, expected an odd number"))
@@ -365,7 +392,7 @@ async fn an_odd_number_watches(world: &mut World) -> StepResult {
 /// Fix: Use an image of Redis {1} or later.
 #[then(expr = "every Redis has version {string} or later")]
 async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResult {
-    let stand_in_assumption = check_image_tag(world, &wanted)?;
+    let unknown_version = check_image_tag(world, &wanted)?;
 
     let mut failures = Vec::new();
     for member in world.every_redis().await? {
@@ -376,10 +403,11 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResul
         };
 
         if version_numbers(version) < version_numbers(&wanted) {
+            // If the version of the image is unknown, the violation becomes a skipped check.
             let failure = Failure::violated(format!("{} is Redis {version}", member.name))
                 .titled(&format!("{} runs Redis {version}, which is too old", member.name))
                 .pointing_to(world.stage.place_of_field("/image"))
-                .held_against(stand_in_assumption.clone());
+                .held_against(unknown_version.clone());
             failures.push(failure);
         }
         world.stage.note(format!("Redis {version}"));
@@ -387,26 +415,28 @@ async fn every_redis_has_version(world: &mut World, wanted: String) -> StepResul
     Failure::all(failures)
 }
 
-/// Judges the image by its tag if a local program runs in its place, since that program may have
-/// another version. A program that the user configured is judged by its own version instead.
+/// Judges the image by its tag if a stand-in runs in its place. A stand-in is a Redis program of
+/// this machine, which may have another version than the image. A stand-in that the user configured
+/// is judged by its own version instead.
 ///
-/// Returns the assumption that the image's version is unknown, or `None` if the version of the
-/// running Redis counts.
+/// Returns a record that the image's version is unknown, or `None` if the version of the running
+/// Redis counts.
 fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumption>> {
-    let id = world.stage.redis()?.role.server.id;
+    let container = world.stage.redis()?.role.server.id;
     let workload = world.stage.redis_object()?;
-    let image = workload.str_at(&format!("{}/image", id.pointer)).unwrap_or_default().to_owned();
+    let image =
+        workload.str_at(&format!("{}/image", container.pointer)).unwrap_or_default().to_owned();
 
     let is_configured = Programs::is_configured(&world.stage.case.subject.config.images, &image);
     let applied = world.stage.applied()?;
-    let is_redis_image = id.image.base() == "redis";
+    let is_redis_image = container.image.base() == "redis";
     let is_replaced =
         applied.stand_ins.contains(&image) || (is_redis_image && !applied.pulled.contains(&image));
     if is_configured || !is_replaced {
         return Ok(None);
     }
 
-    let tag = if is_redis_image { id.image.tag.as_deref().unwrap_or_default() } else { "" };
+    let tag = if is_redis_image { container.image.tag.as_deref().unwrap_or_default() } else { "" };
     if is_before(tag, wanted) {
         return Err(Failure::violated(format!("the image is Redis {tag}"))
             .titled(&format!("the image has Redis {tag}, which is too old"))
@@ -417,6 +447,8 @@ fn check_image_tag(world: &mut World, wanted: &str) -> StepResult<Option<Assumpt
     let assumption = Assumption::hindering(AssumptionKind::OtherVersion, &image, text);
     let tag_proves_version = tag_numbers(tag) >= version_numbers(wanted);
     if !tag_proves_version && applied.may_run_later_version(&image) {
+        // The stand-in may be new enough although the image is not, so a pass does not count
+        // either.
         world
             .stage
             .assumed

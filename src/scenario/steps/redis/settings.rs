@@ -3,6 +3,10 @@
 //!
 //! A step quotes lines of `redis.conf` in its doc string. They are pasted into the manifests before
 //! these are applied, and then confirmed on the running Redis.
+//!
+//! A variant is an altered version of the manifests, such as an overlay. A caveat is a reservation
+//! that the report shows beside a pass. `declare!` states facts about a step that are needed before
+//! it runs.
 
 use crate::{
     base::{
@@ -29,11 +33,14 @@ use std::collections::BTreeMap;
 
 /// Directives for which a later line adds to an earlier one instead of replacing it.
 const ADDITIVE: [&str; 4] = ["include", "loadmodule", "rename-command", "user"];
-/// Settings whose value is a plain word.
+/// Settings whose value is one of a few fixed words, so that it can be compared with what Redis
+/// reports.
 const CHOICES: [&str; 4] = ["appendfsync", "loglevel", "repl-diskless-load", "shutdown-on-sigterm"];
 
-fn config_map_files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
-    set.objects
+/// Returns the content of every file in the ConfigMaps of the manifests.
+fn config_map_files(manifests: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
+    manifests
+        .objects
         .iter_mut()
         .filter(|object| object.json["kind"] == "ConfigMap")
         .filter_map(|config_map| config_map.json["data"].as_object_mut())
@@ -43,16 +50,17 @@ fn config_map_files(set: &mut ManifestSet) -> impl Iterator<Item = &mut Value> {
 /// Pastes lines of `redis.conf` into the manifests. Each line replaces the lines with the same
 /// directive in the first ConfigMap file that has any. If no file has the directive, the line
 /// becomes a command-line option of Redis.
-fn paste(set: &mut ManifestSet, text: &str) -> StepResult {
+fn paste(manifests: &mut ManifestSet, text: &str) -> StepResult {
     for line in text.lines().filter(|line| !line.is_empty()) {
         let directive = line.split(' ').next().unwrap_or_default();
-        let Some(file) = config_map_files(set).find(|file| has_directive(file, directive)) else {
-            add_as_option(set, line)?;
+        let Some(file) = config_map_files(manifests).find(|file| has_directive(file, directive))
+        else {
+            add_as_option(manifests, line)?;
             continue;
         };
 
         replace_directive(file, directive, line);
-        override_flags(set, line)?;
+        override_flags(manifests, line)?;
     }
     Ok(())
 }
@@ -75,16 +83,19 @@ fn replace_directive(file: &mut Value, directive: &str, new_line: &str) {
     *file = text.into();
 }
 
-fn add_as_option(set: &mut ManifestSet, line: &str) -> StepResult {
-    let id = RedisUnderTest::in_set(set, None)?.role.server.id;
+/// Adds a line of `redis.conf` to the command line of Redis, as `--directive value`.
+fn add_as_option(manifests: &mut ManifestSet, line: &str) -> StepResult {
+    // Without an index, the manifests must not have several unrelated Redis.
+    let redis_index = None;
+    let container = RedisUnderTest::in_set(manifests, redis_index)?.role.server.id;
     let option = format!("--{line}");
     let words: Vec<&str> = option.split_whitespace().map(|word| word.trim_matches('"')).collect();
-    add_options(set, &id, Program::Redis, &words)
+    add_options(manifests, &container, Program::Redis, &words)
 }
 
 /// Command-line flags override the config file. So if a Redis has a flag that overrides the pasted
 /// line, this adds the line once more, as its last flag.
-fn override_flags(set: &mut ManifestSet, line: &str) -> StepResult {
+fn override_flags(manifests: &mut ManifestSet, line: &str) -> StepResult {
     let mut words = line.split_whitespace().map(|word| word.trim_matches(['"', '\'']));
     let Some(name) = words.next().filter(|name| !ADDITIVE.contains(name)) else { return Ok(()) };
     let values: Vec<&str> = words.collect();
@@ -93,22 +104,23 @@ fn override_flags(set: &mut ManifestSet, line: &str) -> StepResult {
     let mut options = vec![flag.as_str()];
     options.extend_from_slice(&values);
 
-    for redis in Roles::of(set).redis {
+    for redis in Roles::of(manifests).redis {
+        // Redis reads the occurrences of a setting in this order, and the last one wins.
         let Some((last, earlier)) = redis.server.config.settings(name).split_last() else {
             continue;
         };
         let is_overridden =
             last.values != values && earlier.iter().any(|setting| setting.values == values);
         if is_overridden {
-            add_options(set, &redis.server.id, Program::Redis, &options)?;
+            add_options(manifests, &redis.server.id, Program::Redis, &options)?;
         }
     }
     Ok(())
 }
 
 impl World {
-    /// Skips the scenario unless every Redis runs with these pairs of name and value. A start
-    /// script may have overridden them.
+    /// Skips the scenario unless every Redis runs with these settings, each a name and a value. A
+    /// start script may have overridden them.
     pub(in crate::scenario::steps) async fn confirm_settings(
         &mut self,
         settings: &[(&str, &str)],
@@ -133,7 +145,7 @@ async fn apply_with_settings(world: &mut World, variant: &str, step: &gherkin::S
     let Some(text) = step.docstring.as_deref() else {
         return Err(Failure::broken("the feature quotes no settings"));
     };
-    world.stage.apply_changed(variant, |_, set| paste(set, text)).await
+    world.stage.apply_changed(variant, |_, manifests| paste(manifests, text)).await
 }
 
 /// Waits for a Redis that has exited with this text in its log.
@@ -142,15 +154,15 @@ pub(in crate::scenario::steps) async fn await_exit_with_log(
     text: &str,
 ) -> StepResult {
     let redis = world.stage.redis()?;
-    let limit = world.stage.start_limit()?;
+    let timeout = world.stage.start_limit()?;
 
     let poll = async |target: &dyn Target| poll_exit_log(target, &redis, text).await;
-    let line = world.stage.watch(limit, format!("a Redis that ends with {text:?}"), poll).await?;
+    let line = world.stage.watch(timeout, format!("a Redis that ends with {text:?}"), poll).await?;
     world.stage.note(format!("Redis exits and logs {line}"));
     Ok(())
 }
 
-/// Searches the logs of exited Redis containers. Ready with the last line that contains `text`.
+/// Searches the logs of exited Redis containers. Is ready with the last line that contains `text`.
 async fn poll_exit_log(
     target: &dyn Target,
     redis: &RedisUnderTest,
@@ -163,7 +175,9 @@ async fn poll_exit_log(
         }
 
         // A cluster may have removed the last container while the next one starts.
-        last_log = match target.logs(&container_in(&pod, &redis.container), true).await {
+        let container = container_in(&pod, &redis.container);
+        let of_previous_container = true;
+        last_log = match target.logs(&container, of_previous_container).await {
             Ok(log) => String::from_utf8_lossy(&log).into_owned(),
             Err(error) => error.to_string(),
         };
@@ -183,7 +197,8 @@ fn normalize(value: &str) -> String {
     }
 }
 
-/// Whether Redis reports the value as it is written, and it is no secret that a message must hide.
+/// Whether the setting can be confirmed on the running Redis: Redis reports its value as it is
+/// written, and the value is no secret that a message would have to hide.
 fn is_comparable(name: &str, value: &str) -> bool {
     let is_plain = ["", "yes", "no"].contains(&value)
         || roles::bytes(value).is_some()
@@ -198,13 +213,13 @@ async fn await_redis_with_settings(world: &mut World, step: &gherkin::Step) -> S
     world.confirm_variant().await?;
 
     let text = step.docstring.as_deref().unwrap_or_default();
-    let quoted: BTreeMap<&str, &str> = text
+    let quoted_settings: BTreeMap<&str, &str> = text
         .lines()
         .filter_map(|line| line.split_once(' '))
         .map(|(name, value)| (name, value.trim_matches([' ', '"'])))
         .collect();
     let (memory_settings, other_settings): (Vec<_>, Vec<_>) =
-        quoted.into_iter().partition(|(name, _)| name.starts_with("maxmemory"));
+        quoted_settings.into_iter().partition(|(name, _)| name.starts_with("maxmemory"));
 
     world.confirm_settings(&memory_settings).await?;
     confirm_comparable_settings(world, &other_settings).await
@@ -280,15 +295,16 @@ async fn its_container_may_have(world: &mut World, percent: u64) -> StepResult {
     let place = world.stage.place_of_field("/resources/limits/memory");
 
     let pointer = format!("{}/resources/limits/memory", redis.container_pointer());
-    let limit = object.json.pointer(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
+    let limit_bytes =
+        object.json.pointer(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
     let maxmemory: Option<u64> = world.setting("maxmemory").await?.parse().ok();
-    let (Some(limit), Some(maxmemory @ 1..)) = (limit, maxmemory) else {
+    let (Some(limit_bytes), Some(maxmemory @ 1..)) = (limit_bytes, maxmemory) else {
         return Err(Failure::violated("its memory is not limited, or its data is not")
             .titled("the container has no memory limit, or Redis has no maxmemory")
             .pointing_to(place));
     };
 
-    let actual = limit * 100 / maxmemory;
+    let actual = limit_bytes * 100 / maxmemory;
     if actual == percent {
         return Ok(());
     }
@@ -305,6 +321,7 @@ declare!(maxmemory_is_below_the_limit: Implies("the setting 'maxmemory' of each 
 #[then("maxmemory is below the memory limit of its container")]
 async fn maxmemory_is_below_the_limit(world: &mut World) -> StepResult {
     let redis = world.stage.redis()?.role;
+    // If Redis did not start, the manifests are all that can be checked.
     if world.stage.reads_only_files
         && let Some(maxmemory_in_manifests) = redis.maxmemory()
     {
@@ -322,6 +339,7 @@ async fn maxmemory_is_below_the_limit(world: &mut World) -> StepResult {
         let maxmemory = world.setting_of(master, "maxmemory").await?;
 
         let Some(limit) = limit else {
+            // With neither a memory limit nor `maxmemory`, a pass would prove nothing.
             let is_unbounded = maxmemory.as_deref() == Some("0");
             world.require_premise(
                 Premise::AtLeastOne("maxmemory and no memory limit"),
@@ -370,13 +388,13 @@ impl MemoryLimit {
 
 impl ScenarioStage {
     /// Returns the container's memory limit in the manifests, or `None` if it has no limit.
-    fn memory_limit(&self, id: &roles::ContainerId) -> StepResult<Option<MemoryLimit>> {
-        let set = self.set()?;
-        let Some(object) = set.get(&id.workload) else {
-            return Err(Failure::broken(format!("{} is not in its set", id.workload)));
+    fn memory_limit(&self, container: &roles::ContainerId) -> StepResult<Option<MemoryLimit>> {
+        let manifests = self.set()?;
+        let Some(object) = manifests.get(&container.workload) else {
+            return Err(Failure::broken(format!("{} is not in its set", container.workload)));
         };
 
-        let pointer = format!("{}/resources/limits/memory", id.pointer);
+        let pointer = format!("{}/resources/limits/memory", container.pointer);
         let bytes = object.at(&pointer).and_then(Quantity::parse_limit).map(Quantity::units);
         Ok(bytes.map(|bytes| MemoryLimit { bytes, place: object.place_of(&pointer) }))
     }
@@ -391,8 +409,9 @@ async fn redis_takes_a_snapshot(world: &mut World, seconds: u64, changes: u64) -
             .await;
     let Err(failure) = outcome else { return Ok(()) };
 
-    let actual = failure.title().unwrap_or("save has other rules");
-    let title = format!("{actual}, expected the rule `{seconds} {changes}` or a stricter one");
+    let actual_rules = failure.title().unwrap_or("save has other rules");
+    let title =
+        format!("{actual_rules}, expected the rule `{seconds} {changes}` or a stricter one");
     Err(failure.titled_if_violated(&title))
 }
 

@@ -1,10 +1,14 @@
 //! Resolves the addressee of a step, such as "the master" or "each Sentinel", to running pods.
 //!
 //! This works in any topology. A Service is resolved to its address instead.
+//!
+//! A [`SurvivalRun`] observes one Redis deployment. Each of its polls gives a view: the state of
+//! every member, which is a Redis or Sentinel container. A lasting fault is one that stays until a
+//! step heals it, such as a frozen process.
 
 use crate::{
     base::wait::{Poll, poll},
-    manifest::{ObjectKey, Place, roles},
+    manifest::{ManifestSet, ObjectKey, Place, roles},
     scenario::steps::{
         Failure, StepResult, World,
         stage::names,
@@ -28,18 +32,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The Redis or Sentinel instances that get a request.
 pub(super) struct Receivers {
     pub(super) all: Vec<ServerInstance>,
-    /// A message for the case that fewer instances are running than expected.
+    /// A message that says how many instances are running, if they are fewer than expected.
     pub(super) missing: Option<String>,
 }
 
-/// Returns the instances that `to` means. Waits up to `timeout` until all of them run and answer.
-/// "Each" leaves out the pods that a lasting fault holds.
+/// Returns the instances that the addressee means. Waits up to `timeout` until all of them run and
+/// answer. An addressee such as "each Redis" leaves out the pods that are under a lasting fault.
 pub(super) async fn receivers(
     world: &mut World,
-    to: &Addressee,
+    addressee: &Addressee,
     timeout: Duration,
 ) -> StepResult<Receivers> {
-    let run = match to {
+    let run = match addressee {
         Addressee::Named(name) | Addressee::Workload(name) => run_for_name(world, name).await?,
         _ => world.run().await?,
     };
@@ -48,7 +52,7 @@ pub(super) async fn receivers(
     await_restart(&run, timeout).await?;
     let (members, missing) = poll(POLL_INTERVAL, async || {
         let view = run.poll().await?;
-        let members = addressed_members(&run, &view, to)?;
+        let members = addressed_members(&run, &view, addressee)?;
         let missing = members.describe_missing(&view);
 
         let time_left = timeout.saturating_sub(began.elapsed());
@@ -61,9 +65,11 @@ pub(super) async fn receivers(
     })
     .await?;
 
-    let skips_held_pods =
-        matches!(to, Addressee::EachRedis | Addressee::EachReplica | Addressee::EachSentinel);
-    if run.has_lasting_fault() && skips_held_pods {
+    let skips_faulty_pods = matches!(
+        addressee,
+        Addressee::EachRedis | Addressee::EachReplica | Addressee::EachSentinel
+    );
+    if run.has_lasting_fault() && skips_faulty_pods {
         world.stage.note("a pod that a lasting fault holds was not asked");
     }
 
@@ -74,8 +80,8 @@ pub(super) async fn receivers(
     Ok(Receivers { all: instances, missing })
 }
 
-/// Waits for the masters after a fault, because a request after a kill is meant for the restarted
-/// Redis.
+/// Waits until the masters are back after a fault from which Redis recovers by itself, because a
+/// request after a kill is meant for the restarted Redis.
 async fn await_restart(run: &SurvivalRun, timeout: Duration) -> StepResult {
     let will_recover = run.has_faults() && !run.has_lasting_fault();
     if will_recover && !timeout.is_zero() {
@@ -108,14 +114,14 @@ impl AddressedMembers {
 fn addressed_members(
     run: &SurvivalRun,
     view: &HealthView,
-    to: &Addressee,
+    addressee: &Addressee,
 ) -> StepResult<AddressedMembers> {
-    match to {
+    match addressee {
         Addressee::Master | Addressee::EachMaster => Ok(masters(run, view)),
         Addressee::OldMaster => old_master(run, view),
         Addressee::EachRedis => Ok(members_not_held(run, view, ServerProgram::Redis)),
         Addressee::EachReplica => replicas(run, view),
-        Addressee::EachSentinel if run.expected_pods(true) == 0 => {
+        Addressee::EachSentinel if ServerProgram::Sentinel.expected_pods(run) == 0 => {
             Err(Failure::absent("no container runs Sentinel"))
         }
         Addressee::EachSentinel => Ok(members_not_held(run, view, ServerProgram::Sentinel)),
@@ -154,48 +160,58 @@ enum ServerProgram {
     Sentinel,
 }
 
-/// Returns each Redis or each Sentinel, except those that a lasting fault holds.
+impl ServerProgram {
+    /// Returns how many pods with this program the manifests ask for.
+    fn expected_pods(self, run: &SurvivalRun) -> usize {
+        let are_sentinels = self == Self::Sentinel;
+        run.expected_pods(are_sentinels)
+    }
+}
+
+/// Returns each Redis or each Sentinel, except those that are under a lasting fault.
 fn members_not_held(
     run: &SurvivalRun,
     view: &HealthView,
     program: ServerProgram,
 ) -> AddressedMembers {
     let are_sentinels = program == ServerProgram::Sentinel;
-    let held_pods = run.pods_under_lasting_faults();
-    let held_count = count_before_faults(run, |member| {
-        member.is_sentinel == are_sentinels && held_pods.contains(&member.pod)
+    let faulty_pods = run.pods_under_lasting_faults();
+    let faulty_count = count_before_faults(run, |member| {
+        member.is_sentinel == are_sentinels && faulty_pods.contains(&member.pod)
     });
 
     let mut running = running_members(view, |member| member.is_sentinel == are_sentinels);
     running.retain(|member| !run.is_under_lasting_fault(member));
-    running.retain(|member| member.answers() || !held_pods.contains(&member.pod));
+    running.retain(|member| member.answers() || !faulty_pods.contains(&member.pod));
 
     AddressedMembers {
         running,
-        expected: run.expected_pods(are_sentinels).saturating_sub(held_count),
+        expected: program.expected_pods(run).saturating_sub(faulty_count),
         noun: if are_sentinels { "Sentinels" } else { "Redis" },
     }
 }
 
+/// Returns each replica that is not under a lasting fault. Skips the scenario if the deployment has
+/// no replicas.
 fn replicas(run: &SurvivalRun, view: &HealthView) -> StepResult<AddressedMembers> {
     let AddressedMembers { mut running, expected, .. } =
         members_not_held(run, view, ServerProgram::Redis);
     let masters = run.shard_masters();
-    if run.expected_pods(false) <= masters.len() {
+    if ServerProgram::Redis.expected_pods(run) <= masters.len() {
         return Err(Failure::skipped(
             "there is no replica: each Redis of this deployment is a master",
         ));
     }
 
     // A replica that reports itself as a master still counts as a replica.
-    let running_redis = running.len();
+    let redis_count = running.len();
     running.retain(|member| {
         let is_shard_master = masters.iter().any(|master| master.uid == member.uid);
         !is_shard_master || is_replica(member)
     });
-    let running_masters = running_redis - running.len();
+    let master_count = redis_count - running.len();
 
-    let expected = expected.saturating_sub(running_masters);
+    let expected = expected.saturating_sub(master_count);
     Ok(AddressedMembers { running, expected, noun: "replicas" })
 }
 
@@ -229,6 +245,7 @@ fn count_before_faults(run: &SurvivalRun, matches: impl Fn(&Member) -> bool) -> 
     observation.before.view.members.iter().filter(|member| matches(member)).count()
 }
 
+/// Whether the member reports that it replicates from a master.
 fn is_replica(member: &Member) -> bool {
     member.redis().is_some_and(|redis| redis.follows.is_some())
 }
@@ -247,9 +264,9 @@ async fn run_for_name(world: &mut World, name: &str) -> StepResult<Rc<SurvivalRu
         return Ok(run);
     }
 
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
     let roles = world.stage.roles()?;
-    let workload = names::redis(&set, &roles, name)?.key();
+    let workload = names::redis(&manifests, &roles, name)?.key();
     run_for_server(world, |server| server.id.workload == workload).await
 }
 
@@ -280,15 +297,17 @@ async fn start_other_run(world: &mut World, redis: &roles::Redis) -> StepResult<
     plan.redis = redis.clone();
     let target = world.stage.target().await?;
     let client = world.client().await?;
-    let limit = world.stage.start_limit()?;
+    let start_timeout = world.stage.start_limit()?;
 
-    let run = Rc::new(Box::pin(SurvivalRun::start(plan, target, client, Some(limit))).await?);
+    let run =
+        Rc::new(Box::pin(SurvivalRun::start(plan, target, client, Some(start_timeout))).await?);
+    // The report must say if this tool had to help that Redis to start.
     Box::pin(interventions::record(world, &run)).await;
     if !run.is_writable() {
-        let id = &redis.server.id;
-        let message = format!("{} is not ready: {}", id.workload, run.view());
-        return Err(Failure::violated_at(id.place.clone(), message)
-            .titled(&format!("{} is not ready", id.workload)));
+        let container = &redis.server.id;
+        let message = format!("{} is not ready: {}", container.workload, run.view());
+        return Err(Failure::violated_at(container.place.clone(), message)
+            .titled(&format!("{} is not ready", container.workload)));
     }
 
     world.engine.others.push(Rc::clone(&run));
@@ -302,34 +321,42 @@ pub(super) async fn service_endpoint(
     name: &str,
     timeout: Duration,
 ) -> StepResult<(Endpoint, Place)> {
-    let set = world.stage.set()?;
+    let manifests = world.stage.set()?;
     let roles = world.stage.roles()?;
     let bare_name = name.split_once(':').map_or(name, |(bare_name, _)| bare_name);
-    let object = names::only("Service", bare_name, &set.of_kind("Service").collect::<Vec<_>>())?;
-    let key = object.key();
-    let named_port = if bare_name == name { None } else { Some(names::service(&set, name)?.1) };
+    let service_object =
+        names::only("Service", bare_name, &manifests.of_kind("Service").collect::<Vec<_>>())?;
+    let key = service_object.key();
+    let named_port = if bare_name == name { None } else { Some(service_port(&manifests, name)?) };
 
+    // The backend is the Redis or Sentinel of the manifests to which the Service leads.
     let redis_servers = roles.redis.iter().map(|redis| &redis.server);
     let sentinel_servers = roles.sentinels.iter().map(|sentinel| &sentinel.server);
     let backend =
         redis_servers.chain(sentinel_servers).find(|server| is_backend(server, &key, named_port));
     let login = backend_endpoint(world, backend, timeout).await?;
 
-    let backend_ports = backend.map(|server| &server.services[..]).unwrap_or_default();
-    let matching_port = backend_ports
+    let backend_services = backend.map(|server| &server.services[..]).unwrap_or_default();
+    let matching_service_port = backend_services
         .iter()
         .find(|service| service.key == key && service.tls == login.tls.is_some());
-    let is_headless = object.json["spec"]["clusterIP"] == "None";
-    let port = match (named_port, matching_port) {
+    let is_headless = service_object.json["spec"]["clusterIP"] == "None";
+    let port = match (named_port, matching_service_port) {
         (Some(port), _) => port,
         (None, _) if is_headless => login.port.into(),
         (None, Some(service)) => service.port.into(),
-        (None, None) => names::service(&set, name)?.1,
+        (None, None) => service_port(&manifests, name)?,
     };
     let port = u16::try_from(port).map_err(|_| Failure::broken(format!("{port} is no port")))?;
 
     let host = format!("{}.{}.svc.cluster.local", key.name, key.namespace);
-    Ok((login.at(host, port), object.place_of("/spec/selector")))
+    Ok((login.at(host, port), service_object.place_of("/spec/selector")))
+}
+
+/// Returns the port number that `NAME` or `NAME:PORT` means.
+fn service_port(manifests: &ManifestSet, name: &str) -> StepResult<u64> {
+    let (_service, port) = names::service(manifests, name)?;
+    Ok(port)
 }
 
 /// Whether the Service leads to this server, on `named_port` if the step names a port.

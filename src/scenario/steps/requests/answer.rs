@@ -24,7 +24,8 @@ const MAX_SHOWN_CHARS: usize = 400;
 /// How many entries `ACL LOG` and `SLOWLOG GET` return if the command names no count.
 const DEFAULT_LOG_ENTRIES: usize = 10;
 
-// The following lists classify the errors of Redis, which are first converted to lower case.
+// The following lists classify the errors of Redis. An error is converted to lower case before it
+// is compared with them.
 const LOGIN_ERRORS: [&str; 3] = ["wrongpass", "noauth", "err invalid password"];
 const CONNECTION_ERRORS: [&str; 2] = ["denied", "err max number of clients"];
 const SYNTAX_ERRORS: [&str; 4] = [
@@ -99,7 +100,7 @@ impl ErrorOrigin {
     /// Classifies an error that Redis sent. `command` is `None` if the command is not known.
     pub(super) fn classify(error: &str, command: Option<&StepCommand>) -> Self {
         let error = error.to_lowercase();
-        let is_made_up = command.is_some_and(|command| {
+        let is_nonexistent_command = command.is_some_and(|command| {
             !command.is_module_command() && !StepCommand::is_name(&command.name())
         });
         let is_refusal = starts_with_any(&error, &REFUSAL_CODES)
@@ -111,7 +112,7 @@ impl ErrorOrigin {
             Self::Connection
         } else if starts_with_any(&error, &SYNTAX_ERRORS) {
             Self::Syntax
-        } else if error.starts_with("err unknown command") && is_made_up {
+        } else if error.starts_with("err unknown command") && is_nonexistent_command {
             Self::Name
         } else if is_refusal {
             Self::Request
@@ -177,6 +178,7 @@ impl AnswerStatus {
 /// The kind of a request. It decides how the answer is read, and which fix a failure suggests.
 #[derive(Clone, Debug)]
 pub(super) enum AnswerKind {
+    /// Any other request, such as an HTTP request.
     Other,
     /// A Redis command.
     Command(StepCommand),
@@ -184,6 +186,7 @@ pub(super) enum AnswerKind {
     Script(String),
     /// The setting with this name.
     Setting(String),
+    /// The log of a container.
     Log,
     /// The number of answers to another request.
     Number,
@@ -191,7 +194,8 @@ pub(super) enum AnswerKind {
     Object(Arc<Object>),
     /// A file. If it is a single YAML or JSON document, the object gives the lines of its fields.
     File(Option<Arc<Object>>),
-    /// An object or a file that does not exist, perhaps with a reason to doubt its name.
+    /// An object or a file that does not exist. The text, if any, is a reason to suspect that the
+    /// step has the wrong name.
     Missing(Option<String>),
 }
 
@@ -232,7 +236,8 @@ impl AnswerKind {
         self.command().is_some_and(|command| command.is(names))
     }
 
-    /// Returns the unit and the special values of the answer as a whole.
+    /// Returns how to interpret the answer as a whole: its unit, and the values that have a special
+    /// meaning, such as a `TTL` of -1.
     pub(super) fn meaning(&self) -> ValueMeaning {
         if let Self::Setting(name) = self {
             return ValueMeaning::for_setting(name);
@@ -243,7 +248,8 @@ impl AnswerKind {
         }
     }
 
-    /// If a script only prints a variable, the name of that variable gives the unit.
+    /// Returns how to interpret the output of a shell command. If the command only prints a
+    /// variable, the name of that variable gives the unit.
     fn meaning_of_output(&self) -> ValueMeaning {
         let Self::Script(script) = self else { return ValueMeaning::UNKNOWN };
         let words: Vec<&str> = script.split_whitespace().collect();
@@ -302,6 +308,7 @@ impl AnswerSource {
     pub(super) fn setting(&self, value: Option<&str>) -> RequestAnswer {
         let value = match value {
             None => TypedValue::new(Shape::Nothing, NIL),
+            // A setting that is unset when it is empty holds text, even if that text is digits.
             Some(text) if self.kind.meaning().nothing == AbsenceMarker::Unset("") => {
                 TypedValue::text(text)
             }
@@ -318,35 +325,41 @@ impl AnswerSource {
             _ => &[],
         };
         let layout = if scan_parts.is_empty() { command.layout() } else { None };
-        let whole = TypedValue::from_reply(tree, layout);
+        let whole_reply = TypedValue::from_reply(tree, layout);
 
-        let mut answer = match (scan_parts, &whole.shape) {
+        let mut answer = match (scan_parts, &whole_reply.shape) {
             ([cursor, items], _) => self.scan_page(command, cursor, items),
             (_, Shape::Map(fields)) if command.setting().is_some() => {
                 self.setting(fields.first().map(|(_, value)| value.text.as_str()))
             }
-            _ => self.typed(whole.clone()),
+            _ => self.typed(whole_reply.clone()),
         };
 
         // `ACL DRYRUN` reports a denial as ordinary text, which a step may also compare.
-        if command.is("ACL|DRYRUN") && whole.text != "OK" {
+        if command.is("ACL|DRYRUN") && whole_reply.text != "OK" {
             answer.status = AnswerStatus::Error(ErrorOrigin::Request);
             answer.is_expected_error = true;
         }
 
-        let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && command.bytes().len() == 2;
-        let may_be_cut = whole.items().is_some_and(|entries| entries.len() == DEFAULT_LOG_ENTRIES);
+        // With only the command and its subcommand, there is no count.
+        let word_count = command.bytes().len();
+        let has_default_count = command.is("ACL|LOG SLOWLOG|GET") && word_count == 2;
+        let may_be_cut =
+            whole_reply.items().is_some_and(|entries| entries.len() == DEFAULT_LOG_ENTRIES);
         if has_default_count && may_be_cut {
             answer.incomplete_reason =
                 Some(format!("these are only the last 10 entries; send \"{command} 1000\""));
         }
 
-        answer.value.alias = (whole.text != answer.text).then(|| whole.text.clone());
-        answer.text.clone_from(&whole.text);
-        answer.reply = Some((whole, tree.to_resp2().to_json()));
+        // If the value is only a part of the reply, the whole reply counts as equal to it too.
+        answer.value.alias = (whole_reply.text != answer.text).then(|| whole_reply.text.clone());
+        answer.text.clone_from(&whole_reply.text);
+        answer.reply = Some((whole_reply, tree.to_resp2().to_json()));
         answer
     }
 
+    /// Builds the answer for one reply to `SCAN` or a similar command. The answer is marked as
+    /// incomplete unless this one page is the whole scan.
     fn scan_page(
         &self,
         command: &StepCommand,
@@ -375,7 +388,12 @@ impl AnswerSource {
     }
 
     /// Builds the answer of a shell command.
-    pub(super) fn output(&self, code: i32, output: &str, standard_error: &str) -> RequestAnswer {
+    pub(super) fn output(
+        &self,
+        exit_code: i32,
+        output: &str,
+        standard_error: &str,
+    ) -> RequestAnswer {
         let script = if let AnswerKind::Script(script) = &self.kind { script.as_str() } else { "" };
 
         // With `2>&1`, the warning of `redis-cli -a` comes before the reply.
@@ -388,21 +406,22 @@ impl AnswerSource {
             }
             _ => ("", output),
         };
+        // The wrapper that this tool puts around `redis-cli` adds reports to standard error.
         let diagnostics = shell::without_reports(standard_error) + warning;
 
-        let mut answer = self.parse_output(code, output, &diagnostics);
+        let mut answer = self.parse_output(exit_code, output, &diagnostics);
         if answer.status.is_success() {
             answer.incomplete_reason = why_output_is_incomplete(script, output).map(Into::into);
         }
-        answer.hidden_error = shell::hidden_error(script, code, output, standard_error);
+        answer.hidden_error = shell::hidden_error(script, exit_code, output, standard_error);
         answer
     }
 
     /// Reads the status and the value from the output of a shell command. The output of `redis-cli`
     /// is read like the reply that it prints.
-    fn parse_output(&self, code: i32, output: &str, standard_error: &str) -> RequestAnswer {
-        if code != 0 {
-            return self.answer(AnswerStatus::Exit(code), &[output, standard_error].concat());
+    fn parse_output(&self, exit_code: i32, output: &str, standard_error: &str) -> RequestAnswer {
+        if exit_code != 0 {
+            return self.answer(AnswerStatus::Exit(exit_code), &[output, standard_error].concat());
         }
 
         let status =
@@ -432,7 +451,8 @@ impl AnswerSource {
     }
 }
 
-/// Returns the status of a `redis-cli` that has exited with 0, as it also does after an error.
+/// Returns the status of a `redis-cli` that has exited with 0. It exits with 0 after an error of
+/// Redis too, so its output decides.
 fn status_of_cli(output: &str) -> AnswerStatus {
     let error = output
         .lines()
@@ -491,11 +511,13 @@ pub(in crate::scenario::steps) struct RequestAnswer {
     pub(in crate::scenario::steps) text: String,
     /// The value that a check compares.
     pub(super) value: TypedValue,
-    /// The whole reply of Redis in two forms: typed, for JSON pointers, and as RESP 2 gives it.
+    /// The whole reply of Redis in two forms: with its types, for JSON pointers, and as the JSON of
+    /// its RESP 2 form. `None` if the request was not sent as a Redis command.
     pub(super) reply: Option<(TypedValue, Value)>,
-    /// If this is not the whole answer: the reason, and what to do about it.
+    /// Why this is not the whole answer, and what to do about it. `None` if the answer is complete.
     pub(super) incomplete_reason: Option<String>,
-    /// If a part of a shell command failed: that failure, and what to do about it.
+    /// Describes an error in one part of a shell command, such as inside a pipeline, and what to do
+    /// about it.
     pub(super) hidden_error: Option<String>,
     /// Whether the command lists a key that does not exist, and that no earlier answer has shown.
     pub(super) is_of_unknown_key: bool,
@@ -503,6 +525,7 @@ pub(in crate::scenario::steps) struct RequestAnswer {
     pub(super) is_of_removed_key: bool,
     /// The standard error of a shell command that succeeded. Checks do not compare it.
     pub(super) standard_error: String,
+    /// The name and the value of each header of an HTTP response.
     pub(super) headers: Vec<(String, String)>,
     /// How long the request took, including the time to connect.
     pub(super) took: Duration,

@@ -1,4 +1,5 @@
-//! Decodes the body of an HTTP answer.
+//! Decodes the body of the response to an HTTP request that a step has sent, and turns the response
+//! into a [`RequestAnswer`], which later steps check.
 
 use super::answer::{AnswerSource, AnswerStatus, RequestAnswer};
 use crate::survival::traffic::HttpAnswer;
@@ -7,28 +8,31 @@ use std::io::{self, Read};
 
 const MAX_DECODED_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Converts an HTTP response to an answer. If the body cannot be decoded, steps can still check the
-/// status and the headers.
-pub(super) fn to_answer(origin: &AnswerSource, http: HttpAnswer) -> RequestAnswer {
-    let head = RequestAnswer {
-        headers: http.headers,
-        ..origin.answer(AnswerStatus::Http(http.status), "")
+/// Converts an HTTP response to an answer. `source` describes the request. If the body cannot be
+/// decoded, steps can still check the status and the headers.
+pub(super) fn to_answer(source: &AnswerSource, response: HttpAnswer) -> RequestAnswer {
+    let without_body = RequestAnswer {
+        headers: response.headers,
+        ..source.answer(AnswerStatus::Http(response.status), "")
     };
 
     // The header lists the codings in the order in which they were applied.
-    let codings = head.header("content-encoding").join(",").to_lowercase();
-    let body = match codings.rsplit(',').map(str::trim).try_fold(http.body, decode) {
+    let codings = without_body.header("content-encoding").join(",").to_lowercase();
+    let body = match codings.rsplit(',').map(str::trim).try_fold(response.body, decode) {
         Ok(body) => body,
         Err(error) => {
             let reason = format!(
                 "the body cannot be decoded: {error}; send the header Accept-Encoding: identity"
             );
-            return RequestAnswer { incomplete_reason: Some(reason), ..head };
+            return RequestAnswer { incomplete_reason: Some(reason), ..without_body };
         }
     };
 
     let text = String::from_utf8_lossy(&body);
-    let mut answer = RequestAnswer { headers: head.headers, ..origin.answer(head.status, &text) };
+    let mut answer = RequestAnswer {
+        headers: without_body.headers,
+        ..source.answer(without_body.status, &text)
+    };
     if text.contains('\0') {
         answer.incomplete_reason = Some("the body is no text; check its status or a header".into());
     }
@@ -48,6 +52,7 @@ fn decode(body: Vec<u8>, coding: &str) -> io::Result<Vec<u8>> {
     }
 }
 
+/// Reads all that the decoder gives. Fails if that reaches [`MAX_DECODED_BYTES`].
 fn read_bounded(decoder: impl Read) -> io::Result<Vec<u8>> {
     let mut bounded = decoder.take(MAX_DECODED_BYTES);
     let mut body = Vec::new();

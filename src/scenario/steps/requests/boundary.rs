@@ -1,4 +1,5 @@
-//! Decides whether a text that `contains` has found stands alone, or is a part of something longer.
+//! Refines a step such as `the answer contains "ann"`: decides whether the text that was found
+//! stands alone, or is a part of something longer.
 //!
 //! A plain substring search would find `ann` in a list with `joanna`, and `10` in `100`. Neither
 //! should make a check pass.
@@ -17,25 +18,31 @@ struct TextMatch<'t> {
 }
 
 /// Returns [`Truth::Yes`] if at least one occurrence of `wanted` in `text` stands alone. The caller
-/// has already found that `text` contains `wanted`.
+/// has already found that `text` contains `wanted`. `selected` is the part of the answer that
+/// `text` comes from.
+///
+/// Otherwise neither `contains` nor `does not contain` may pass, so the result is never
+/// [`Truth::No`]. It is one of the variants that leave both unproven.
 pub(super) fn stands_alone(
     text: &str,
     wanted: &str,
-    seen: &SelectedValue,
+    selected: &SelectedValue,
     kind: &AnswerKind,
 ) -> Truth {
-    let is_structured_reply = seen.value.has_parts() && kind.command().is_some();
-    let is_collection = seen.value.items().is_some() || is_structured_reply;
+    // The kind of value decides which neighbours make an occurrence a part of something else.
+    let is_structured_reply = selected.value.has_parts() && kind.command().is_some();
+    let is_collection = selected.value.items().is_some() || is_structured_reply;
     let is_version =
-        seen.name == "image" || suggests_version(&seen.name) || suggests_version(wanted);
+        selected.name == "image" || suggests_version(&selected.name) || suggests_version(wanted);
     let is_field_of_document = kind.document().is_some() && wanted.contains(": ");
-    let is_name = matches!(seen.value.shape, Shape::Set(_)) || is_field_of_document;
-    // `loading:0` is not about `async_loading` if there is a field `loading`.
+    let is_name = matches!(selected.value.shape, Shape::Set(_)) || is_field_of_document;
+    // `loading:0` does not match in `async_loading:0` if the text also has a field `loading`.
     let has_exact_field =
         wanted.find([':', '=']).is_some_and(|end| end > 0 && begins_a_word(text, &wanted[..=end]));
 
-    // In a body or a log, a negated check for bare digits may be about a part of a longer number,
-    // such as a card number.
+    // This is the result if every occurrence is a part of another number or field. In an HTTP body
+    // or a log, `does not contain` with bare digits may well mean a part of a longer number, such
+    // as a card number.
     let means_whole_number =
         is_collection || kind.setting().is_some() || wanted.contains([':', '=', ' ']);
     let mut truth = if means_whole_number {
@@ -47,17 +54,18 @@ pub(super) fn stands_alone(
     };
 
     for (start, _) in text.match_indices(wanted) {
-        let hit =
+        let occurrence =
             TextMatch { before: &text[..start], wanted, after: &text[start + wanted.len()..] };
-        let is_other_number = hit.is_in_longer_number() || (hit.has_fraction() && !is_version);
-        let is_other_field = has_exact_field && hit.before.ends_with(is_word_char);
+        let is_other_number =
+            occurrence.is_in_longer_number() || (occurrence.has_fraction() && !is_version);
+        let is_other_field = has_exact_field && occurrence.before.ends_with(is_word_char);
         if is_other_number || is_other_field {
             continue;
         }
 
-        let is_other_item = is_collection && hit.is_in_longer_item();
-        let is_other_name = is_name && hit.is_in_longer_name();
-        if hit.is_negated() {
+        let is_other_item = is_collection && occurrence.is_in_longer_item();
+        let is_other_name = is_name && occurrence.is_in_longer_name();
+        if occurrence.is_negated() {
             truth = Truth::unknown(
                 "it has this word only as a part of its opposite; compare the whole value, or \
                  write the whole word",
@@ -74,6 +82,8 @@ pub(super) fn stands_alone(
     truth
 }
 
+/// Whether the text is about a version, such as `redis_version` or `redis:7`. There, `7` matches
+/// `7.2`.
 fn suggests_version(text: &str) -> bool {
     text.contains("version") || mentions_redis_with(text, ":")
 }
@@ -88,8 +98,9 @@ fn is_word_char(letter: char) -> bool {
 }
 
 impl TextMatch<'_> {
-    /// Whether the match begins or ends with a character of this class, and the text goes on with
-    /// the same class on the other side of `separator`.
+    /// Whether the match runs on into the text around it: it begins or ends with a character of
+    /// this class, and the neighbouring character on that side, after `separator`, is of the same
+    /// class.
     fn continues(&self, class: fn(char) -> bool, separator: &str) -> bool {
         let continues_left = self.wanted.starts_with(class)
             && self.before.strip_suffix(separator).is_some_and(|rest| rest.ends_with(class));

@@ -1,4 +1,5 @@
-//! Lets a step write `client-output-buffer-limit` as a config file does.
+//! Lets a step that checks the setting `client-output-buffer-limit` give the expected value as a
+//! config file would.
 //!
 //! A config file has one line for each client class, with sizes such as `32mb`. Redis reports all
 //! classes at once, in bytes.
@@ -13,17 +14,17 @@ const SETTING: &str = "client-output-buffer-limit";
 /// A class has four words: its name, the hard limit, the soft limit and the soft limit's seconds.
 const WORDS_PER_CLASS: usize = 4;
 
-/// Rewrites the comparison and the reported value to the same spelling. Returns `None` if the
-/// comparison is not about the text of this setting.
+/// Rewrites the step's comparison and the value that Redis `reported` to the same spelling, with
+/// sizes in bytes. Returns `None` if the comparison is not about the text of this setting.
 pub(super) fn in_bytes(
     comparison: &CheckComparison,
-    seen: &SelectedValue,
+    reported: &SelectedValue,
 ) -> Option<(CheckComparison, SelectedValue)> {
-    if seen.name != SETTING {
+    if reported.name != SETTING {
         return None;
     }
 
-    let mut limits = normalize(&seen.value.text);
+    let mut limits = normalize(&reported.value.text);
     let comparison = match comparison {
         CheckComparison::Is(wanted) | CheckComparison::HasAt(wanted, _) => {
             let text = normalize(&wanted.text);
@@ -40,8 +41,9 @@ pub(super) fn in_bytes(
         _ => return None,
     };
 
-    let seen = SelectedValue { value: TypedValue::text(limits), name: seen.name.clone(), ..*seen };
-    Some((comparison, seen))
+    let normalized =
+        SelectedValue { value: TypedValue::text(limits), name: reported.name.clone(), ..*reported };
+    Some((comparison, normalized))
 }
 
 /// Drops the name of the setting, converts sizes to bytes, and writes `replica` for `slave`.
