@@ -22,7 +22,8 @@ pub(in crate::rules) const RULE: CauseRule = CauseRule {
     title: "A master restarts without its data and the replicas copy that",
     category: Category::DataRisk,
     explanation: "A master that restarts before a failover is still master. If it lost its data, \
-                  each replica drops its own copy in a full resync.",
+                  each replica drops its own copy in a full resync. So does the old master if a \
+                  replica restarts empty and is promoted before it has synced.",
     fix: "Give the master persistent data, or delay its restart until a replica is promoted.",
     confirm,
     check,

@@ -9,10 +9,13 @@ use super::{
     setup::{self, FailedSetup, SetupAttempts},
 };
 use crate::{
-    base::wait::Poll,
+    base::{
+        assumption::{Assumption, AssumptionKind, VerdictEffect},
+        wait::Poll,
+    },
     manifest::{Object, ObjectKey},
     survival::{
-        Result, SurvivalError, fault,
+        Result, SurvivalError,
         observation::{ContainerLog, EarlyStart, SettledState},
         topology::SLOTS,
         traffic::Answer,
@@ -146,24 +149,39 @@ impl SurvivalRun {
         let until = self.deployment.now_ms() + forming_ms + self.timeouts.slack;
 
         for setup in setups {
-            let attempts = self
-                .watch(async |view| {
-                    let attempts = SetupAttempts::fetch(self.target(), setup).await?;
-                    let is_in_first_attempt =
-                        attempts.as_ref().is_some_and(|so_far| so_far.ended == 0);
-                    if is_in_first_attempt && view.at_ms < until {
-                        return Ok(self.awaiting("the set-up of the cluster to end", until));
-                    }
-                    Ok(Poll::Ready(attempts))
-                })
-                .await?;
-
-            // Most set-ups fail on a formed cluster. The run would retry what Docker does not.
-            if let Some(container) = attempts.and_then(|attempts| attempts.left_failed(setup)) {
-                self.during(fault::stop_container(self.target(), &container, None)).await?;
+            let poll = async |view: &HealthView| self.poll_first_attempt(setup, view, until).await;
+            let has_exited = self.watch(poll).await?;
+            if !has_exited {
+                self.tracker.borrow_mut().unfinished_setup = Some(setup.subject());
             }
         }
         Ok(())
+    }
+
+    /// Returns `Ready(true)` once the set-up has exited, and `Ready(false)` at the time `until`.
+    async fn poll_first_attempt(
+        &self,
+        setup: &Object,
+        view: &HealthView,
+        until: u64,
+    ) -> Result<Poll<bool>> {
+        let attempts = SetupAttempts::fetch(self.target(), setup).await?;
+        let has_exited = attempts.is_none_or(|attempts| attempts.ended > 0);
+        if has_exited || view.at_ms >= until {
+            return Ok(Poll::Ready(has_exited));
+        }
+        Ok(self.awaiting("the set-up of the cluster to end", until))
+    }
+
+    /// Returns the assumption about a set-up that `up` started and that has not exited.
+    pub(crate) fn unfinished_setup_assumption(&self) -> Option<Assumption> {
+        let setup = self.tracker.borrow().unfinished_setup.clone()?;
+        Some(Assumption::new(
+            AssumptionKind::Interpreted,
+            VerdictEffect::Helps,
+            "that the set-up resets nothing later",
+            format!("`up` started {setup} again, and it had not exited when the data was read"),
+        ))
     }
 
     /// Waits for a new pod in place of each node. Returns the new nodes that started in time.

@@ -35,7 +35,7 @@ fn is_setup_command(command: &ScriptCommand) -> bool {
 }
 
 /// Returns the workloads that form a cluster and run no server themselves.
-pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
+pub(crate) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
     let index = ObjectIndex::new(set);
     let mut setups = Vec::new();
     for workload in set.workloads() {
@@ -197,15 +197,6 @@ impl SetupAttempts {
         }
         let failure = self.failure(target, setup).await;
         failure.log.last_error().is_none_or(|error| error.contains("Could not connect"))
-    }
-
-    /// Returns the container if its last attempt failed and its restart policy allows no other.
-    pub(super) fn left_failed(self, setup: &Object) -> Option<ContainerRef> {
-        let exit_code = self.exit_code?;
-        if exit_code == 0 || setup.restart().restarts_after(exit_code) {
-            return None;
-        }
-        self.log.map(|log| log.container)
     }
 
     /// Reads the log of the last attempt, and returns it with the exit code.

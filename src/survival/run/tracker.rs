@@ -79,6 +79,8 @@ pub(crate) struct Tracker {
     /// Whether the containers of a Compose project kept their addresses over `down` and `up`.
     /// `None` if there was no `down`.
     pub(super) kept_addresses: Option<bool>,
+    /// Names a set-up of the Redis Cluster that `up` started again, and that kept running.
+    pub(super) unfinished_setup: Option<String>,
     action: Option<WatchedAction>,
 }
 

@@ -255,6 +255,13 @@ fn an_application_that_ends_follows_its_policy(
     "When the workload \"app\" is stopped\nThen Redis is ready within 30 seconds",
     4
 )]
+#[case::in_its_second_container(
+    "",
+    3,
+    "When the workload \"app\" is restarted\nThen the log of the workload \"app\" contains \"PONG\" within 60 seconds\nWhen Redis is killed",
+    "",
+    4
+)]
 fn an_application_that_crashes_after_a_fault_needs_a_policy(
     #[case] policy: &str,
     #[case] code: i32,
@@ -296,6 +303,19 @@ fn an_application_that_needs_a_second_start_earns_no_plain_tick(
     let steps =
         "Given Redis runs\nThen the log of the workload \"app\" contains \"up\" within 60 seconds";
     verify(&compose, &format!("{steps}\n{later_steps}")).is(0, &["with app restarted by the test"]);
+}
+
+#[test]
+fn a_migration_that_needs_a_second_start_is_advised_to_restart_on_failure() {
+    let compose = with_application("entrypoint: [sh, -c, 'mkdir /tmp/a && exit 3; echo migrated']");
+    let script =
+        commands("until docker compose ps -a app | grep -q 'Exited (0)'; do sleep 0.1; done");
+    let steps = format!(
+        "Given Redis runs\nAnd the log of the workload \"app\" contains \"migrated\" within 60 seconds\n{script}\nThen Redis is ready within 30 seconds"
+    );
+    project(&compose, &steps)
+        .run("verify own --guarantee OWN-1 --format json")
+        .is(0, &["with app restarted by the test", "restart: on-failure"]);
 }
 
 #[rstest]

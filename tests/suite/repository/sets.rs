@@ -225,7 +225,15 @@ fn only_the_line_for_the_whole_project_names_no_service() {
 fn a_cluster_passes_down_and_up_only_assuming_its_addresses() {
     let answer = cluster(Some(CREATE)).run("verify . --event all-pods-deleted --format json");
     answer.is(0, &["after `down` and `up` Docker may give"]);
-    assert!(!answer.output.contains("the run started it again"), "{}", answer.output);
+    assert!(!answer.output.contains("had not exited"), "{}", answer.output);
+}
+
+#[test]
+#[ignore = "slow: runs a Redis Cluster"]
+fn a_set_up_that_keeps_running_after_up_qualifies_the_pass() {
+    cluster(Some(&format!("{CREATE}; exec sleep 600")))
+        .run("verify . --event all-pods-deleted --format json")
+        .is(0, &["started service join again, and it had not exited"]);
 }
 
 #[rstest]

@@ -108,7 +108,7 @@ pub(crate) struct FaultTimeline {
     /// Why the rollout of the last operation does not finish.
     pub(super) stuck_rollout: Option<String>,
     /// How often each Compose application without a restart policy had crashed before the first
-    /// fault, by the uid of its pod. Only applications that ran at that time have an entry.
+    /// fault, by the uid of its pod. A later pod has the count from when it was first seen running.
     pub(super) crashes_before: BTreeMap<String, i64>,
 }
 
@@ -231,6 +231,7 @@ impl World {
         self.stage.assumed.extend(run.dns_lookup_assumption());
         self.stage.assumed.extend(run.reboot_address_assumption());
         self.stage.assumed.extend(run.down_address_assumption());
+        self.stage.assumed.extend(run.unfinished_setup_assumption());
 
         let mut tracker = run.tracker.borrow_mut();
         if let Some(began) = tracker.injected.take() {

@@ -14,15 +14,19 @@ use crate::{
         StepResult, World,
         stage::{ScenarioStage, live::pods_of},
     },
+    survival::run::cluster_setups,
     targets::status::{ContainerStatus, RETRIED_CRASH},
 };
 use serde_json::Value;
 
-/// A Compose service that Docker never restarts, and that is neither Redis nor Sentinel.
+/// A Compose service that Docker never restarts, and that is neither Redis, nor Sentinel, nor the
+/// set-up of a Redis Cluster.
 struct ServiceWithoutPolicy {
     service: Object,
     /// The uids of its pods whose container runs.
     running_pods: Vec<String>,
+    /// Whether its container has ended with exit code 0, as a migration does.
+    has_completed: bool,
     /// The kubelet's events for its crashes, oldest first. An event counts its repetitions.
     crash_events: Vec<Value>,
 }
@@ -37,19 +41,18 @@ impl ServiceWithoutPolicy {
     }
 }
 
-/// Records how often each running application has crashed. It is called before each step, and
-/// does nothing once a fault has begun.
+/// Records how often each running application has crashed. It is called before each step. Once a
+/// fault has begun, it only adds the pods that are new.
 pub(super) async fn record_crash_counts(world: &mut World) {
-    if world.fault.began().is_some() {
-        return;
+    if world.fault.began().is_none() {
+        world.fault.crashes_before.clear();
     }
 
     // The step itself reports a target that does not answer.
     let applications = services_without_policy(&world.stage).await.unwrap_or_default();
-    world.fault.crashes_before.clear();
     for application in &applications {
         for uid in &application.running_pods {
-            world.fault.crashes_before.insert(uid.clone(), application.crash_count(uid));
+            world.fault.crashes_before.entry(uid.clone()).or_insert(application.crash_count(uid));
         }
     }
 }
@@ -65,14 +68,15 @@ pub(super) async fn qualify_pass(world: &mut World) -> StepResult {
     Ok(())
 }
 
-/// Returns `None` if the application never crashed, or if it neither runs nor is named by a step.
+/// Returns `None` if the application never crashed, or if it only crashes and no step names it.
 fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<Assumption> {
     let last_crash = application.crash_events.last()?;
     let service = &application.service;
     let key = service.key();
     let is_named_by_step =
         world.applications.started.contains(&key) || world.fault.requests.contains_key(&key);
-    if application.running_pods.is_empty() && !is_named_by_step {
+    let has_recovered = application.has_completed || !application.running_pods.is_empty();
+    if !has_recovered && !is_named_by_step {
         return None;
     }
 
@@ -95,9 +99,10 @@ fn restart_caveat(world: &World, application: &ServiceWithoutPolicy) -> Option<A
     } else {
         ""
     };
+    let policy = if application.has_completed { "on-failure" } else { "unless-stopped" };
     let reason = format!(
         "service {name} {exit}{when}; the run started it again, and Docker would not{doubt}; set \
-         `restart: unless-stopped`"
+         `restart: {policy}`"
     );
     let summary = format!("with {name} restarted by the test");
     Some(Assumption::new(AssumptionKind::Caveat, effect, summary, reason))
@@ -118,20 +123,28 @@ async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<Servic
     let Some(target) = stage.existing_target() else { return Ok(Vec::new()) };
     let Ok(set) = stage.set() else { return Ok(Vec::new()) };
 
+    let services: Vec<&Object> =
+        set.objects.iter().filter(|object| never_restarts(object)).collect();
+    if services.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let roles = stage.roles()?;
+    // A set-up is expected to fail on a cluster that is formed, and has findings of its own.
+    let setups = cluster_setups(&set, &roles);
+
     let mut applications = Vec::new();
-    for service in &set.objects {
-        let restart = service.compose_lifecycle().map(|lifecycle| lifecycle.restart);
-        if restart != Some(Restart::Never) {
-            continue;
-        }
+    for service in services {
         let key = service.key();
-        let is_redis_or_sentinel = stage.roles()?.servers().any(|server| server.id.workload == key);
-        if is_redis_or_sentinel {
+        let is_redis_or_sentinel = roles.servers().any(|server| server.id.workload == key);
+        if is_redis_or_sentinel || setups.iter().any(|setup| setup.key() == key) {
             continue;
         }
 
-        let running_pods = pods_of(target.as_ref(), &key)
-            .await?
+        let pods = pods_of(target.as_ref(), &key).await?;
+        let has_completed =
+            pods.iter().any(|pod| ContainerStatus::first_main(pod).is_left_stopped());
+        let running_pods = pods
             .iter()
             .filter(|pod| ContainerStatus::first_main(pod).is_running())
             .map(|pod| text(pod, "/metadata/uid").to_owned())
@@ -142,7 +155,12 @@ async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<Servic
         crash_events.sort_by_key(|event| text(event, "/lastTimestamp").to_owned());
 
         let service = service.clone();
-        applications.push(ServiceWithoutPolicy { service, running_pods, crash_events });
+        applications.push(ServiceWithoutPolicy {
+            service,
+            running_pods,
+            has_completed,
+            crash_events,
+        });
     }
     Ok(applications)
 }
@@ -151,4 +169,8 @@ async fn services_without_policy(stage: &ScenarioStage) -> StepResult<Vec<Servic
 fn is_crash_of(event: &Value, service: &Object) -> bool {
     let field_path = format!("spec.containers{{{}}}", service.name());
     event["reason"] == RETRIED_CRASH && text(event, "/involvedObject/fieldPath") == field_path
+}
+
+fn never_restarts(object: &Object) -> bool {
+    object.compose_lifecycle().is_some_and(|lifecycle| lifecycle.restart == Restart::Never)
 }
