@@ -1,7 +1,12 @@
 //! Steps about the password of Redis.
 //!
 //! They check that Redis refuses clients without the password, that other users of the container
-//! cannot read it, and that Redis still starts if it contains special characters.
+//! cannot read the password, and that Redis still starts if the password contains special
+//! characters.
+//!
+//! A step ends with `Failure::violated` if the manifests break the guarantee, with `broken` if it
+//! could not decide, and with `skipped` if it leaves the check out. A `Place` is a location in a
+//! file, and a caveat is a limitation that the report shows beside a passed scenario.
 
 use crate::{
     base::redact::{
@@ -29,7 +34,8 @@ use serde_json::{Value, json};
 /// configuration file.
 const SPECIAL_CHARACTERS_PASSWORD: &str = "p/w+d==&\"\\ $x'#";
 
-/// A possible output of `openssl rand -base64 32`, the command that the system's document uses.
+/// A possible output of `openssl rand -base64 32`. The requirements document of the built-in system
+/// generates its password with that command.
 const BASE64_PASSWORD: &str = "q7/Zk+3vTn0x//8bRw+YdL5sJm2HcA9uEe1oGi4PfX0=";
 
 /// The mode of a mounted file if its volume sets none.
@@ -67,25 +73,26 @@ impl ScenarioStage {
     /// Finds the entry of a Secret that holds the password, and that the Redis pod reads as a
     /// variable or a file.
     fn password_source(&self) -> StepResult<PasswordSource> {
-        let role = self.redis()?.role;
-        let set = self.set()?;
+        let redis = self.redis()?.role;
+        let manifests = self.set()?;
         let mut candidates: Vec<PasswordSource> = Vec::new();
-        for password in self.passwords_in_pod(&role.server.id)? {
-            candidates.extend(secret_entries_holding(&set, &password));
+        for password in self.passwords_in_pod(&redis.server.id)? {
+            candidates.extend(secret_entries_holding(&manifests, &password));
         }
 
-        if let Some(configured) = role.password.and_then(|password| password.value) {
+        if let Some(configured) = redis.password.and_then(|password| password.value) {
             let configured = configured.trim();
             // Before Redis runs, `requirepass` may be a placeholder that a script replaces.
-            let is_real = self.applied().is_ok()
+            let are_manifests_applied = self.applied().is_ok();
+            let is_real_password = are_manifests_applied
                 || candidates.iter().any(|candidate| candidate.value == configured);
-            if is_real {
+            if is_real_password {
                 candidates.retain(|candidate| candidate.value == configured);
             }
         }
 
-        // The other candidates may be a user's name, a certificate, the Sentinels' password, or a
-        // file that quotes the password.
+        // Put the likeliest candidate first. The others may be a user's name, a certificate, the
+        // Sentinels' password, or a file that quotes the password.
         candidates.sort_by_key(|candidate| (candidate.rank(), candidate.value.len()));
         let Some(best) = candidates.first() else {
             return Err(Failure::violated("the password comes from no Secret")
@@ -108,15 +115,15 @@ impl ScenarioStage {
     /// Fails unless the Redis pod mounts the password as a file that other users cannot read.
     fn password_is_mounted_privately(&self) -> StepResult {
         let PasswordSource { secret, key, .. } = self.password_source()?;
-        let object = self.redis_object()?;
-        let modes = Workload::of(&object)
+        let redis_object = self.redis_object()?;
+        let modes = Workload::of(&redis_object)
             .map(|workload| mounted_modes(&workload, &secret.name, &key))
             .unwrap_or_default();
         if modes.is_empty() {
             let message = format!("{secret} is not mounted as a file");
             let fix = "Mount the Secret as a volume with `defaultMode: 0400`, for a pod with an \
                        `fsGroup`.";
-            return Err(Failure::violated_at(object.place.clone(), message).fixed_by(fix));
+            return Err(Failure::violated_at(redis_object.place.clone(), message).fixed_by(fix));
         }
 
         let mut failures = Vec::new();
@@ -124,7 +131,7 @@ impl ScenarioStage {
             if mode & ACCESS_FOR_OTHERS == 0 {
                 continue;
             }
-            let place = object.place_of(&format!("{volume_pointer}/secret/defaultMode"));
+            let place = redis_object.place_of(&format!("{volume_pointer}/secret/defaultMode"));
             let message = format!(
                 "{secret} is mounted with mode {mode:04o}: every user of the container can read it"
             );
@@ -136,10 +143,10 @@ impl ScenarioStage {
     }
 }
 
-/// Returns the entries that hold this password in the Secret that it comes from. There are none if
-/// it comes from anything but a Secret of the set.
+/// Returns the entries of the password's Secret whose value is the password. There are none if the
+/// password comes from anything but a Secret of the manifests.
 fn secret_entries_holding(set: &ManifestSet, password: &Password) -> Vec<PasswordSource> {
-    let (Some((source, _)), Some(wanted)) = (&password.source, &password.value) else {
+    let (Some((source, _)), Some(password_text)) = (&password.source, &password.value) else {
         return Vec::new();
     };
     let Some(secret) = set.get(source).filter(|object| object.kind() == "Secret") else {
@@ -150,7 +157,7 @@ fn secret_entries_holding(set: &ManifestSet, password: &Password) -> Vec<Passwor
     let mut entries = Vec::new();
     for (key, (value, pointer)) in secret.entries() {
         let value = value.trim().to_owned();
-        if value == wanted.trim() {
+        if value == password_text.trim() {
             entries.push(PasswordSource { secret: secret.key(), key, pointer, value });
         }
     }
@@ -213,8 +220,9 @@ async fn the_secret_is_mounted(world: &mut World) -> StepResult {
 #[then("the password is not a placeholder")]
 async fn the_password_is_no_placeholder(world: &mut World) -> StepResult {
     let PasswordSource { secret, pointer, value, .. } = world.stage.password_source()?;
-    let written = world.stage.written()?;
-    let written_secret = written.get(&secret);
+    let user_manifests = world.stage.written()?;
+    let written_secret = user_manifests.get(&secret);
+    // A Secret that the run generated says nothing about the user's password.
     world.require_premise(
         Premise::AtLeastOne("password in the manifests"),
         written_secret.is_some(),
@@ -239,21 +247,22 @@ async fn every_redis_refuses(world: &mut World) -> StepResult {
     world.password_is_required().await?;
 
     let mut failures = Vec::new();
-    for member in world.every_redis().await? {
-        failures.extend(try_named_users(world, &member).await?);
+    for instance in world.every_redis().await? {
+        failures.extend(try_named_users(world, &instance).await?);
     }
     Failure::all(failures)
 }
 
-/// Tries each named ACL user that may need no password, and returns a failure for each that can use
-/// keys. A user that gets in but cannot use keys, such as one for probes, only gets a caveat.
-async fn try_named_users(world: &mut World, member: &ServerInstance) -> StepResult<Vec<Failure>> {
+/// Logs in as each named ACL user that may need no password, and returns a failure for each user
+/// that can use keys. A user that gets in but cannot use keys, such as one for probes, only adds a
+/// caveat to the scenario.
+async fn try_named_users(world: &mut World, instance: &ServerInstance) -> StepResult<Vec<Failure>> {
     let client = world.client().await?;
-    let users = AclUsers::fetch(&client, &member.endpoint, &member.server.config).await?;
+    let users = AclUsers::fetch(&client, &instance.endpoint, &instance.server.config).await?;
     if let Some(reason) = &users.no_answer {
-        return Err(no_answer(member, reason));
+        return Err(no_answer(instance, reason));
     }
-    if !users.are_listed && member.server.config.setting("aclfile").is_some() {
+    if !users.are_listed && instance.server.config.setting("aclfile").is_some() {
         world.record_not_checked(
             "the users of the ACL file".into(),
             "were not tried, because Redis does not answer ACL LIST",
@@ -261,9 +270,9 @@ async fn try_named_users(world: &mut World, member: &ServerInstance) -> StepResu
     }
 
     let mut failures = Vec::new();
-    for stranger in &users.passwordless {
-        let Some(user) = &stranger.user else { continue };
-        match stranger.try_keys(&client, &member.endpoint).await? {
+    for acl_user in &users.passwordless {
+        let Some(user) = &acl_user.user else { continue };
+        match acl_user.try_keys(&client, &instance.endpoint).await? {
             UnauthenticatedAccess::Refused => {}
             UnauthenticatedAccess::Restricted => {
                 caveat::add(
@@ -274,7 +283,7 @@ async fn try_named_users(world: &mut World, member: &ServerInstance) -> StepResu
             }
             UnauthenticatedAccess::UsesKeys => {
                 let message =
-                    format!("{} lets the ACL user {user} in with any password", member.name);
+                    format!("{} lets the ACL user {user} in with any password", instance.name);
                 let place = world.stage.place_of_setting(&["aclfile", "user"]);
                 let fix = format!(
                     "Give the clients of the ACL user {user} a password. Then replace its \
@@ -282,14 +291,14 @@ async fn try_named_users(world: &mut World, member: &ServerInstance) -> StepResu
                 );
                 failures.push(Failure::violated(message).pointing_to(place).fixed_by(fix));
             }
-            UnauthenticatedAccess::Unknown(reason) => return Err(no_answer(member, &reason)),
+            UnauthenticatedAccess::Unknown(reason) => return Err(no_answer(instance, &reason)),
         }
     }
     Ok(failures)
 }
 
-fn no_answer(member: &ServerInstance, reason: &str) -> Failure {
-    Failure::broken(format!("{} does not answer: {reason}", member.name))
+fn no_answer(instance: &ServerInstance, reason: &str) -> Failure {
+    Failure::broken(format!("{} does not answer: {reason}", instance.name))
 }
 
 impl World {
@@ -301,20 +310,20 @@ impl World {
         let client = self.client().await?;
         let default_user = PasswordlessUser::default();
         let mut failures = Vec::new();
-        for member in self.every_redis().await? {
-            for (login, password) in LOGINS {
-                let admission =
-                    default_user.try_keys_with(&client, &member.endpoint, password).await?;
-                let reaction = match admission {
+        for instance in self.every_redis().await? {
+            for (login_text, password) in LOGINS {
+                let access =
+                    default_user.try_keys_with(&client, &instance.endpoint, password).await?;
+                let reaction = match access {
                     UnauthenticatedAccess::Refused => continue,
                     UnauthenticatedAccess::Unknown(reason) => {
-                        return Err(no_answer(&member, &reason));
+                        return Err(no_answer(&instance, &reason));
                     }
                     UnauthenticatedAccess::Restricted => "lets a client in",
                     UnauthenticatedAccess::UsesKeys => "answers GET",
                 };
 
-                let message = format!("{} {reaction} {login}", member.name);
+                let message = format!("{} {reaction} {login_text}", instance.name);
                 let place = self.stage.place_of_setting(&["aclfile", "user", "requirepass"]);
                 failures.push(Failure::violated(message).pointing_to(place));
                 // One failure for each Redis is enough.
@@ -333,9 +342,10 @@ async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
     world.stage.password_is_mounted_privately()?;
 
     let redis = world.stage.redis()?;
-    let object = world.stage.redis_object()?;
+    let redis_object = world.stage.redis_object()?;
     let container = world.stage.redis_container().await?;
-    let mounts = json::list(&object.json, &format!("{}/volumeMounts", redis.container_pointer()));
+    let mounts =
+        json::list(&redis_object.json, &format!("{}/volumeMounts", redis.container_pointer()));
     let folders = mounts.iter().map(|mount| json::text(mount, "/mountPath")).chain(["/tmp"]);
 
     // The script prints each world-readable file that contains the password, and then `searched`.
@@ -353,12 +363,16 @@ async fn the_password_is_in_a_file(world: &mut World) -> StepResult {
         let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(Failure::broken(format!("cannot search {container}: {stderr}")));
     };
-    if copies.is_empty() { Ok(()) } else { Err(readable_copies(&world.stage, &object, copies)) }
+    if copies.is_empty() {
+        Ok(())
+    } else {
+        Err(readable_copies(&world.stage, &redis_object, copies))
+    }
 }
 
 /// Returns the violation for world-readable files that contain the password. `copies` has their
 /// paths and must not be empty.
-fn readable_copies(stage: &ScenarioStage, workload: &Object, copies: &[&str]) -> Failure {
+fn readable_copies(stage: &ScenarioStage, redis_object: &Object, copies: &[&str]) -> Failure {
     let message = format!(
         "the password is also in {}, which every user of the container can read",
         copies.join(", ")
@@ -366,7 +380,7 @@ fn readable_copies(stage: &ScenarioStage, workload: &Object, copies: &[&str]) ->
     let failure = Failure::violated(message)
         .titled("a copy of the password is in a file that every user can read");
 
-    if let Some((container, place)) = writer_without_umask(workload, copies[0]) {
+    if let Some((container, place)) = writer_without_umask(redis_object, copies[0]) {
         return failure.pointing_to(Some(place)).fixed_by(format!(
             "Let the user of Redis own the file. Then run `umask 077` first in container \
              {container}: each container has its own umask."
@@ -424,7 +438,8 @@ fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
             let replaced = if value.trim() == old {
                 new.to_owned()
             } else {
-                // A configuration file, or the exporter's file of passwords, has it in quotes.
+                // A configuration file, or the exporter's file of passwords, has the password in
+                // quotes.
                 value.replace(&json!(old).to_string(), &json!(new).to_string())
             };
             if replaced == value {
@@ -441,7 +456,10 @@ fn replace_password(set: &mut ManifestSet, old: &str, new: &str) {
 
 /// Applies the manifests with this password, and waits until Redis is ready.
 async fn runs_with_the_password(world: &mut World, password: &str) -> StepResult {
+    // Keep the password out of the evidence files.
     world.stage.evidence().secret(password);
+
+    // `.` stands for the manifests themselves, and not for a variant of them.
     world
         .stage
         .apply_changed(".", |stage, set| {
@@ -450,6 +468,7 @@ async fn runs_with_the_password(world: &mut World, password: &str) -> StepResult
         .await?;
     let breaking_sed = find_sed_that_breaks(&world.stage, password)?;
 
+    // Without a limit, the wait lasts as long as the manifests allow.
     let Err(failure) = world.redis_becomes_ready(None).await else { return Ok(()) };
     match breaking_sed {
         Some(place) if failure.is_violation() => {

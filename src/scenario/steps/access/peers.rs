@@ -1,7 +1,11 @@
 //! Steps that check which pods can connect to Redis.
 //!
+//! This file chooses the connections that must succeed or fail. The module `visitors` tries them
+//! from test pods, each described by a `PolicyPeer`: a namespace and labels.
+//!
 //! A test pod that must get through takes its labels from its workload, or from the name that the
-//! requirements document gives it. It never takes them from a NetworkPolicy.
+//! requirements document gives it. It never takes them from a NetworkPolicy. The requirements
+//! document is the text from which the guarantees of a built-in system are taken.
 
 use super::{
     visitors::{ExpectedConnection, PolicyPeer},
@@ -10,7 +14,7 @@ use super::{
 use crate::{
     manifest::{
         ManifestSet, ObjectIndex, Place, Roles, Workload, json, network_policy::NAMESPACE_NAME,
-        selector,
+        roles::Server, selector,
     },
     scenario::steps::{
         Failure, Premise, StepResult, World,
@@ -49,7 +53,14 @@ impl PolicyPeer {
     }
 }
 
-/// Connections that must fail: from an unrelated pod in Redis' namespace, and from one in another.
+/// Returns the port of the pod to which the clients of this server connect.
+fn client_port(server: &Server) -> u16 {
+    let (port, _tls) = server.entrance();
+    port
+}
+
+/// Returns two connections that must fail: from an unrelated pod in Redis' namespace, and from one
+/// in another namespace.
 fn unrelated_connections(redis: &RedisUnderTest, port: u16) -> [ExpectedConnection; 2] {
     [redis.workload.namespace.as_str(), "unrelated"].map(|namespace| ExpectedConnection {
         from: PolicyPeer::new(namespace, "app", "unrelated"),
@@ -87,8 +98,9 @@ fn server_peers(set: &ManifestSet, roles: &Roles) -> Vec<PolicyPeer> {
         .collect()
 }
 
-/// Returns the connections that must fail, from the workloads other than Prometheus and this
-/// application. A job may use Redis, as a backup does.
+/// Returns the connections that must fail because they come from a workload other than Prometheus
+/// and this application. The workloads of Redis itself are left out, and so is a Job or CronJob
+/// that is a client, such as a backup.
 async fn connections_of_other_applications(
     world: &mut World,
     application: &str,
@@ -97,7 +109,7 @@ async fn connections_of_other_applications(
     let workloads = relations(world, &set)?;
     let application_key = find_workload(&set, application).map(|workload| workload.object.key());
 
-    let mut others = Vec::new();
+    let mut unwanted_workloads = Vec::new();
     for (workload, relation) in workloads {
         let is_application = Some(workload.object.key()) == application_key
             || workload.object.name() == application
@@ -106,18 +118,19 @@ async fn connections_of_other_applications(
             continue;
         }
 
-        let is_client_job = relation == Relation::Client && !workload.lasts();
+        let is_job = !workload.lasts();
+        let is_client_job = relation == Relation::Client && is_job;
         if relation != Relation::Part && !is_client_job {
-            others.push((workload, relation));
+            unwanted_workloads.push((workload, relation));
         }
     }
 
     let index = ObjectIndex::new(&set);
-    let admission = RedisIngress::new(&index, &world.stage.redis()?.role.server)?;
-    Ok(admission.connections_to_refuse(world, &others))
+    let ingress = RedisIngress::new(&index, &world.stage.redis()?.role.server)?;
+    Ok(ingress.connections_to_refuse(world, &unwanted_workloads))
 }
 
-/// Returns the labels that a selector requires, each with a value that it accepts.
+/// Returns the labels that a selector requires, each with a value that the selector accepts.
 fn wanted_labels(selector: &Value) -> BTreeMap<String, String> {
     let mut labels = json::texts(selector, "/matchLabels");
     for expression in json::list(selector, "/matchExpressions") {
@@ -143,10 +156,11 @@ fn ingress_rules<'set>(
     rules
 }
 
-/// Makes up a pod that this entry of a rule's `from` admits.
+/// Makes up a pod that this entry of an ingress rule's `from` admits, although it should not reach
+/// Redis. `own_namespace` is the namespace of the policy.
 ///
 /// Returns `None` if the entry is meant for one of the `expected` pods or for Prometheus, is an
-/// address range, or selects namespaces by other labels without naming one.
+/// address range, or selects namespaces by other labels than their name.
 fn unexpected_pod(
     entry: &Value,
     own_namespace: &str,
@@ -199,6 +213,8 @@ fn may_open_port(rule: &Value, port: u16) -> bool {
     ports.is_empty() || ports.iter().any(|entry| entry["port"] == port || entry["port"].is_string())
 }
 
+/// Whether this entry of an ingress rule's `from` selects namespaces, or matches none of the
+/// `known` pods.
 fn may_select_unknown_pods(entry: &Value, known: &[PolicyPeer]) -> bool {
     entry.get("namespaceSelector").is_some()
         || !known.iter().any(|pod| pod.matches(&entry["podSelector"]))
@@ -210,30 +226,30 @@ fn may_select_unknown_pods(entry: &Value, known: &[PolicyPeer]) -> bool {
 async fn only_its_clients_reach_redis(world: &mut World) -> StepResult {
     let set = world.stage.whole_set().await?;
     let redis = world.stage.redis()?;
-    let port = redis.role.server.entrance().0;
+    let port = client_port(&redis.role.server);
     let index = ObjectIndex::new(&set);
-    let admission = RedisIngress::new(&index, &redis.role.server)?;
+    let ingress = RedisIngress::new(&index, &redis.role.server)?;
     let clients: Vec<_> = client_workloads(&set, &redis, world.stage.built_ins())?
         .iter()
         .map(|client| client.object.key())
         .collect();
 
     let mut connections = Vec::new();
-    let mut others = Vec::new();
+    let mut unwanted_workloads = Vec::new();
     for (workload, relation) in relations(world, &set)? {
         if clients.contains(&workload.object.key()) && relation != Relation::ClientOfAnother {
-            for from in admission.pods_of(&workload) {
+            for from in ingress.pods_of(&workload) {
                 connections.push(ExpectedConnection { from, port, allowed: true });
             }
         } else if !matches!(relation, Relation::Part | Relation::Client) {
-            others.push((workload, relation));
+            unwanted_workloads.push((workload, relation));
         }
     }
     world.require_premise(Premise::AtLeastOne("client of this Redis"), !connections.is_empty());
 
     connections.extend(unrelated_connections(&redis, port));
-    connections.extend(admission.connections_to_refuse(world, &others));
-    admission.report_unknown_peers(world);
+    connections.extend(ingress.connections_to_refuse(world, &unwanted_workloads));
+    ingress.report_unknown_peers(world);
     visitors::try_connections(world, connections).await
 }
 
@@ -247,6 +263,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let namespace = &redis.workload.namespace;
     let rules = ingress_rules(&set, &redis);
 
+    // Choose the pods that play the application and Prometheus.
     let client = peer_of_workload(&set, &application)
         .unwrap_or_else(|| PolicyPeer::named(namespace, &application));
     let deployed_prometheus = peer_of_workload(&set, "prometheus");
@@ -258,6 +275,7 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
     let mut expected = server_peers(&set, &roles);
     expected.extend([client.clone(), prometheus.clone()]);
 
+    // Check that the application reaches Redis, and that no unexpected pod does.
     let ports = RedisPodPorts::new(&redis, &roles);
     let mut connections = forbidden_connections(&redis, &ports, &rules, &expected);
     connections.push(ExpectedConnection { from: client.clone(), port: ports.redis, allowed: true });
@@ -270,11 +288,13 @@ async fn only_it_and_prometheus_reach_redis(world: &mut World, application: Stri
         Err(_) => return redis_result,
     }
 
+    // Check that Prometheus reaches the exporter.
     let Some(exporter_port) = ports.exporter else { return redis_result };
     let scrape =
         ExpectedConnection { from: prometheus.clone(), port: exporter_port, allowed: true };
     let mut scrape_result = visitors::try_connections(world, vec![scrape]).await;
-    // The document does not say where Prometheus runs, so a rule may admit the real one.
+    // The requirements document does not say where Prometheus runs. A rule may block our made-up
+    // pod and still admit the real Prometheus, so the failure becomes a warning.
     if scrape_result.as_ref().is_err_and(Failure::is_violation)
         && !is_prometheus_deployed
         && let Some(rule) = rule_for_scrapers(&rules, exporter_port, &expected)
@@ -297,14 +317,14 @@ impl RedisPodPorts {
             .sentinels
             .iter()
             .filter(|sentinel| sentinel.server.id.workload == redis.workload)
-            .map(|sentinel| sentinel.server.entrance().0)
+            .map(|sentinel| client_port(&sentinel.server))
             .collect();
         let exporter = roles
             .exporters
             .iter()
             .find(|exporter| exporter.id.workload == redis.workload)
             .map(|exporter| exporter.port);
-        Self { redis: redis.role.server.entrance().0, sentinels, exporter }
+        Self { redis: client_port(&redis.role.server), sentinels, exporter }
     }
 
     fn all(&self) -> Vec<u16> {
@@ -335,8 +355,8 @@ fn forbidden_connections(
     connections
 }
 
-/// A blocked Sentinel is only a warning, because the document's connection string names no
-/// Sentinel.
+/// Connects from the client to the Sentinels' ports. A blocked Sentinel is only a warning, because
+/// the connection string in the requirements document names no Sentinel.
 async fn warn_unless_sentinels_are_reached(
     world: &mut World,
     client: &PolicyPeer,

@@ -1,4 +1,8 @@
-//! Steps that give Redis a certificate, turn TLS on, and check that no server answers without it.
+//! Steps that give Redis a certificate, turn TLS on, and check that no server answers without TLS.
+//!
+//! A runbook is a Markdown file, such as the README, whose `bash` blocks a scenario can run. The
+//! steps here run their own `openssl` scripts in the same way, as a `Block`. The evidence is the
+//! folder in which a scenario keeps its logs and files for the report.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictEffect},
@@ -39,6 +43,7 @@ impl ScenarioStage {
     /// Applies only the namespaces of the manifests, so that a runbook can create objects in them
     /// before the rest is applied.
     pub(in crate::scenario::steps) async fn apply_only_namespaces(&mut self) -> StepResult {
+        // `.` stands for the manifests themselves, and not for a variant of them.
         let set = self.rendered(".").await?;
         let mut namespaces = self.missing_namespaces(&set.objects).await?;
         namespaces.extend(set.of_kind("Namespace").cloned());
@@ -54,6 +59,7 @@ impl ScenarioStage {
 async fn a_certificate_is_in(world: &mut World, certificate: String, key: String) -> StepResult {
     world.stage.apply_only_namespaces().await?;
     let folder = world.stage.evidence().folder().to_owned();
+    // An untrusted change, such as a pull request, is confined: it must not write elsewhere.
     for file in [&certificate, &key] {
         let may_leave_folder = file.starts_with('/') || file.contains("..");
         if world.stage.trust().is_confined() && may_leave_folder {
@@ -94,6 +100,7 @@ declare!(redis_has_a_certificate: RunsRunbook);
 #[given("Redis has a certificate")]
 async fn redis_has_a_certificate(world: &mut World) -> StepResult {
     match the_runbook_is_carried_out(world, CERTIFICATE_PROCEDURE.into()).await {
+        // The runbook has no such procedure.
         Err(failure) if failure.cause().is_some_and(|cause| cause.absent) => {
             generate_certificate_secret(world).await
         }
@@ -125,6 +132,8 @@ async fn generate_certificate_secret(world: &mut World) -> StepResult {
     let folder = tempfile::tempdir()
         .map_err(|error| Failure::broken(format!("no folder for keys: {error}")))?;
 
+    // Record that the certificate is ours. `Hinders` means that it can explain a failure, which
+    // then does not count against the manifests.
     let doubt = "TLS may not work with a generated certificate (add a block `# runbook: \
                  tls-certificates` to README.md)";
     world.stage.assumed.add(Assumption::new(
@@ -161,8 +170,8 @@ async fn tls_is_turned_on_with_that_secret(world: &mut World) -> StepResult {
 
 /// Redis must stop, and its log must contain this text.
 #[then(expr = "Redis does not start, and logs {string}")]
-async fn redis_does_not_start_and_logs(world: &mut World, words: String) -> StepResult {
-    settings::await_exit_with_log(world, &unescaped(&words)).await
+async fn redis_does_not_start_and_logs(world: &mut World, text: String) -> StepResult {
+    settings::await_exit_with_log(world, &unescaped(&text)).await
 }
 
 /// Returns the listening ports in the text of `/proc/net/tcp` and `/proc/net/tcp6`.
@@ -170,7 +179,8 @@ fn listening_ports(table: &str) -> BTreeSet<u16> {
     table.lines().filter_map(parse_listening_port).collect()
 }
 
-/// Returns `None` for the header, and for a socket that does not listen.
+/// Returns the local port in one line of `/proc/net/tcp`. Returns `None` for the header, and for a
+/// socket that does not listen.
 fn parse_listening_port(line: &str) -> Option<u16> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [_slot, local_address, _remote_address, state, ..] = fields[..] else { return None };
@@ -188,18 +198,19 @@ async fn nobody_answers_without_tls(world: &mut World) -> StepResult {
     let client = world.client().await?;
     let place = world.stage.place_of_setting(&["port", "tls-port"]);
     let service_host = world.run().await?.service_endpoint().await?.map(|service| service.host);
-    let generated_certificate = world.stage.set()?.generated_certificate();
-    // A built-in guarantee also covers the certificate that its document makes.
-    if let Some(holder) = &generated_certificate
+    let generated_certificate_holder = world.stage.set()?.generated_certificate();
+    // A guarantee of a built-in system also covers the certificate that its requirements document
+    // creates. A generated certificate cannot prove that, so the step is skipped.
+    if let Some(certificate_holder) = &generated_certificate_holder
         && world.stage.case.is_built_in()
     {
-        return Err(Failure::absent(supply_advice(holder)));
+        return Err(Failure::absent(supply_advice(certificate_holder)));
     }
 
     let mut failures = Vec::new();
     for instance in [world.every_redis().await?, world.every_sentinel().await?].concat() {
         // The names in a generated certificate prove nothing, so they are not verified.
-        let endpoint = if generated_certificate.is_some() {
+        let endpoint = if generated_certificate_holder.is_some() {
             instance.endpoint.clone()
         } else {
             endpoint_with_verified_name(&instance, service_host.clone())
@@ -248,14 +259,14 @@ async fn tls_failure(
         return Ok(None);
     }
 
-    let name = &instance.container;
+    let container = &instance.container;
     let fix = if instance.endpoint.tls.is_none() {
         "Set `tls-port` on every server."
     } else {
         "Use a valid certificate for the names of all pods."
     };
-    let failure = Failure::violated(format!("{name} does not answer over TLS: {reply}"))
-        .titled(&format!("{name} does not answer over TLS"))
+    let failure = Failure::violated(format!("{container} does not answer over TLS: {reply}"))
+        .titled(&format!("{container} does not answer over TLS"))
         .pointing_to(place.cloned())
         .fixed_by(fix);
     Ok(Some(failure))
@@ -268,14 +279,14 @@ async fn plain_port_failures(
     instance: &ServerInstance,
     place: Option<&Place>,
 ) -> StepResult<Vec<Failure>> {
-    let name = &instance.container;
+    let container = &instance.container;
     let endpoint = &instance.endpoint;
     let sockets =
         world.stage.exec_stdout(&instance.container, &["sh", "-c", "cat /proc/net/tcp*"]).await?;
     let ports = listening_ports(&sockets);
     if !ports.contains(&endpoint.port) {
         return Err(Failure::broken(format!(
-            "{name} answers on port {}, and is seen to listen on {ports:?}",
+            "{container} answers on port {}, and is seen to listen on {ports:?}",
             endpoint.port
         )));
     }
@@ -293,10 +304,12 @@ async fn plain_port_failures(
         if has_answered {
             let fix = format!("Close port {port}. For Redis and Sentinel, `port 0` does that.");
             failures.push(
-                Failure::violated(format!("{name} answers without TLS on port {port}: {reply}"))
-                    .titled(&format!("{name} answers without TLS on port {port}"))
-                    .pointing_to(place.cloned())
-                    .fixed_by(fix),
+                Failure::violated(format!(
+                    "{container} answers without TLS on port {port}: {reply}"
+                ))
+                .titled(&format!("{container} answers without TLS on port {port}"))
+                .pointing_to(place.cloned())
+                .fixed_by(fix),
             );
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! A step starts a "visitor": a pod with the namespace and labels of another workload, so that the
 //! policies treat it as that workload. It then connects from the visitor to Redis, or the reverse.
+//! Each visitor runs the "greeter", a small TCP server that sends a greeting to every client.
 
 use super::ingress::IngressAttempt;
 use crate::{
@@ -41,10 +42,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A policy may drop packets without any answer, so a connection that takes longer than this counts
-/// as blocked.
+/// The timeouts of one attempt to connect. A policy may drop packets without any answer, so a
+/// connection that takes longer counts as blocked.
 const ATTEMPT_LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 1500 };
-/// A policy that rejects a connection does so at once, so attempts need a pause.
+/// The pause between attempts to connect. It is needed because a policy that rejects a connection
+/// does so at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The user of a visitor. Any user but root would do.
 const VISITOR_UID: u32 = 65534;
@@ -147,11 +149,12 @@ impl ScenarioStage {
 
         let mut objects = self.missing_namespaces(std::slice::from_ref(&pod)).await?;
         if let [new_namespace] = &mut objects[..] {
-            // Policies from before Kubernetes labelled namespaces select them by this label.
+            // Old policies select a namespace by the label `name`. They date from before Kubernetes
+            // gave each namespace a label with its name.
             new_namespace.json["metadata"]["labels"] = json!({ "name": namespace });
             target.apply(&objects).await?;
-            // On a cluster the namespace has another name from now on. A policy may refer to it, so
-            // the policies are applied again.
+            // On a cluster, the run gives the new namespace another name than the manifests use. A
+            // policy may refer to the namespace, so the policies are applied again.
             objects = self.set()?.of_kind("NetworkPolicy").cloned().collect();
         }
         let pod_key = pod.key();
@@ -224,6 +227,7 @@ async fn ping_from_redis(
     from: &ContainerRef,
     to: &Endpoint,
 ) -> StepResult<Reachability> {
+    // `Heard` holds any output of the client, even its own error. `Lost` is a timeout.
     Ok(match ping_from(target, from, to).await? {
         Canary::Heard(output) if !output.contains("Could not connect to ") => {
             Reachability::Reached(output)
@@ -269,23 +273,24 @@ pub(super) async fn try_connections(
     let peers = connections.iter().map(|connection| &connection.from);
     require_standard_policies(&world.stage, Direction::Ingress, peers).await?;
     let redis_pods = world.every_redis().await?;
-    let place = world.stage.place_of_policy("/spec/ingress");
+    let policy_place = world.stage.place_of_policy("/spec/ingress");
     let workload = world.stage.redis()?.workload;
 
     let mut allowed = Vec::new();
     let mut forbidden = Vec::new();
-    let mut missing_listener = None;
+    let mut unstarted_container = None;
     for connection in connections {
-        // A port without a listener says nothing about the policy.
+        // The container behind the port may not run, for lack of its image. A connection to that
+        // port would say nothing about the policy.
         match world.stage.left_out_at(&workload, connection.port)? {
-            Some(listener) => missing_listener = Some(listener),
+            Some(unstarted) => unstarted_container = Some(unstarted),
             None if connection.allowed => allowed.push(connection),
             None => forbidden.push(connection),
         }
     }
 
-    // The allowed visitors start last and connect first. Once the network knows them it knows the
-    // others too, so only a policy can block those.
+    // The allowed visitors start last and connect first. Once the network plugin knows them, it
+    // knows the forbidden visitors too, so only a policy can block those.
     let visitors = start_visitors(&mut world.stage, forbidden.iter().chain(&allowed)).await?;
     let deadline = Instant::now() + POLICY_DELAY;
 
@@ -294,6 +299,8 @@ pub(super) async fn try_connections(
     let redis = Workload::of(&redis_object)
         .ok_or_else(|| Failure::broken(format!("{workload} has no pod template")))?;
     let index = ObjectIndex::new(&set);
+
+    // Try each connection. `IngressAttempt` explains an unexpected result from the policies.
     let mut failures = Vec::new();
     for connection in allowed.iter().chain(&forbidden) {
         let peer = &connection.from;
@@ -316,14 +323,14 @@ pub(super) async fn try_connections(
             attempt.admitted_failure(&message)
         };
         if failure.places().is_empty() {
-            failure = failure.pointing_to(place.clone());
+            failure = failure.pointing_to(policy_place.clone());
         }
         failures.push(failure);
     }
     Failure::all(failures)?;
 
-    match missing_listener {
-        Some(listener) => Err(missing_image(&listener, &listener.container)),
+    match unstarted_container {
+        Some(unstarted) => Err(missing_image(&unstarted, &unstarted.container)),
         None => Ok(()),
     }
 }
@@ -376,7 +383,8 @@ async fn find_mismatch(
     Ok(Some(message))
 }
 
-/// The record that a policy admits a pod only because the run labelled its namespace.
+/// Describes a difference from production: a policy admits a pod only because the run labelled its
+/// namespace. `Helps` makes the report say that a pass may depend on this difference.
 fn added_label_assumption(namespace: &str) -> Assumption {
     let label = format!("the label `name: {namespace}`");
     let text = format!(
@@ -397,7 +405,7 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
     let visitor = world.stage.start_visitor(&peer).await?;
     let target = world.stage.target().await?;
     let redis_pods = world.every_redis().await?;
-    let place = world.stage.place_of_policy("/spec/egress");
+    let policy_place = world.stage.place_of_policy("/spec/egress");
 
     // The client pod must reach the visitor, or a blocked connection would prove nothing.
     let client = world.client().await?;
@@ -423,7 +431,7 @@ async fn no_redis_reaches(world: &mut World, namespace: String, label: String) -
             failures.push(
                 Failure::violated(format!("{} reaches {peer} ({reply})", pod.name))
                     .titled(&format!("{} reaches {peer}, expected no connection", pod.name))
-                    .pointing_to(place.clone()),
+                    .pointing_to(policy_place.clone()),
             );
         }
     }

@@ -1,7 +1,8 @@
-//! Finds which workloads use a Redis, and which others its NetworkPolicies admit.
+//! Finds which workloads use a Redis, and which other workloads its NetworkPolicies admit.
 //!
 //! Both answers come from the manifests alone. The steps in `peers.rs` use them to choose the
-//! connections that they try.
+//! connections that they try. `Roles` lists which containers of the manifests are a Redis, a
+//! Sentinel, an exporter or a client.
 
 use super::{
     ingress::{IngressAttempt, IngressEntryId},
@@ -28,10 +29,11 @@ pub(super) enum Relation {
     Part,
     /// It is configured to reach that Redis, or one of its commands connects to it.
     Client,
-    /// It has addresses, but only of another Redis.
+    /// It is given Redis addresses, but only those of another Redis.
     ClientOfAnother,
     /// It mentions Redis, or reads a Secret or ConfigMap that is not in the manifests.
     Unknown,
+    /// Nothing suggests that it uses Redis.
     Unrelated,
 }
 
@@ -42,18 +44,19 @@ pub(super) fn relations<'s>(
 ) -> StepResult<Vec<(Workload<'s>, Relation)>> {
     let index = ObjectIndex::new(set);
     let roles = Roles::from_index(&index);
-    let tested = world.stage.redis()?.role;
+    let tested_redis = world.stage.redis()?.role;
+    // The tested Redis, and each Redis and Sentinel that may belong to it.
     let servers: Vec<&Server> =
-        peers(&roles, &tested).into_iter().map(|(server, _)| server).collect();
+        peers(&roles, &tested_redis).into_iter().map(|(server, _is_sentinel)| server).collect();
 
-    let mut parts: BTreeSet<ObjectKey> = RedisListener::all(&index, &servers)
+    let mut redis_workloads: BTreeSet<ObjectKey> = RedisListener::all(&index, &servers)
         .into_iter()
         .map(|listener| listener.id.workload)
         .collect();
-    parts.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
+    redis_workloads.extend(roles.exporters.iter().map(|exporter| exporter.id.workload.clone()));
 
     let (own_redis, other_redis): (Vec<&Redis>, Vec<&Redis>) =
-        roles.redis.iter().partition(|redis| parts.contains(&redis.server.id.workload));
+        roles.redis.iter().partition(|redis| redis_workloads.contains(&redis.server.id.workload));
     let configured_clients = configured_clients(world, &own_redis)?;
     let other_services: Vec<&ObjectKey> = other_redis
         .iter()
@@ -64,17 +67,18 @@ pub(super) fn relations<'s>(
     let mut relations = Vec::new();
     for workload in set.workloads() {
         let key = workload.object.key();
-        let addressed = addressed_services(&roles, &key);
-        let has_own_address = addressed.iter().any(|service| !other_services.contains(service));
+        let addressed_service_keys = addressed_services(&roles, &key);
+        let addresses_this_redis =
+            addressed_service_keys.iter().any(|service| !other_services.contains(service));
 
-        let relation = if parts.contains(&key) {
+        let relation = if redis_workloads.contains(&key) {
             Relation::Part
-        } else if has_own_address
+        } else if addresses_this_redis
             || configured_clients.contains(&workload.object.subject())
             || connects_to_any(&index, &workload, &servers)
         {
             Relation::Client
-        } else if !addressed.is_empty() {
+        } else if !addressed_service_keys.is_empty() {
             Relation::ClientOfAnother
         } else if may_use_redis(&index, &workload) {
             Relation::Unknown
@@ -86,13 +90,16 @@ pub(super) fn relations<'s>(
     Ok(relations)
 }
 
-/// Returns the workloads, such as `Deployment shop/web`, whose settings lead to one of these Redis.
-/// External connections do not count.
+/// Returns the names of the workloads, such as `Deployment shop/web`, whose settings lead to one of
+/// these Redis. Connections to an address outside the manifests do not count.
 fn configured_clients(world: &World, own_redis: &[&Redis]) -> StepResult<BTreeSet<String>> {
     let applications = world.stage.applications()?;
+    // Only the connections are needed, so the purpose of the Redis and the findings do not matter.
+    let stated_use = None;
+    let hides_findings = false;
     let clients = own_redis
         .iter()
-        .flat_map(|redis| applications.usage(redis, None, false).connections)
+        .flat_map(|redis| applications.usage(redis, stated_use, hides_findings).connections)
         .filter(|connection| !connection.is_external)
         .flat_map(|connection| connection.clients)
         .collect();
@@ -111,15 +118,15 @@ fn addressed_services<'r>(roles: &'r Roles, workload: &ObjectKey) -> Vec<&'r Obj
 }
 
 /// Whether a command of the workload connects to one of the servers, as `redis-cli -h redis` does.
-fn connects_to_any(set: &ObjectIndex<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
+fn connects_to_any(index: &ObjectIndex<'_>, workload: &Workload<'_>, servers: &[&Server]) -> bool {
     let services: Vec<_> = servers.iter().flat_map(|server| &server.services).collect();
     let mut calls =
-        workload.containers().flat_map(|container| HostCall::for_container(set, &container));
+        workload.containers().flat_map(|container| HostCall::for_container(index, &container));
     calls.any(|call| services.iter().any(|service| call.names(service)))
 }
 
 /// Whether the workload mentions Redis, or reads a Secret or ConfigMap that is not in the set.
-fn may_use_redis(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
+fn may_use_redis(index: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
     /// The kinds of object that a volume or a variable may refer to, with the pointer to the name.
     const REFERENCES: [(&str, &str); 6] = [
         ("Secret", "/secretRef/name"),
@@ -140,7 +147,7 @@ fn may_use_redis(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
 
     for (kind, pointer) in REFERENCES {
         let mut names = sources.iter().filter_map(|source| source.pointer(pointer)?.as_str());
-        if names.any(|name| set.named(kind, workload.object.namespace(), name).is_none()) {
+        if names.any(|name| index.named(kind, workload.object.namespace(), name).is_none()) {
             return true;
         }
     }
@@ -152,6 +159,7 @@ fn may_use_redis(set: &ObjectIndex<'_>, workload: &Workload<'_>) -> bool {
 pub(super) struct RedisIngress<'s> {
     set: &'s ObjectIndex<'s>,
     redis: Workload<'s>,
+    /// The port of the Redis pod to which clients connect.
     port: u16,
     /// The specs of all policies as JSON text, to search for the names of labels.
     policy_specs: String,
@@ -169,7 +177,7 @@ impl<'s> RedisIngress<'s> {
             .of_kind("NetworkPolicy")
             .map(|policy| policy.json["spec"].to_string())
             .collect();
-        let (port, _) = server.entrance();
+        let (port, _tls) = server.entrance();
         Ok(Self { set, redis, port, policy_specs })
     }
 
@@ -190,6 +198,7 @@ impl<'s> RedisIngress<'s> {
         pods
     }
 
+    /// Returns the entries in the policies' ingress rules that let this pod connect to Redis.
     fn entries_admitting(&self, pod: &PolicyPeer) -> Vec<IngressEntryId> {
         let labels = pod.labels.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
         let attempt = IngressAttempt {
@@ -210,17 +219,17 @@ impl<'s> RedisIngress<'s> {
 
     /// Returns a connection that must fail for each of these workloads that a policy admits.
     ///
-    /// A workload is reported as not tested instead if its relation is unknown, or if there are too
-    /// many.
+    /// A workload is reported as not tested instead if its relation is unknown, or if
+    /// `MAX_CONNECTIONS` are chosen already.
     pub(super) fn connections_to_refuse(
         &self,
         world: &mut World,
-        others: &[(Workload<'_>, Relation)],
+        workloads: &[(Workload<'_>, Relation)],
     ) -> Vec<ExpectedConnection> {
         const MAX_CONNECTIONS: usize = 10;
 
         let mut connections = Vec::new();
-        for (workload, relation) in others {
+        for (workload, relation) in workloads {
             let admitted = self.pods_of(workload).into_iter().find(|pod| self.is_admitted(pod));
             let Some(pod) = admitted else { continue };
 
@@ -243,8 +252,8 @@ impl<'s> RedisIngress<'s> {
         connections
     }
 
-    /// Adds a caveat for each entry of a policy that admits an address range, a whole namespace, or
-    /// labels that no workload has.
+    /// Adds a caveat, which the report shows beside a pass, for each entry of a policy that admits
+    /// an address range, a whole namespace, or labels that no workload has.
     pub(super) fn report_unknown_peers(&self, world: &mut World) {
         for place in self.places_of_unknown_peers() {
             let reason = format!(

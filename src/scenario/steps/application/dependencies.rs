@@ -1,5 +1,8 @@
 //! Looks for the cause when an application fails a step: a workload that the application needs does
 //! not run, or Redis has lost its keys.
+//!
+//! A violation is a failure that counts against the manifests. Other failures mean that the step
+//! was skipped or could not decide.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -25,10 +28,11 @@ use serde_json::{Value, json};
 /// The failure of a dependency comes first in the message. The result is no violation if the
 /// dependency only lacks something in the test environment, such as its image.
 pub(in crate::scenario::steps) async fn explain(world: &mut World, failure: Failure) -> Failure {
-    let is_explained =
+    // A failure with lost writes or with findings already says what went wrong.
+    let needs_no_cause =
         !failure.is_violation() || failure.has_loss() || !failure.findings().is_empty();
     // The example servers of a built-in system need nothing but Redis.
-    if is_explained || world.applications.started.is_empty() || world.stage.case.is_built_in() {
+    if needs_no_cause || world.applications.started.is_empty() || world.stage.case.is_built_in() {
         return failure;
     }
 
@@ -48,7 +52,8 @@ async fn with_lost_keys(world: &World, failure: Failure) -> Failure {
     let ignores_data = step.is_some_and(|step| {
         Property::InjectsFault.applies_to(step) || Property::IgnoresData.applies_to(step)
     });
-    if ignores_data || failure.cause().is_some() || failure.is_due_to(Circumstance::Late) {
+    let has_exceeded_time_limit = failure.is_due_to(Circumstance::Late);
+    if ignores_data || failure.cause().is_some() || has_exceeded_time_limit {
         return failure;
     }
 
@@ -75,6 +80,7 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<O
     let has_crashed = failure.cause().is_some();
     let message = failure.to_string();
 
+    // Only long-running workloads are candidates, not Jobs or CronJobs.
     let candidates: Vec<_> = set.workloads().filter(Workload::lasts).collect();
     for candidate in &candidates {
         let key = candidate.object.key();
@@ -92,7 +98,8 @@ async fn failed_dependency(world: &mut World, failure: &Failure) -> StepResult<O
         } else {
             is_in_message && has_crashed
         };
-        if !is_suspect || roles.servers().any(|server| server.id.workload == key) {
+        let runs_redis_or_sentinel = || roles.servers().any(|server| server.id.workload == key);
+        if !is_suspect || runs_redis_or_sentinel() {
             continue;
         }
 
@@ -110,8 +117,9 @@ async fn start_failure(
     workload: &Workload<'_>,
 ) -> StepResult<Option<Failure>> {
     let key = workload.object.key();
-    let left_out = &world.stage.applied()?.without_program;
-    if let Some(container) = left_out.iter().find(|container| container.owner == key) {
+    let unstarted_containers = &world.stage.applied()?.without_program;
+    if let Some(container) = unstarted_containers.iter().find(|container| container.owner == key) {
+        // The missing image is a difference from production, so the failure is no violation.
         let text = format!("{} did not run", workload.object.subject());
         let assumption = Assumption::hindering(AssumptionKind::StandIn, &container.image, text);
         let failure = missing_image(container, &key.name).within(&assumption.text);
@@ -129,7 +137,8 @@ async fn start_failure(
     Ok(None)
 }
 
-/// Whether the current step, or the action that it checks, needs an application.
+/// Whether the current step needs an application. For a `Then` step, the last `Given` or `When`
+/// before it counts too.
 fn uses_application(world: &World) -> bool {
     let steps = &world.stage.case.scenario.steps;
     let Some(current) = steps.get(world.step) else { return false };
@@ -170,11 +179,13 @@ fn find_crash(pod: &Value) -> Option<Obstacle> {
         if let Some(exit) = status.exit().or(status.last_exit)
             && exit.code != 0
         {
-            let words = format!(
+            let message = format!(
                 "container {} exited with code {}: {}",
                 status.name, exit.code, exit.message
             );
-            return Some(Obstacle { words, missing: false, ending: Some(status.name.to_owned()) });
+            let crashed_container = Some(status.name.to_owned());
+            // `missing` is for an object that the manifests refer to and do not contain.
+            return Some(Obstacle { words: message, missing: false, ending: crashed_container });
         }
     }
     None

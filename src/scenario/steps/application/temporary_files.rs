@@ -1,5 +1,7 @@
 //! Adds a caveat to a passing scenario if a killed application keeps files that a new pod would not
-//! have.
+//! have. A caveat is a limitation that the report shows beside the pass.
+//!
+//! The step that kills a workload calls this before the kill.
 
 use crate::{
     manifest::{Workload, json::text},
@@ -13,8 +15,9 @@ use serde_json::Value;
 /// Lists the files in the folders given as arguments, except for those that hold no data.
 const FIND_DATA_FILES: &str = r#"find "$@" -type f ! -name '*.pid' ! -name '*.log'"#;
 
-/// Adds the caveat if a later step sends a request to an application. A kill keeps an `emptyDir`,
-/// so the answer may come from the application's files and not from Redis.
+/// Adds the caveat if the container has files in an `emptyDir`, and a later step sends a request to
+/// an application. An `emptyDir` survives the kill of a container, so the answer may come from the
+/// application's files and not from Redis.
 pub(super) async fn qualify_kill(
     world: &mut World,
     workload: &Workload<'_>,

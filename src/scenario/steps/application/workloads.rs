@@ -1,12 +1,16 @@
 //! Steps that start, restart or kill any workload, and prove that its processes are new afterwards.
+//!
+//! `declare!` states the properties of a step. `Names(1, "workload")` says that its first argument
+//! is the name of a workload.
 
 use super::temporary_files;
 use crate::{
-    manifest::Workload,
+    manifest::{ObjectKey, Workload},
     plan::spec::declare,
     scenario::steps::{
         StepResult, World, earlier_logs, faults,
         stage::{
+            ScenarioStage,
             live::{container_in, is_terminating, pods_of, restarts},
             names,
         },
@@ -27,9 +31,9 @@ declare!(the_workload_is_ready: NeedsApplications, Names(1, "workload"));
 #[then(expr = "the workload {string} is ready")]
 async fn the_workload_is_ready(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
-    let (workload, _) = names::workload(&set, &name)?;
+    let (workload, _container) = names::workload(&set, &name)?;
     ensure_started(world, &workload).await?;
-    world.stage.ready_pods(&workload.object.key(), |_| Ok(true)).await.map(drop)
+    await_ready_pods(&mut world.stage, &workload.object.key()).await.map(drop)
 }
 
 declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "workload"));
@@ -38,13 +42,14 @@ declare!(the_workload_is_restarted: InjectsFault, NeedsApplications, Names(1, "w
 #[when(expr = "the workload {string} is restarted")]
 async fn the_workload_is_restarted(world: &mut World, name: String) -> StepResult {
     let set = world.stage.set()?;
-    let (workload, _) = names::workload(&set, &name)?;
+    let (workload, _container) = names::workload(&set, &name)?;
     let old_pods = running_pods(world, &workload).await?;
     let target = world.stage.target().await?;
 
     let was_injected = inject_if_redis(world, &workload, None, RedisFaultKind::Delete).await?;
     if !was_injected {
         faults::record_fault_start(world, &format!("{name} is restarted"));
+        // `InOrder` is a graceful deletion: SIGTERM, then SIGKILL after the grace period.
         let deletions =
             old_pods.iter().map(|pod| delete_pod(target.as_ref(), pod, Deletion::InOrder));
         try_join_all(deletions).await?;
@@ -84,8 +89,11 @@ async fn the_workload_is_killed(world: &mut World, name: String) -> StepResult {
     await_new_processes(world, &workload, &old_pods, Some(container)).await
 }
 
-/// Lets the scenario's run inject the fault if the workload holds its Redis or Sentinels, so that
-/// the rules know why they restart. Returns whether the run did so.
+/// Leaves the fault to the survival run if the workload holds the scenario's Redis or Sentinels.
+/// Returns whether the run injected the fault. With a `container`, only that container is hit.
+///
+/// The survival run is the engine that writes data, injects faults and finds lost writes. It must
+/// inject the fault itself, so that the rules that explain a failure know why the servers restart.
 async fn inject_if_redis(
     world: &mut World,
     workload: &Workload<'_>,
@@ -100,6 +108,7 @@ async fn inject_if_redis(
         victims.retain(|member| member.container == name);
     }
     if victims.is_empty() {
+        // The caller injects the fault. First let the writes get older than the allowed loss.
         world.age_writes(&run).await?;
         return Ok(false);
     }
@@ -129,6 +138,7 @@ pub(in crate::scenario::steps) async fn ensure_started(
         return Ok(());
     }
 
+    // Fail early if the target has no program to run for one of the workload's images.
     world.stage.require_program(&key, &key.name)?;
     let target = world.stage.target().await?;
     if target.get(&key).await?.is_some_and(|live| live["spec"]["replicas"] == 0) {
@@ -139,8 +149,17 @@ pub(in crate::scenario::steps) async fn ensure_started(
         world.stage.note(format!("{key} was scaled from 0 to {replicas}"));
     }
 
-    world.stage.ready_pods(&key, |_| Ok(true)).await?;
+    await_ready_pods(&mut world.stage, &key).await?;
+    // A later step may need the log of a container that has ended by then.
     Box::pin(earlier_logs::follow(world)).await
+}
+
+/// Waits until all pods of the workload are ready, with no further condition, and returns them.
+async fn await_ready_pods(
+    stage: &mut ScenarioStage,
+    workload: &ObjectKey,
+) -> StepResult<Vec<Value>> {
+    stage.ready_pods(workload, |_| Ok(true)).await
 }
 
 /// Starts the workload if needed, and returns its running pods, at least one. They need not be
@@ -153,7 +172,7 @@ pub(in crate::scenario::steps) async fn running_pods(
     let key = workload.object.key();
     let mut pods = pods_of(world.stage.target().await?.as_ref(), &key).await?;
     pods.retain(|pod| !is_terminating(pod) && pod["status"]["phase"] == "Running");
-    if pods.is_empty() { world.stage.ready_pods(&key, |_| Ok(true)).await } else { Ok(pods) }
+    if pods.is_empty() { await_ready_pods(&mut world.stage, &key).await } else { Ok(pods) }
 }
 
 /// Like [`running_pods`], but also accepts the pods of a one-shot Compose service that has
@@ -177,8 +196,8 @@ pub(in crate::scenario::steps) async fn running_or_completed_pods(
     Ok(pods)
 }
 
-/// Waits until each pod is ready and is new, or has restarted the killed container. Records the
-/// pods before and after as evidence.
+/// Waits until each pod is ready, and either is new or has restarted the killed container. Records
+/// the pods before and after as evidence.
 async fn await_new_processes(
     world: &mut World,
     workload: &Workload<'_>,
@@ -186,10 +205,10 @@ async fn await_new_processes(
     killed_container: Option<&str>,
 ) -> StepResult {
     let key = workload.object.key();
-    let poller = faults::watch::RedisPoller::until_recovery(world);
+    let redis_poller = faults::watch::RedisPoller::until_recovery(world);
     let wait =
         world.stage.ready_pods(&key, |pod| Ok(has_new_process(pod, old_pods, killed_container)));
-    let new_pods = poller.during(wait).await?;
+    let new_pods = redis_poller.during(wait).await?;
 
     let before = process_summary(old_pods);
     let after = process_summary(&new_pods);

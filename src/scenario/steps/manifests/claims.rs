@@ -1,5 +1,10 @@
 //! Steps about PersistentVolumeClaims: binding, storage classes and resizing. The steps that apply
 //! a variant of the manifests are here too.
+//!
+//! A variant is a changed version of the manifests, such as a Kustomize overlay. The variant `.` is
+//! the unchanged manifests. The "written" manifests are what the user wrote, without the objects
+//! that the run generates. `world.stage.watch` calls a `poll_…` function until that returns
+//! `Look::Ready`, or until the timeout.
 
 use crate::{
     base::wait::Look,
@@ -15,8 +20,9 @@ use cucumber::{given, then, when};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The scheduler retries an unschedulable pod after five minutes at the latest. One more minute is
-/// for provisioning the volume.
+/// How long to wait for a claim whose pod the scheduler has put aside. The scheduler retries an
+/// unschedulable pod after five minutes at the latest. One more minute is for provisioning the
+/// volume.
 const SCHEDULER_RETRY_TIMEOUT: Duration = Duration::from_secs(5 * 60 + 60);
 /// How long to wait for the event that explains a pending claim.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,7 +49,7 @@ fn missing_claim(world: &World, key: &ObjectKey) -> Failure {
     match world.stage.redis() {
         Ok(_) => Failure::violated(format!("there is no {key} in the manifests"))
             .pointing_to(world.stage.place_of_data()),
-        Err(no_redis) => no_redis,
+        Err(no_redis_failure) => no_redis_failure,
     }
 }
 
@@ -94,7 +100,9 @@ async fn live_phase(target: &dyn Target, key: &ObjectKey) -> StepResult<Value> {
 }
 
 /// Whether a pod is still unschedulable from the time when its claim had no storage class, although
-/// the claim has one now. The two updates reach the scheduler separately, and the one that would
+/// the claim has one now.
+///
+/// The updates of the claim and of the class reach the scheduler separately, and the one that would
 /// trigger a retry may come first.
 async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepResult<bool> {
     let claim = target.get(key).await?.unwrap_or_default();
@@ -103,8 +111,8 @@ async fn scheduler_missed_class(target: &dyn Target, key: &ObjectKey) -> StepRes
 
     let class =
         classes.iter().find(|class| class["metadata"]["name"] == claim["spec"]["storageClassName"]);
-    // With this mode, no claim is bound before its pod has a node. So a message of the scheduler
-    // about an immediate claim is older than the class.
+    // With `WaitForFirstConsumer`, no claim is bound before its pod has a node. So if the scheduler
+    // complains of an unbound "immediate" claim, its message is older than the claim's class.
     let binds_late =
         class.is_some_and(|class| class["volumeBindingMode"] == "WaitForFirstConsumer");
     Ok(binds_late && pods.iter().any(waits_for_immediate_claim))
@@ -149,8 +157,8 @@ async fn the_claim_is_pending(
     Ok(())
 }
 
-/// Ready with the last event of the claim once that contains `text`. Fails if the claim is not
-/// pending.
+/// Returns the last event of the claim as ready once the event contains `text`. Fails if the claim
+/// is not pending.
 async fn poll_pending_event(
     world: &World,
     target: &dyn Target,
@@ -222,15 +230,15 @@ declare!(the_variant_changes_only_the_class: Names(1, "variant"), Names(2, "clai
 async fn the_variant_changes_only_the_class(
     world: &mut World,
     variant: String,
-    name: String,
+    claim_name: String,
     class: String,
 ) -> StepResult {
-    let base = world.stage.rendered(".").await?;
-    let changed = world.stage.read_set(&variant).await?;
-    let differences = base.differences(changed.as_ref());
+    let base_manifests = world.stage.rendered(".").await?;
+    let variant_manifests = world.stage.read_set(&variant).await?;
+    let differences = base_manifests.differences(variant_manifests.as_ref());
 
-    let has_class_already = base.objects.iter().any(|object| {
-        is_claim(object, &name) && object.json["spec"]["storageClassName"] == class.as_str()
+    let has_class_already = base_manifests.objects.iter().any(|object| {
+        is_claim(object, &claim_name) && object.json["spec"]["storageClassName"] == class.as_str()
     });
     if differences.is_empty() && has_class_already {
         world.stage.note(format!("the manifests name the class {class} already"));
@@ -246,13 +254,14 @@ async fn the_variant_changes_only_the_class(
     };
 
     let changes_class =
-        difference.key.name == name && difference.pointer == "/spec/storageClassName";
+        difference.key.name == claim_name && difference.pointer == "/spec/storageClassName";
     let new_value = difference.after.as_ref().and_then(Value::as_str).unwrap_or_default();
     if changes_class && new_value == class {
         return Ok(());
     }
 
-    let place = changed.get(&difference.key).map(|object| object.place_of(&difference.pointer));
+    let place =
+        variant_manifests.get(&difference.key).map(|object| object.place_of(&difference.pointer));
     let failure = Failure::violated(format!("it changes {difference}"))
         .standing_at(place)
         .titled("the variant changes another field than the storage class of the claim");
@@ -261,6 +270,7 @@ async fn the_variant_changes_only_the_class(
     }
     let title =
         format!("the variant {variant} sets the storage class {new_value:?}, expected {class:?}");
+    // `titled` ignores a title that is too long, so the general one is set first as a fallback.
     Err(failure.titled("the variant sets another storage class than expected").titled(&title))
 }
 
@@ -335,11 +345,11 @@ pub(in crate::scenario::steps) struct ClaimResize {
 /// resize volumes.
 #[then("the volume has grown, or the patch was refused with a reason")]
 async fn it_has_grown_or_was_refused(world: &mut World) -> StepResult {
-    let Some(growth) = world.data.growth.take() else {
+    let Some(resize) = world.data.growth.take() else {
         return Err(Failure::broken("no claim was patched by an earlier step"));
     };
 
-    if let Some(reason) = &growth.refusal {
+    if let Some(reason) = &resize.refusal {
         if reason.trim().is_empty() {
             return Err(Failure::violated("the patch was refused without a reason"));
         }
@@ -348,31 +358,31 @@ async fn it_has_grown_or_was_refused(world: &mut World) -> StepResult {
                 "the patch is refused for another reason than that the class cannot grow: {reason}"
             )));
         }
-        world.stage.note(format!("the patch to {} is refused: {reason}", growth.size));
+        world.stage.note(format!("the patch to {} is refused: {reason}", resize.size));
         return Ok(());
     }
 
     let place =
-        world.stage.set()?.get(&growth.key).map(|claim| claim.place_of("/spec/storageClassName"));
-    let awaited = format!("{} to hold {}", growth.key, growth.size);
-    let poll = async |target: &dyn Target| poll_capacity(target, &growth).await;
-    let grown = world.stage.watch(RESIZE_TIMEOUT, awaited, poll).await;
-    grown.map_err(|failure| failure.standing_at(place))?;
+        world.stage.set()?.get(&resize.key).map(|claim| claim.place_of("/spec/storageClassName"));
+    let awaited = format!("{} to hold {}", resize.key, resize.size);
+    let poll = async |target: &dyn Target| poll_capacity(target, &resize).await;
+    let result = world.stage.watch(RESIZE_TIMEOUT, awaited, poll).await;
+    result.map_err(|failure| failure.standing_at(place))?;
 
-    world.stage.note(format!("the claim has grown to {}", growth.size));
+    world.stage.note(format!("the claim has grown to {}", resize.size));
     Ok(())
 }
 
-/// Ready once the claim has the requested size.
-async fn poll_capacity(target: &dyn Target, growth: &ClaimResize) -> StepResult<Look<()>> {
-    let mut claim = target.get(&growth.key).await?.unwrap_or_default();
+/// Returns `Look::Ready` once the claim has the requested size.
+async fn poll_capacity(target: &dyn Target, resize: &ClaimResize) -> StepResult<Look<()>> {
+    let mut claim = target.get(&resize.key).await?.unwrap_or_default();
     let capacity = claim["status"]["capacity"]["storage"].take();
-    if capacity == growth.size.as_str() {
+    if capacity == resize.size.as_str() {
         return Ok(Look::Ready(()));
     }
     Ok(Look::NotYet(format!(
         "the patch was accepted and the capacity is {capacity}, before it was {}",
-        growth.old_capacity
+        resize.old_capacity
     )))
 }
 
@@ -383,6 +393,7 @@ declare!(redis_runs_from_the_variant: StartsRedis, MayAddPods, Names(1, "variant
 async fn redis_runs_from_the_variant(world: &mut World, variant: String) -> StepResult {
     the_variant_is_applied(world, variant.clone()).await?;
     world.redis_becomes_ready(None).await.map_err(|failure| failure.in_variant(&variant))?;
+    // If the run derived the variant itself, check that the change took effect.
     world.confirm_variant().await
 }
 
@@ -400,6 +411,7 @@ declare!(applied_with_the_document_s_change_alone: MayAddObjects);
 /// need, and applies that.
 #[when("the manifests are applied with the document's change alone")]
 async fn applied_with_the_document_s_change_alone(world: &mut World) -> StepResult {
+    // The requirements document of the built-in system only adds `--appendonly yes` and a claim.
     world.stage.apply_changed(".", |_, set| persist_literally(set)).await
 }
 

@@ -1,5 +1,8 @@
 //! Steps that prepare the cluster or require a capability of it, and the step that only reads the
 //! manifests.
+//!
+//! The target is the cluster, or its substitute, on which the scenario runs. `Target::capability`
+//! fails if the target lacks a capability, and the scenario then counts as not tested.
 
 use crate::{
     manifest::ObjectKey,
@@ -14,6 +17,7 @@ declare!(the_manifests: TakesManifestsAsWritten, OnlyReads);
 /// Reads the manifests without applying them. Use it for scenarios that only check their text.
 #[given("the manifests")]
 async fn the_manifests(world: &mut World) -> StepResult {
+    // `.` stands for the manifests themselves, and not for a variant of them.
     world.stage.read_set(".").await.map(drop)
 }
 
@@ -31,7 +35,8 @@ async fn a_cluster_with_the_class(world: &mut World, class: String) -> StepResul
 /// automatically.
 #[given(expr = "a cluster without the storage class {string}")]
 async fn a_cluster_without_the_class(world: &mut World, class: String) -> StepResult {
-    if world.stage.live_object("StorageClass", "", &class).await?.is_some() {
+    let no_namespace = "";
+    if world.stage.live_object("StorageClass", no_namespace, &class).await?.is_some() {
         return Err(Failure::broken(format!(
             "this cluster has the storage class {class}, so that its absence cannot be tested"
         )));
@@ -52,7 +57,8 @@ async fn a_cluster_without_a_default_class(world: &mut World) -> StepResult {
         .iter()
         .find(|class| class["metadata"]["annotations"][DEFAULT_CLASS] == "true")
         .ok_or_else(|| Failure::broken("the cluster has no default storage class to start from"))?;
-    set_default(world, default_class, false).await
+    let is_default = false;
+    set_default(world, default_class, is_default).await
 }
 
 declare!(a_default_class_is_set: DisturbsCluster);
@@ -65,7 +71,8 @@ async fn a_default_class_is_set(world: &mut World) -> StepResult {
         .into_iter()
         .next()
         .ok_or_else(|| Failure::broken("the cluster has no storage class at all"))?;
-    set_default(world, &class, true).await
+    let is_default = true;
+    set_default(world, &class, is_default).await
 }
 
 /// Sets the annotation that marks a storage class as the default.

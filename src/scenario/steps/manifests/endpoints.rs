@@ -1,5 +1,7 @@
 //! Decides whether a Service without a selector leads to a workload, by the Endpoints and
 //! EndpointSlices of the manifests.
+//!
+//! The module `openings` needs this to find the Services that expose Redis outside the cluster.
 
 use crate::{
     manifest::{
@@ -35,12 +37,12 @@ impl EndpointSubset<'_> {
 }
 
 /// Returns the port of the workload to which a Service without a selector leads, or may lead.
-/// `ports` are those at which the workload accepts connections for Redis.
+/// `redis_ports` are those at which the workload accepts connections for Redis.
 pub(super) fn selected_port(
     set: &ManifestSet,
     service: &Object,
     workload: &Workload<'_>,
-    ports: &[u16],
+    redis_ports: &[u16],
 ) -> Option<SelectedPort> {
     let has_selector = !map(&service.json, "/spec/selector").is_empty();
     if has_selector || text(&service.json, "/spec/type") == "ExternalName" {
@@ -56,9 +58,9 @@ pub(super) fn selected_port(
         });
     }
 
-    let mut possible = None;
+    let mut uncertain_port = None;
     for subset in subsets {
-        let Some(port) = subset.port_among(ports) else { continue };
+        let Some(port) = subset.port_among(redis_ports) else { continue };
         let endpoints = &subset.endpoints;
         if endpoints.iter().any(|endpoint| leads_to(endpoint, service.namespace(), set, workload)) {
             return Some(SelectedPort { port, doubt: None });
@@ -68,10 +70,10 @@ pub(super) fn selected_port(
                 "{} has no selector, and the manifests do not show which pods are behind it",
                 service.key()
             );
-            possible = Some(SelectedPort { port, doubt: Some(doubt) });
+            uncertain_port = Some(SelectedPort { port, doubt: Some(doubt) });
         }
     }
-    possible
+    uncertain_port
 }
 
 /// Returns the subsets of the EndpointSlices and the Endpoints that belong to the Service.
@@ -97,7 +99,8 @@ fn subsets_of<'s>(set: &'s ManifestSet, service: &Object) -> Vec<EndpointSubset<
     subsets
 }
 
-/// An endpoint has `addresses` in an EndpointSlice, and one `ip` in an Endpoints.
+/// Returns the addresses of an endpoint. It has a list `addresses` in an EndpointSlice, and one
+/// `ip` in an Endpoints.
 fn addresses(endpoint: &Value) -> impl Iterator<Item = &str> {
     list(endpoint, "/addresses").iter().chain(endpoint.get("ip")).filter_map(Value::as_str)
 }
@@ -115,12 +118,15 @@ fn leads_to(endpoint: &Value, namespace: &str, set: &ManifestSet, workload: &Wor
         || services(set, workload).any(|service| names_service(endpoint, service))
 }
 
+/// Whether the `targetRef` of the endpoint is a pod of the workload, judged by the pod's name.
+/// `namespace` is that of the endpoint.
 fn names_pod_of(endpoint: &Value, namespace: &str, workload: &Object) -> bool {
     let pod = text(endpoint, "/targetRef/name");
     let has_pod_name = match workload.kind() {
         "Pod" => pod == workload.name(),
         // Its pods are called `NAME-HASH-SUFFIX`.
         "Deployment" => pod.rsplitn(3, '-').nth(2) == Some(workload.name()),
+        // The pods of other workloads are called `NAME-SUFFIX`.
         _ => pod.rsplit_once('-').is_some_and(|(name, _)| name == workload.name()),
     };
     let pod_namespace = endpoint["targetRef"]["namespace"].as_str().unwrap_or(namespace);

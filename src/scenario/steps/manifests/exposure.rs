@@ -2,7 +2,7 @@
 //! cluster.
 //!
 //! This file decides which workloads count: Redis and its Sentinels. The module `openings` finds
-//! their open ports.
+//! their open ports. `Roles` lists which containers of the manifests are a Redis or a Sentinel.
 
 use super::openings::Openings;
 use crate::{
@@ -27,9 +27,10 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
     let mut workloads = vec![redis.workload.clone()];
     workloads.extend(world.other_redis()?);
     let mut possible_sentinels = Vec::new();
-    let names_one_of_several = world.stage.case.redis.is_some() && roles.redis.len() > 1;
-    for (sentinel, belongs) in sentinels_of(&redis.role, &roles, names_one_of_several) {
-        match belongs {
+    let scenario_chooses_redis = world.stage.case.redis.is_some();
+    let names_one_of_several = scenario_chooses_redis && roles.redis.len() > 1;
+    for (sentinel, belongs_to_redis) in sentinels_of(&redis.role, &roles, names_one_of_several) {
+        match belongs_to_redis {
             Some(true) => push_new(&mut workloads, sentinel.id.workload.clone()),
             Some(false) => {}
             None => push_new(&mut possible_sentinels, sentinel.id.workload.clone()),
@@ -45,6 +46,7 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
         caveat::add(world, format!("assuming that {sidecar} is no proxy for Redis"), reason);
     }
 
+    // An exposed Sentinel that may belong to another Redis skips the check, and is no violation.
     let mut failures = openings.failures;
     for failure in Openings::find(&set, &roles, &possible_sentinels).failures {
         let doubt = "the manifests do not show whether this Sentinel belongs to this Redis";
@@ -53,16 +55,16 @@ async fn no_object_exposes_redis(world: &mut World) -> StepResult {
     Failure::all(failures)
 }
 
-/// Returns the Sentinels that may belong to this Redis, each with whether it does. That is `None`
-/// if the manifests do not show it.
+/// Returns the Sentinels that may belong to this Redis. Each comes with `Some(true)` if it does,
+/// `Some(false)` if it does not, and `None` if the manifests do not show it.
 ///
-/// All of them belong to it, unless the scenario names one Redis of several.
+/// All of them belong to this Redis, unless the scenario names one Redis of several.
 fn sentinels_of<'r>(
     redis: &'r Redis,
     roles: &'r Roles,
     names_one_of_several: bool,
 ) -> Vec<(&'r Server, Option<bool>)> {
-    let group = with_masters(vec![redis], roles);
+    let redis_with_masters = with_masters(vec![redis], roles);
     let mut sentinels: Vec<(&Server, Option<bool>)> = Vec::new();
     for member in replication_group(redis, roles) {
         for (server, is_sentinel) in peers(roles, member) {
@@ -70,9 +72,12 @@ fn sentinels_of<'r>(
             if !is_sentinel || is_listed {
                 continue;
             }
-            let belongs =
-                if names_one_of_several { monitors(server, &group, roles) } else { Some(true) };
-            sentinels.push((server, belongs));
+            let belongs_to_redis = if names_one_of_several {
+                monitors(server, &redis_with_masters, roles)
+            } else {
+                Some(true)
+            };
+            sentinels.push((server, belongs_to_redis));
         }
     }
     sentinels
@@ -80,8 +85,11 @@ fn sentinels_of<'r>(
 
 /// Returns this Redis, and each one that shares its data through replication, in any namespace.
 fn replication_group<'r>(redis: &'r Redis, roles: &'r Roles) -> impl Iterator<Item = &'r Redis> {
-    let group = with_masters(vec![redis], roles);
-    roles.redis.iter().filter(move |other| overlap(&group, &with_masters(vec![other], roles)))
+    let redis_with_masters = with_masters(vec![redis], roles);
+    roles
+        .redis
+        .iter()
+        .filter(move |other| overlap(&redis_with_masters, &with_masters(vec![other], roles)))
 }
 
 fn overlap(left: &[&Redis], right: &[&Redis]) -> bool {
@@ -103,7 +111,7 @@ fn monitors(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> 
         return Some(true);
     }
 
-    // A master that the manifests do not show could link the two groups.
+    // A master that the manifests do not show could link `group` and `monitored`.
     for redis in group.iter().chain(&monitored) {
         if may_be_replica(redis) && !has_known_masters(&redis.server, roles) {
             return None;
@@ -112,25 +120,28 @@ fn monitors(sentinel: &Server, group: &[&Redis], roles: &Roles) -> Option<bool> 
     if has_known_masters(sentinel, roles) { Some(false) } else { None }
 }
 
+/// Whether the Redis is a replica, or may be one because a part of its start command or of its
+/// configuration is unknown.
 fn may_be_replica(redis: &Redis) -> bool {
     redis.replicates || redis.hidden_start.is_some() || redis.server.config.has_unknown_lines()
 }
 
 /// Adds the masters of each Redis in the group, and their masters in turn.
 fn with_masters<'r>(mut group: Vec<&'r Redis>, roles: &'r Roles) -> Vec<&'r Redis> {
-    let mut next = 0;
-    while let Some(&replica) = group.get(next) {
+    let mut next_index = 0;
+    while let Some(&replica) = group.get(next_index) {
         for candidate in &roles.redis {
             if has_as_master(&replica.server, candidate, roles) && !contains(&group, candidate) {
                 group.push(candidate);
             }
         }
-        next += 1;
+        next_index += 1;
     }
     group
 }
 
-/// Whether the configuration of the server names a master, and only masters of the manifests.
+/// Whether the configuration of the server names at least one master, and each of these is a Redis
+/// of the manifests.
 fn has_known_masters(server: &Server, roles: &Roles) -> bool {
     if server.config.has_unknown_lines() {
         return false;
@@ -139,7 +150,8 @@ fn has_known_masters(server: &Server, roles: &Roles) -> bool {
     hosts.peek().is_some() && hosts.all(|host| is_known_host(host, server, roles))
 }
 
-/// Whether the host that `client` names certainly leads to a Redis of the manifests.
+/// Whether a host name in the configuration of `client`, a replica or Sentinel, certainly leads to
+/// a Redis of the manifests.
 fn is_known_host(host: &str, client: &Server, roles: &Roles) -> bool {
     roles.redis.iter().any(|redis| {
         resolves_to(host, client, redis, roles) && has_only_cluster_labels(host, &redis.server)
@@ -175,8 +187,11 @@ fn has_as_master(server: &Server, master: &Redis, roles: &Roles) -> bool {
     server.configured_masters().any(|host| resolves_to(host, server, master, roles))
 }
 
-/// Whether the host that `client` names leads to this Redis. A host in another namespace must name
-/// that namespace. An unknown namespace counts as that of `client`.
+/// Whether a host name in the configuration of `client`, a replica or Sentinel, leads to this
+/// Redis.
+///
+/// To lead to another namespace, the host name must contain that namespace. A namespace that the
+/// manifests do not know counts as that of `client`.
 fn resolves_to(host: &str, client: &Server, redis: &Redis, roles: &Roles) -> bool {
     if !redis.server.is_reached_by(host) {
         return false;

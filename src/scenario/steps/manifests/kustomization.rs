@@ -1,5 +1,8 @@
-//! The step that checks the `resources` of a `kustomization.yaml`. If the tree has no such file,
-//! the step looks for the expected kinds of objects instead.
+//! The step that checks the `resources` of a `kustomization.yaml`. If the folder with the manifests
+//! (the "tree") has no such file, the step looks for the expected kinds of objects instead.
+//!
+//! The step comes either from a user's own feature or from a built-in system. The "document" is the
+//! text from which the guarantees of a built-in system are taken.
 
 use crate::{
     manifest::{ManifestSet, Place},
@@ -15,7 +18,9 @@ async fn the_kustomization_lists(
     folder: String,
 ) -> StepResult {
     let rows = table_rows(step)?;
-    let expected: Vec<&str> = rows[1..].iter().map(|row| row[0].trim_start_matches("./")).collect();
+    let rows_below_header = &rows[1..];
+    let expected: Vec<&str> =
+        rows_below_header.iter().map(|row| row[0].trim_start_matches("./")).collect();
     let file = format!("{folder}/kustomization.yaml");
     if !world.stage.case.subject.system.tree.join(&file).is_file() {
         return check_resources_by_role(world, expected.len());
@@ -42,8 +47,8 @@ async fn the_kustomization_lists(
         .titled("the kustomization does not list an expected file");
         failures.push(failure.fixed_by(format!("Add {} to `resources`.", missing.join(", "))));
     }
-    // The built-in document says what must be listed, and does not forbid more. A team's table is
-    // the whole list of its own file.
+    // The document of a built-in system says what must be listed, and does not forbid more. In a
+    // user's own feature, the table is the whole list.
     if !extra.is_empty() && !world.stage.case.is_built_in() {
         let failure = Failure::violated_at(
             place,
@@ -65,15 +70,16 @@ fn listed_resources(set: &ManifestSet) -> Vec<&str> {
         .collect()
 }
 
-/// Finds the nine resources of the built-in document by their kind or role, in a tree that has
-/// another layout than the document.
+/// Checks that the manifests have the nine resources that the document lists. It finds them by
+/// their kind or role, because the tree has another layout than the document describes.
 fn check_resources_by_role(world: &mut World, expected_count: usize) -> StepResult {
     let set = world.stage.written()?;
     let redis = world.stage.redis()?;
     let namespace = redis.workload.namespace.as_str();
     let count = |kind: &str| count_in_namespace(&set, kind, namespace);
 
-    // A workload with a wrong address still counts. Another guarantee is about its address.
+    // Any other long-running workload counts, even with a wrong address for Redis. Another
+    // guarantee checks that address.
     let has_other_workload = set
         .workloads()
         .filter(|workload| workload.lasts() && workload.object.namespace() == namespace)
@@ -102,6 +108,7 @@ fn check_resources_by_role(world: &mut World, expected_count: usize) -> StepResu
         let place = Place::of_file(&world.stage.case.subject.system.manifests);
         let names = missing.join(", ");
         let message = format!("the manifests lack {names}");
+        // `titled` ignores a title that is too long, so the short one is set first as a fallback.
         return Err(Failure::violated_at(place, &message)
             .titled(&format!("the manifests lack {} of the expected parts", missing.len()))
             .titled(&message)

@@ -1,4 +1,9 @@
 //! Steps about what the manifests say of Redis: its fields, and what its data lies on.
+//!
+//! A failure has a message and a short title. `Failure::titled` ignores a title that is not valid,
+//! such as one that is too long, so a step may set a general title first and a detailed one after
+//! it. `declare!` states the properties of a step; `Implies` names a simpler check whose failure
+//! also makes the step fail.
 
 pub(super) mod claims;
 mod cluster;
@@ -35,10 +40,10 @@ declare!(redis_mounts_the_claim: Names(1, "claim"));
 #[then(expr = "Redis mounts the claim {string} at its data directory")]
 async fn redis_mounts_the_claim(world: &mut World, claim: String) -> StepResult {
     let (workload, redis) = checked_redis(world)?;
-    if let Some(unknown) = &redis.role.unknown_dir {
+    if let Some(unknown_dir) = &redis.role.unknown_dir {
         return Err(Failure::skipped(format!(
             "the manifests do not tell the data directory: {} ({})",
-            unknown.why, unknown.place
+            unknown_dir.why, unknown_dir.place
         )));
     }
 
@@ -48,8 +53,8 @@ async fn redis_mounts_the_claim(world: &mut World, claim: String) -> StepResult 
     require_data_on_claim(&set, &workload, &redis, &claim)
 }
 
-/// A mount below the data directory takes its part of the data away from the claim: `appendonlydir`
-/// on an emptyDir is lost with the pod.
+/// Fails if another writable volume is mounted below the data directory. The files under that mount
+/// are not on the claim: `appendonlydir` on an emptyDir is lost with the pod.
 fn require_no_mount_below_data(
     workload: &Object,
     redis: &RedisUnderTest,
@@ -94,7 +99,8 @@ fn require_writable_data(workload: &Object, redis: &RedisUnderTest) -> StepResul
         .fixed_by("Remove `readOnly` from the mount."))
 }
 
-/// `claim` may name a PersistentVolumeClaim or a claim template of a StatefulSet.
+/// Fails unless the data directory is on this claim. `claim` may name a PersistentVolumeClaim or a
+/// claim template of a StatefulSet.
 fn require_data_on_claim(
     set: &ManifestSet,
     workload: &Object,
@@ -102,14 +108,16 @@ fn require_data_on_claim(
     claim: &str,
 ) -> StepResult {
     let data = &redis.role.data;
-    if let Some(mounted) = redis.claim() {
-        let is_called_so = |object: &Object| object.name() == mounted && object.is_called(claim);
-        if mounted == claim || set.of_kind("PersistentVolumeClaim").any(is_called_so) {
+    if let Some(mounted_claim) = redis.claim() {
+        // The step may also write the claim as `KIND/NAME` or `NAMESPACE/NAME`.
+        let is_wanted_claim =
+            |object: &Object| object.name() == mounted_claim && object.is_called(claim);
+        if mounted_claim == claim || set.of_kind("PersistentVolumeClaim").any(is_wanted_claim) {
             return Ok(());
         }
-        let message = format!("the data directory {} is on the claim {mounted}", data.dir);
+        let message = format!("the data directory {} is on the claim {mounted_claim}", data.dir);
         return Err(Failure::violated_at(data.place.clone(), message)
-            .titled(&format!("the data directory is on another claim, {mounted}")));
+            .titled(&format!("the data directory is on another claim, {mounted_claim}")));
     }
 
     if let Volume::Template { name } = &data.volume
@@ -127,8 +135,8 @@ fn require_data_on_claim(
 }
 
 impl World {
-    /// Describes, for a title, the volume of the data directory and the setting `appendonly`.
-    /// `None` unless the volume is known to outlive the pod.
+    /// Describes the volume of the data directory and the setting `appendonly`, for the title of a
+    /// failure. Returns `None` unless the volume is known to outlive the pod.
     pub(crate) fn lasting_storage(&self) -> Option<String> {
         let role = self.stage.redis().ok()?.role;
         if !role.data.volume.outlives_the_pod() || role.unknown_dir.is_some() {
@@ -194,13 +202,18 @@ async fn redis_has_replicas(world: &mut World, replicas: i64, namespace: String)
     }
 
     // The API server's default is one replica.
-    let actual = workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let actual_replicas =
+        workload.json.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     if redis.workload.kind == "DaemonSet" {
         let failure =
             Failure::violated_at(workload.place.clone(), "a DaemonSet runs one Redis on each node");
         failures.push(failure.unsafely_fixed_by("Run Redis in a StatefulSet or a Deployment."));
-    } else if actual != replicas {
-        let count = if actual == 1 { "1 replica".to_owned() } else { format!("{actual} replicas") };
+    } else if actual_replicas != replicas {
+        let count = if actual_replicas == 1 {
+            "1 replica".to_owned()
+        } else {
+            format!("{actual_replicas} replicas")
+        };
         let failure =
             Failure::violated_at(workload.place_of("/spec/replicas"), format!("it has {count}"))
                 .titled(&format!("Redis has {count}, expected {replicas}"));
@@ -269,7 +282,7 @@ async fn the_probe_runs(
     let (workload, redis) = checked_redis(world)?;
     let pointer = format!("{}/{probe}Probe", redis.container_pointer());
     let command = unescaped(&command);
-    let Some(spec) = workload.json.pointer(&pointer) else {
+    let Some(probe_spec) = workload.json.pointer(&pointer) else {
         return Err(Failure::violated_at(
             workload.place_of(&pointer),
             format!("there is no {probe} probe"),
@@ -277,24 +290,26 @@ async fn the_probe_runs(
     };
 
     let mut failures = Vec::new();
-    let words: Vec<&str> = list(spec, "/exec/command").iter().filter_map(Value::as_str).collect();
+    let words: Vec<&str> =
+        list(probe_spec, "/exec/command").iter().filter_map(Value::as_str).collect();
     if !probe_exits_as(&words, &command) {
-        let runs = if words.is_empty() { "no command".into() } else { words.join(" ") };
+        let actual_command = if words.is_empty() { "no command".into() } else { words.join(" ") };
         let failure = Failure::violated_at(
             workload.place_of(&pointer),
-            format!("the {probe} probe runs {runs} and not {command}"),
+            format!("the {probe} probe runs {actual_command} and not {command}"),
         )
         .titled(&format!("the {probe} probe runs another command than expected"))
         .titled(&format!("the {probe} probe does not run just `{command}`"));
         failures.push(failure.fixed_by(format!("Let the `{probe}Probe` run `{command}`.")));
     }
 
+    // `default` is the value that Kubernetes uses if the field is absent.
     for (field, expected, default) in [
         ("initialDelaySeconds", delay, 0),
         ("periodSeconds", period, 10),
         ("timeoutSeconds", timeout, 1),
     ] {
-        let seconds = spec.get(field).and_then(Value::as_i64).unwrap_or(default);
+        let seconds = probe_spec.get(field).and_then(Value::as_i64).unwrap_or(default);
         if seconds != expected {
             let place = workload.place_of(&format!("{pointer}/{field}"));
             let failure = Failure::violated_at(
@@ -382,22 +397,23 @@ async fn redis_must_not_run_as_root(world: &mut World) -> StepResult {
     note_privileged_sidecars(world, &workload, &redis);
     let mut failures = Vec::new();
 
-    let of_pod = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
-    let of_container = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
-    let non_root = workload.json.pointer(&of_container).or_else(|| workload.json.pointer(&of_pod));
+    let pod_field = format!("{}/spec/securityContext/runAsNonRoot", redis.template);
+    let container_field = format!("{}/securityContext/runAsNonRoot", redis.container_pointer());
+    let non_root =
+        workload.json.pointer(&container_field).or_else(|| workload.json.pointer(&pod_field));
     if non_root != Some(&Value::Bool(true)) {
         let failure =
-            Failure::violated_at(workload.place_of(&of_container), "runAsNonRoot is not true");
+            Failure::violated_at(workload.place_of(&container_field), "runAsNonRoot is not true");
         failures.push(failure.fixed_by(
             "Set `runAsNonRoot: true`. The container starts only if its `runAsUser` is not 0.",
         ));
     }
 
-    let escalation =
+    let escalation_pointer =
         format!("{}/securityContext/allowPrivilegeEscalation", redis.container_pointer());
-    if workload.at(&escalation) != Some(&Value::Bool(false)) {
+    if workload.at(&escalation_pointer) != Some(&Value::Bool(false)) {
         let failure = Failure::violated_at(
-            workload.place_of(&escalation),
+            workload.place_of(&escalation_pointer),
             "allowPrivilegeEscalation is not false",
         );
         failures.push(failure.fixed_by("Set `allowPrivilegeEscalation: false`."));
@@ -426,8 +442,8 @@ fn note_privileged_sidecars(world: &mut World, workload: &Object, redis: &RedisU
 /// Returns the objects that may have persistent storage although the step forbids it: the other
 /// workloads, and the claims and volumes that they use.
 fn objects_allowed_storage(world: &World, set: &ManifestSet) -> StepResult<Vec<ObjectKey>> {
-    // The built-in document forbids storage for Redis only. A team that writes the step means every
-    // object, as it says.
+    // The requirements document of the built-in system forbids storage for Redis only. In a user's
+    // own feature the step applies to every object, as its text says.
     if !world.stage.case.is_built_in() {
         return Ok(Vec::new());
     }

@@ -1,5 +1,9 @@
-//! Finds the ports of a pod that are open to the outside, and decides for each whether it leads to
-//! Redis.
+//! Finds the ports of a pod that are open to the outside of the cluster, and decides for each
+//! whether it leads to Redis. The step in `exposure.rs` reports the result.
+//!
+//! A server is a Redis or a Sentinel. A listener is a container that accepts connections for a
+//! server: the server itself, a proxy, a web console or a tunnel. If the manifests leave a doubt,
+//! `Failure::unless` turns the violation into a skipped check.
 
 use super::endpoints::{self, SelectedPort};
 use crate::{
@@ -18,7 +22,7 @@ use serde_json::{Map, Value};
 /// The ways from outside the cluster to some Redis and Sentinel servers.
 #[derive(Default)]
 pub(super) struct Openings {
-    /// One for each way that leads to a server, or may lead to one.
+    /// One failure for each way that leads to a server, or may lead to one.
     pub(super) failures: Vec<Failure>,
     /// The tunnels, and the sidecars with an open port, that are not known to lead to a server.
     pub(super) sidecars: Vec<String>,
@@ -54,12 +58,14 @@ impl Openings {
         openings
     }
 
-    /// `known` are the tunnels of this workload that name a route to the servers. The routes of any
-    /// other tunnel may be configured outside the manifests.
-    fn add_tunnels(&mut self, workload: &Workload<'_>, known: &[&RedisListener]) {
+    /// Records each container of the workload that runs a tunnel. `routed_tunnels` are those that
+    /// name a route to the servers. The routes of any other tunnel may be configured outside the
+    /// manifests.
+    fn add_tunnels(&mut self, workload: &Workload<'_>, routed_tunnels: &[&RedisListener]) {
         for container in workload.containers().filter(is_tunnel) {
             let name = container.name();
-            let Some(tunnel) = known.iter().find(|tunnel| tunnel.id.pointer == container.pointer)
+            let Some(tunnel) =
+                routed_tunnels.iter().find(|tunnel| tunnel.id.pointer == container.pointer)
             else {
                 push_new(&mut self.sidecars, format!("container {name}"));
                 continue;
@@ -78,6 +84,8 @@ impl Openings {
         }
     }
 
+    /// Records an opening as a violation, a doubt or a sidecar, depending on the process behind its
+    /// port.
     fn add(&mut self, owner: PortOwner, failure: Failure) {
         match owner {
             PortOwner::Redis => self.failures.push(failure),
@@ -96,7 +104,7 @@ impl Openings {
 
 /// A way from outside into a pod.
 struct Opening {
-    /// `None` if it may lead to any port.
+    /// The port of the pod. `None` if the opening may lead to any port.
     port: Option<u16>,
     /// The failure to report if Redis is behind the port.
     failure: Failure,
@@ -208,8 +216,8 @@ impl ListeningPod<'_> {
         self.listeners.iter().flat_map(|listener| listener.ports.clone()).collect()
     }
 
-    /// Whether a Service for a port of Redis selects no workload, and would select this one with
-    /// more labels, such as `role: master`.
+    /// Whether the Service may select this pod once the pod gets more labels while it runs, such as
+    /// `role: master`. The Service must lead to a port of Redis, and select no workload yet.
     fn may_be_labelled_for(&self, set: &ManifestSet, service: &Object) -> bool {
         let selector = json::map(&service.json, "/spec/selector");
         if selector.is_empty() || service.namespace() != self.workload.object.namespace() {
@@ -227,7 +235,7 @@ impl ListeningPod<'_> {
     }
 }
 
-/// Guesses from the name of the container and of its image.
+/// Guesses whether the container is a proxy, from its name and the name of its image.
 fn looks_like_proxy(container: &Container<'_>) -> bool {
     let names = format!("{} {}", container.name(), container.image().base());
     ["proxy", "redis", "tls", "tunnel", "webdis"].iter().any(|word| names.contains(word))
@@ -321,7 +329,8 @@ fn service_openings(set: &ManifestSet, pod: &ListeningPod<'_>) -> Vec<Opening> {
         else {
             continue;
         };
-        // A proxy or console has a port such as 80, which says nothing about an unknown address.
+        // Only the port suggests that the Service leads to this pod. That is too weak for a proxy
+        // or console, which has a common port such as 80.
         if doubt.is_some() && pod.servers.is_empty() {
             continue;
         }
@@ -373,7 +382,8 @@ fn exposures_of<'set>(set: &'set ManifestSet, service: &'set Object) -> Vec<Expo
     exposures
 }
 
-/// Returns the ports of the Service that the route names, or all if it names none.
+/// Returns the entries in `ports` of the Service that the route, such as an Ingress, mentions by
+/// number or name. Returns all entries if it mentions none.
 fn opened_ports<'s>(service: &'s Object, route: &Object) -> Vec<&'s Value> {
     let entries = json::list(&service.json, "/spec/ports");
     let text = format!("{} {}", route.json["spec"], route.json["data"]);
@@ -396,6 +406,7 @@ fn violation(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
     let Exposure { object, pointer, how } = exposure;
     let key = object.key();
     let message = format!("{key} {how}");
+    // `titled` ignores a title that is too long, so the short one is set first as a fallback.
     let failure = Failure::violated_at(object.place_of(pointer), &message)
         .titled(&format!("{key} exposes Redis"))
         .titled(&message);
@@ -408,7 +419,9 @@ fn violation(pod: &ListeningPod<'_>, exposure: &Exposure<'_>) -> Failure {
         ));
     }
 
-    let fix = match pointer.rsplit('/').next().unwrap_or_default() {
+    // The pointer is empty if a whole object, such as an Ingress, exposes the pod.
+    let exposing_field = pointer.rsplit('/').next().unwrap_or_default();
+    let fix = match exposing_field {
         "type" => format!("Give {key} `type: ClusterIP`."),
         "" => format!("Remove the route to Redis from {key}."),
         field => format!("Remove `{field}` from {key}."),

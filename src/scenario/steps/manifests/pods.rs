@@ -1,5 +1,8 @@
-//! The step that checks that every pod has the objects that it refers to. Also builds the
+//! The step that checks that every pod has the objects that it refers to. This file also builds the
 //! standalone pods that other steps start, and finds their addresses.
+//!
+//! If a pod refers to an object that no file defines, the run generates one, called a stand-in. The
+//! target is the cluster, or its substitute, on which the scenario runs.
 
 use crate::{
     base::{assumption::AssumptionKind, wait::Look},
@@ -63,16 +66,18 @@ impl ScenarioStage {
 }
 
 async fn poll_address(target: &dyn Target, pod: &ObjectKey) -> StepResult<Look<String>> {
-    let Some(live) = target.get(pod).await? else {
+    let Some(live_pod) = target.get(pod).await? else {
         return Ok(Look::NotYet("it is not there".into()));
     };
-    if let Some(obstacle) = permanent_obstacle(&live, "", RESTARTS) {
+    // A missing image would count as permanent for the main container, so none is named as such.
+    let main_container = "";
+    if let Some(obstacle) = permanent_obstacle(&live_pod, main_container, RESTARTS) {
         return Err(Failure::broken(format!("{pod} does not start: {}", obstacle.words)));
     }
 
-    match live["status"]["podIP"].as_str() {
-        Some(address) if holds(&live, "Ready") => Ok(Look::Ready(address.to_owned())),
-        _ => Ok(Look::NotYet(live["status"].to_string())),
+    match live_pod["status"]["podIP"].as_str() {
+        Some(address) if holds(&live_pod, "Ready") => Ok(Look::Ready(address.to_owned())),
+        _ => Ok(Look::NotYet(live_pod["status"].to_string())),
     }
 }
 
@@ -91,6 +96,8 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> StepResult {
         .collect();
 
     if let Err(failure) = require_objects_in_manifests(&world.stage) {
+        // The stand-ins are the violation here, so they must not excuse it as a difference from
+        // production.
         world.stage.assumed.withdraw(AssumptionKind::Invented);
         return Err(failure.fixed_by(
             "Add the missing object to the resources, or correct the name by which the pod refers \
@@ -106,13 +113,15 @@ async fn every_pod_has_what_it_asks_for(world: &mut World) -> StepResult {
     world.stage.watch(timeout, "every workload to have its pods".into(), poll).await
 }
 
-/// Whether the object is a workload that is neither scaled to zero nor due at another time.
+/// Whether the object is a workload that starts pods at once: it is no CronJob, and is not scaled
+/// to zero.
 fn wants_pods_now(object: &Object) -> bool {
     object.kind() != "CronJob"
         && Workload::of(object).is_some_and(|workload| workload.replicas() != Some(0))
 }
 
-/// Ready once each workload has pods, and the kubelet has tried to start all their containers.
+/// Returns `Look::Ready` once each workload has pods, and the kubelet has tried to start all their
+/// containers.
 async fn poll_pods_started(
     target: &dyn Target,
     applied: &Applied,
@@ -142,16 +151,16 @@ async fn require_images(
     let is_scaled_to_zero =
         pods.is_empty() && target.get(key).await?.is_some_and(|live| live["spec"]["replicas"] == 0);
     if is_scaled_to_zero
-        && let Some(left_out) = applied.without_program.iter().find(|entry| entry.owner == *key)
+        && let Some(unstarted) = applied.without_program.iter().find(|entry| entry.owner == *key)
     {
-        return Err(missing_image(left_out, &left_out.container));
+        return Err(missing_image(unstarted, &unstarted.container));
     }
 
     // After an init container that was not started, no other container starts.
     for status in pods.iter().flat_map(ContainerStatus::all) {
         let blocks_pod = status.kind != ContainerKind::Main && status.lacks_image();
-        if blocks_pod && let Some(left_out) = applied.left_out(key, status.name) {
-            return Err(missing_image(left_out, &left_out.container));
+        if blocks_pod && let Some(unstarted) = applied.left_out(key, status.name) {
+            return Err(missing_image(unstarted, &unstarted.container));
         }
     }
     Ok(())
@@ -160,15 +169,16 @@ async fn require_images(
 /// Fails if pods start only because a stand-in replaces an object that the manifests should have.
 fn require_objects_in_manifests(stage: &ScenarioStage) -> StepResult {
     let set = stage.set()?;
-    let written = stage.written()?;
+    let user_manifests = stage.written()?;
 
     let mut failures = Vec::new();
     for stand_in in set.objects.iter().filter(|object| stage.is_stand_in(&object.key())) {
         let must_be_in_manifests = match stand_in.kind() {
             "ServiceAccount" => true,
-            "ConfigMap" if written.of_kind("ConfigMap").next().is_none() => true,
-            // A team that writes this step asks for all of them. The built-in document lists only a
-            // ServiceAccount and one ConfigMap.
+            "ConfigMap" if user_manifests.of_kind("ConfigMap").next().is_none() => true,
+            // In a user's own feature, the step asks for every ConfigMap and Secret. The
+            // requirements document of the built-in system lists only a ServiceAccount and one
+            // ConfigMap.
             "ConfigMap" | "Secret" => !stage.case.is_built_in(),
             _ => false,
         };

@@ -1,4 +1,7 @@
-//! Steps about Secrets in the manifests.
+//! The step that checks a value in a Secret of the manifests.
+//!
+//! It reads only the manifests that the user wrote. A stand-in, which the run generates for a
+//! Secret that is in no file, does not count.
 
 use crate::{
     manifest::{ManifestSet, ObjectKey, Place},
@@ -16,16 +19,16 @@ async fn the_secret_s_key_is(
     secret: String,
     expected: String,
 ) -> StepResult {
-    let set = world.stage.written()?;
+    let user_manifests = world.stage.written()?;
     // A pod cannot use a Secret of another namespace.
     let namespace = world.stage.redis()?.workload.namespace;
-    let wanted = ObjectKey { kind: "Secret".into(), namespace, name: secret.clone() };
-    let Some(object) = set.get(&wanted) else {
-        return Err(missing_secret(world, &set, &wanted, &key));
+    let secret_id = ObjectKey { kind: "Secret".into(), namespace, name: secret.clone() };
+    let Some(object) = user_manifests.get(&secret_id) else {
+        return Err(missing_secret(world, &user_manifests, &secret_id, &key));
     };
 
     let Some((value, pointer)) = object.entries().remove(&key) else {
-        let message = format!("{wanted} has no key {key} with a text");
+        let message = format!("{secret_id} has no key {key} with a text");
         return Err(Failure::violated_at(object.place.clone(), message));
     };
     if value != expected {
@@ -39,15 +42,17 @@ async fn the_secret_s_key_is(
     Ok(())
 }
 
-/// The failure for a Secret that is not in the manifests. `key` is the entry that the step wanted.
+/// Returns the failure for a Secret that is not in the manifests. `key` is the entry that the step
+/// wanted.
 fn missing_secret(world: &World, set: &ManifestSet, secret: &ObjectKey, key: &str) -> Failure {
-    // A Secret is usually kept outside the files. It is a mistake if it is in the wrong namespace,
-    // or if the applications do not use it.
+    // A Secret is usually kept outside the files, so its absence alone is no error. It is an error
+    // if the Secret is in the wrong namespace, or if the applications do not use it. A Secret that
+    // a pod uses has a stand-in, and manifests with a single workload have no application.
     let may_be_kept_outside = world.stage.is_stand_in(secret) || set.workloads().count() == 1;
     let is_in_other_namespace = set.of_kind("Secret").any(|other| other.name() == secret.name);
 
-    // A team that writes this step says that its files hold the Secret. The built-in document does
-    // not.
+    // In a user's own feature, this step says that the files hold the Secret. The requirements
+    // document of a built-in system does not say so, and the step then counts as not tested.
     if world.stage.case.is_built_in() && may_be_kept_outside && !is_in_other_namespace {
         return Failure::unsupported(Capability::Field(key.to_owned()), supply_advice(secret));
     }

@@ -1,5 +1,9 @@
-//! Runs a shell command on this machine, with the addresses and the login of the deployment in its
-//! environment. It runs in the same way as a block of a runbook.
+//! Runs a user's shell command on this machine, with the addresses and the login of the deployment
+//! in its environment.
+//!
+//! The command runs in the same way as a `bash` block of a runbook, which is a Markdown file with
+//! procedures. It cannot reach pods directly, so it connects to loopback ports that a client pod
+//! relays.
 
 use crate::{
     manifest::{
@@ -38,7 +42,7 @@ pub(crate) struct LocalCommand {
     environment: BTreeMap<String, String>,
     /// The client pod that relays the connections.
     client: Arc<Client>,
-    /// Set once the team's code has used the deployment.
+    /// Set once the user's own code has opened a connection to the deployment or called `kubectl`.
     reached: Arc<AtomicBool>,
 }
 
@@ -71,6 +75,7 @@ pub(in crate::scenario::steps) async fn local_command(
     let runbook = Runbook::with_scope(std::env::temp_dir(), scope)
         .map_err(|error| Failure::broken(error.to_string()))?;
     let block = Block {
+        // Line 1 of the generated script is the trap that records which line fails.
         place: Place { line: 2, ..Place::of_file("bash") },
         heading: String::new(),
         id: None,
@@ -145,7 +150,8 @@ fn service_variables(
     for (suffix, value) in values {
         let name =
             format!("{service}_SERVICE_{suffix}").to_ascii_uppercase().replace(['-', '.'], "_");
-        // Perhaps no API server has checked the names, and one with `=` would set any variable.
+        // The names in the manifests may never have been validated by an API server, and a name
+        // with `=` could set any variable.
         if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
             variables.push((name, value));
         }
@@ -162,22 +168,27 @@ impl LocalCommand {
             .run(&self.block, target, &self.folder, &self.environment, COMMAND_TIMEOUT)
             .await
             .map_err(|error| Failure::broken(format!("{:#}", anyhow::Error::from(error))))?;
-        self.reached.fetch_or(!output.calls.is_empty(), Ordering::Relaxed);
+        let has_called_tool = !output.calls.is_empty();
+        self.reached.fetch_or(has_called_tool, Ordering::Relaxed);
 
-        let broken = |reason: String| Err(Failure::broken(format!("`{}` {reason}", self.script)));
+        let inconclusive =
+            |reason: String| Err(Failure::broken(format!("`{}` {reason}", self.script)));
+        // A "trouble" is a failure that is not the fault of the command.
         if let Some(trouble) = output.trouble() {
-            return broken(format!("could not be tested: {trouble}"));
+            return inconclusive(format!("could not be tested: {trouble}"));
         }
         match output.ended {
             Ended::Code(0) => Ok((0, output.stdout, output.stderr)),
             // The shell's codes for "not executable" and "not found".
-            Ended::Code(126 | 127) => broken(format!("cannot be run: {}", output.stderr.trim())),
-            Ended::Code(_) if self.client.has_ended() => {
-                broken("failed, but the client pod that relays its connections has ended".into())
+            Ended::Code(126 | 127) => {
+                inconclusive(format!("cannot be run: {}", output.stderr.trim()))
             }
+            Ended::Code(_) if self.client.has_ended() => inconclusive(
+                "failed, but the client pod that relays its connections has ended".into(),
+            ),
             Ended::Code(code) => Ok((code, output.stdout, output.stderr)),
             ended @ (Ended::Signal(_) | Ended::OutOfTime(_)) => {
-                broken(format!("gave no answer: {ended}"))
+                inconclusive(format!("gave no answer: {ended}"))
             }
         }
     }

@@ -1,5 +1,8 @@
-//! Runs steps that a team's code gives as text. They join the scenario, so that later steps see
-//! them as if the feature had them.
+//! Runs built-in steps at the request of a user's own Rust code, which gives them as Gherkin text.
+//!
+//! The steps are inserted into the running scenario, so that later steps see them as if the feature
+//! file had them. A definition is a step that stands for a list of other steps. To expand a step is
+//! to replace it by that list, and to bind a step is to find its Rust function.
 
 use super::register::RustStep;
 use crate::{
@@ -49,8 +52,8 @@ fn plain_steps(text: &str) -> Option<Vec<gherkin::Step>> {
     Some(scenario.steps.clone())
 }
 
-/// Converts a step that the team's own Cucumber has parsed, and the later ones, to Gherkin steps.
-/// A `None` in `later` is a step that the team's code implements.
+/// Converts a step that the user's own Cucumber has parsed, and the later steps of its scenario, to
+/// Gherkin steps. A `None` in `later` is a step that the user's code implements.
 pub(super) fn restore_steps(
     world: &World,
     step: ParsedStep,
@@ -60,7 +63,8 @@ pub(super) fn restore_steps(
     for parsed in [Some(step)].into_iter().chain(later) {
         let mut step = match parsed {
             Some(parsed) => restore_step(world, parsed)?,
-            // The copy of the running Rust step stands for the team's code.
+            // While a Rust step runs, `run_rust_step` keeps a copy of it as the next step of the
+            // scenario. That copy serves as a placeholder for the user's step.
             None => world.stage.case.scenario.steps[world.step + 1].clone(),
         };
         step.position.line = steps.len() + 1;
@@ -78,7 +82,8 @@ fn restore_step(world: &World, parsed: ParsedStep) -> StepResult<gherkin::Step> 
     Ok(gherkin::Step { docstring: doc_string, table, ..step })
 }
 
-/// Shows all text of the step to the redactor, so that it can hide the secrets in it.
+/// Shows all text of the step to the redactor, so that the redactor can hide the secrets in that
+/// text.
 fn learn_secrets(world: &World, step: &ParsedStep) {
     let redactor = world.evidence().redactor();
     redactor.learn_from_output(step.line.as_bytes());
@@ -90,8 +95,8 @@ fn learn_secrets(world: &World, step: &ParsedStep) {
     }
 }
 
-/// Runs the `due` steps. The `later` ones are in the scenario meanwhile, so that a step can prepare
-/// for them.
+/// Runs the `due` steps now, and stops at the first failure. The `later` steps do not run. They are
+/// in the scenario only meanwhile, so that a step can look ahead and prepare for them.
 pub(super) async fn run_steps(
     world: &mut World,
     due: &[gherkin::Step],
@@ -106,6 +111,8 @@ pub(super) async fn run_steps(
         .map_err(|error| Failure::broken(error.to_string()))?;
     let bound_steps = bind_due_steps(world, &steps, due, &definitions)?;
 
+    // Insert all steps after the current one. The scenario's level of access to the cluster (its
+    // "manner") must stay the same.
     let first_index = world.step + 1;
     let mut case = world.stage.case.clone();
     Arc::make_mut(&mut case.scenario).steps.insert(first_index, steps.clone());
@@ -124,6 +131,7 @@ pub(super) async fn run_steps(
         }
     }
 
+    // Take the steps that did not run out of the scenario again.
     let not_run = world.step + 1..first_index + steps.len();
     Arc::make_mut(&mut world.stage.case.scenario).steps.remove(not_run);
     result
@@ -168,6 +176,7 @@ fn bind_step(
     }
     match BoundStep::for_step(step) {
         Ok(Some(bound)) => {
+            // Validate the parameters of the step.
             inspect(step)?;
             Ok(bound)
         }
@@ -179,25 +188,27 @@ fn bind_step(
     }
 }
 
-/// Runs one step. A check whose premise did not occur fails at once, because a plain test has no
-/// later moment at which to report that.
+/// Runs one step. A premise is something that must have happened for a check to prove anything,
+/// such as a failover. A check whose premise is not met fails at once here, because a plain Rust
+/// test has no later moment at which to report that.
 async fn run_step(world: &mut World, step: &gherkin::Step, bound: &BoundStep) -> StepResult {
     world.evidence().timeline("inner-step", serde_json::json!({ "text": with_keyword(step) }));
     world.stage.assumed.begin_step();
-    let unmet_before = world.grounds.unmet.len();
+    let earlier_unmet_count = world.grounds.unmet.len();
 
     if let Err(failure) = bound.call(world).await {
         return Err(with_fix(world, bound, failure).await);
     }
 
     assumed::check_pass_against_assumptions(&world.stage)?;
-    match world.grounds.unmet.get(unmet_before) {
+    match world.grounds.unmet.get(earlier_unmet_count) {
         Some(premise) => Err(Failure::skipped(premise.reason())),
         None => Ok(()),
     }
 }
 
-/// Fails if the checks hold only in part. Cucumber could only show that as passed.
+/// Fails if the checks hold only in part, because a step left something out. The user's Cucumber
+/// could only show such a result as passed.
 pub(super) fn require_complete(world: &World) -> StepResult {
     for qualifier in assumed::check_pass_against_assumptions(&world.stage)? {
         if let Qualifier::NotAsked { reason, .. } = qualifier {
@@ -207,11 +218,12 @@ pub(super) fn require_complete(world: &World) -> StepResult {
     Ok(())
 }
 
-/// Returns the notes and warnings that a report would print for a passed scenario, without those
+/// Returns the notes and warnings that a report would print for a passed scenario, except those
 /// that an earlier call returned.
 pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     let mut notes = Vec::new();
-    // If this fails, the step itself has failed.
+    // A qualifier is a limitation of the pass. An error can be ignored here, because it has made
+    // the step itself fail.
     for qualifier in assumed::check_pass_against_assumptions(&world.stage).unwrap_or_default() {
         notes.push(match qualifier {
             Qualifier::NotAsked { reason, .. } => format!("holds in part: {reason}"),
@@ -220,7 +232,8 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     }
     for warning in recommendations::warnings(world) {
         let message = format!("warning: {}", warning.text);
-        notes.push(ScenarioRequestError::explained(&message, &[warning], false).text);
+        let is_violation = false;
+        notes.push(ScenarioRequestError::explained(&message, &[warning], is_violation).text);
     }
 
     let mut redacted: Vec<String> =
@@ -230,7 +243,7 @@ pub(super) fn new_notes(world: &mut World) -> Vec<String> {
     redacted
 }
 
-/// The notes that the team's code has received.
+/// The notes that the user's code has already received.
 #[derive(Default)]
 struct ShownNotes(BTreeSet<String>);
 
