@@ -1,8 +1,9 @@
 //! Recognises failures that come from the stand-in for an image, and not from the manifests.
 //!
 //! If an image cannot be pulled, programs of this machine run in its place. Such a *stand-in* may
-//! lack a tool, a module or a setting that the image has. This file finds that in logs and records
-//! it as an assumption. `base::assumption` decides what follows for the result.
+//! lack a tool, a module or a setting that the image has. This file finds such a *gap* in logs and
+//! records it as an *assumption*: a known difference between the test run and production.
+//! `base::assumption` decides whether the failure then counts as "not tested".
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind},
@@ -16,7 +17,7 @@ use crate::{
     targets::{Applied, image::Programs},
 };
 
-/// The exit codes of a process that was stopped: it exited gracefully, or by SIGKILL or SIGTERM.
+/// The exit codes of a process that was stopped: by a graceful exit, by SIGKILL and by SIGTERM.
 const STOP_EXIT_CODES: [i32; 3] = [0, 137, 143];
 
 /// The programs that may have run in the place of an image.
@@ -29,9 +30,11 @@ pub(crate) struct ImageStandIn<'a> {
 
 /// Something that a stand-in lacks, and that the real image may have.
 pub(crate) struct StandInGap {
+    /// The gap as a difference between this run and production.
     pub(crate) record: Assumption,
     /// The line of output that shows what is missing.
     line: String,
+    /// The sentences that tell the user how to get the container tested.
     remedy: String,
 }
 
@@ -44,9 +47,10 @@ impl StandInGap {
 }
 
 impl From<StandInGap> for FactSource {
-    fn from(StandInGap { mut record, remedy, .. }: StandInGap) -> Self {
-        record.text.push_str(", which the image may have");
-        Self::assumed(record, remedy)
+    fn from(gap: StandInGap) -> Self {
+        let mut assumption = gap.record;
+        assumption.text.push_str(", which the image may have");
+        Self::assumed(assumption, gap.remedy)
     }
 }
 
@@ -76,8 +80,8 @@ impl<'a> ImageStandIn<'a> {
 
         let mut lines = vec![error];
         lines.extend(log.iter().map(String::as_str));
-        if let Some(lack) = self.lacks_program(lines.iter().copied()) {
-            return Some(lack);
+        if let Some(gap) = self.lacks_program(lines.iter().copied()) {
+            return Some(gap);
         }
         if let Some(line) = lines.iter().find(|line| Logged::ModuleNotOpened.is_in(line)) {
             return Some(self.lack("a module", line));
@@ -107,7 +111,7 @@ impl<'a> ImageStandIn<'a> {
         Some(StandInGap { remedy: remedy.to_owned(), ..self.lack("a library", line) })
     }
 
-    /// Blames every crash of PostgreSQL on the stand-in. It has another version and fewer
+    /// Blames every crash of PostgreSQL on the stand-in. The stand-in has another version and fewer
     /// extensions, so none of its crashes says anything about the image.
     fn lacks_postgres_feature(self, log: &[String]) -> Option<StandInGap> {
         if !Programs::is_postgres(self.image) {
@@ -116,14 +120,15 @@ impl<'a> ImageStandIn<'a> {
         Some(self.lack("something that it needs to start", &log.join(" / ")))
     }
 
-    /// Finds a command that a start script could not find. The image may have it at any path.
+    /// Finds a command that a start script could not find. Unlike in [`Self::lacks_tool`], the
+    /// command counts whatever its path is, because the image may have it anywhere.
     pub(crate) fn lacks_program<'l>(
         self,
         log: impl IntoIterator<Item = &'l str>,
     ) -> Option<StandInGap> {
         for line in log {
-            if let Some(lack) = self.lacks_tool([line]) {
-                return Some(lack);
+            if let Some(gap) = self.lacks_tool([line]) {
+                return Some(gap);
             }
             if let Some(command) = missing_command(line) {
                 return Some(self.lack(command, line));
@@ -180,33 +185,36 @@ impl<'a> ImageStandIn<'a> {
 
     /// Finds a setting that the stand-in refuses, and that the image's Redis may know.
     fn lacks_setting(self, log: &[String]) -> Option<StandInGap> {
-        let error = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
+        let error_line = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
         let refused_names: Vec<&str> = log
             .iter()
             .flat_map(|line| refused_lines(line))
             .filter_map(|line| line.split([' ', '\'']).next())
             .collect();
-        let first = refused_names.first()?;
+        let first_name = refused_names.first()?;
 
-        // Redis 8 names all settings that it refuses. One typo among them stops the image too.
+        // Redis 8 names all settings that it refuses. If one of them is a typo, the real image
+        // would not start either.
         if !refused_names.iter().all(|name| self.image_may_know(name)) {
             return None;
         }
-        Some(self.lack(&format!("the setting {first}"), error.trim_end_matches(':')))
+        Some(self.lack(&format!("the setting {first_name}"), error_line.trim_end_matches(':')))
     }
 
+    /// Whether the Redis in the real image may accept a setting that the stand-in refuses.
     fn image_may_know(self, setting: &str) -> bool {
         let may_be_of_other_version = self.is_other_version && is_plausible_setting(setting);
         may_be_of_other_version || ImageRef::parse(self.image).adds_setting(setting)
     }
 
-    /// Records that the stand-in lacks something, with the usual remedy.
+    /// Returns the gap that the stand-in lacks `missing`, as the log line `line` shows. The gap has
+    /// the usual remedy.
     fn lack(self, missing: &str, line: &str) -> StandInGap {
         let remedy = "Run with access to the registry, or name a program under `images:` in the \
                       config file.";
         let text = format!("the stand-in for {} lacks {missing}", self.image);
-        let record = Assumption::hindering(AssumptionKind::StandIn, self.image, text);
-        StandInGap { record, line: line.to_owned(), remedy: remedy.to_owned() }
+        let assumption = Assumption::hindering(AssumptionKind::StandIn, self.image, text);
+        StandInGap { record: assumption, line: line.to_owned(), remedy: remedy.to_owned() }
     }
 }
 
@@ -218,6 +226,7 @@ fn is_plausible_setting(name: &str) -> bool {
 
     let has_usual_form = name.contains('-')
         && name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-');
+    // `meant_setting` returns the common setting of which the name is a misspelling.
     has_usual_form && meant_setting(name).is_none()
 }
 
@@ -235,20 +244,21 @@ fn missing_command(line: &str) -> Option<&str> {
     Some(last_word.trim_matches('"'))
 }
 
-/// Returns how a symptom is known. It counts as observed unless a stand-in, or a policy that the
-/// run does not enforce, may have caused it.
+/// Returns how certain it is that a symptom (something that went wrong in a run) also occurs in
+/// production. It counts as observed, unless it may come from a stand-in or from a network policy
+/// that the run does not enforce.
 pub(super) fn symptom_source(context: &SymptomContext<'_>) -> FactSource {
-    let lack = missing_probe_tool(context)
+    let gap = missing_probe_tool(context)
         .or_else(|| unsupported_data_format(context))
         .or_else(|| stricter_protected_mode(context));
-    match lack {
-        Some(lack) => FactSource::from(lack),
+    match gap {
+        Some(gap) => FactSource::from(gap),
         None => unenforced_policy(context).unwrap_or(FactSource::Observed),
     }
 }
 
-/// Detects a stand-in that refuses other hosts where the image may admit them. Before Redis 7 a
-/// `bind` admits them, and a vendor's image has its own default.
+/// Detects a stand-in whose protected mode refuses other hosts, where the real image may admit
+/// them. Before Redis 7, a `bind` setting admits other hosts. A vendor's image has its own default.
 fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
@@ -270,7 +280,7 @@ fn stricter_protected_mode(context: &SymptomContext<'_>) -> Option<StandInGap> {
 /// Detects servers that never reached each other, although a policy that the run does not enforce
 /// may allow their traffic.
 fn unenforced_policy(context: &SymptomContext<'_>) -> Option<FactSource> {
-    let why = context.facts.usage.unknown_policy.as_ref()?;
+    let why_unknown = context.facts.usage.unknown_policy.as_ref()?;
     let was_healthy = context.observation.before.problems.is_empty();
     if was_healthy {
         return None;
@@ -293,10 +303,10 @@ fn unenforced_policy(context: &SymptomContext<'_>) -> Option<FactSource> {
         return None;
     }
 
-    let text = format!("a NetworkPolicy isolates Redis, and {why}");
-    let record = Assumption::hindering(AssumptionKind::Ignored, "a policy", text);
+    let text = format!("a NetworkPolicy isolates Redis, and {why_unknown}");
+    let assumption = Assumption::hindering(AssumptionKind::Ignored, "a policy", text);
     let remedy = "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.";
-    Some(FactSource::assumed(record, remedy))
+    Some(FactSource::assumed(assumption, remedy))
 }
 
 /// Detects a server that is down because its probe or hook does not find a tool.
@@ -316,19 +326,20 @@ fn missing_probe_tool(context: &SymptomContext<'_>) -> Option<StandInGap> {
     stand_in.lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
 }
 
-/// Whether the member's last run ended in an error or out of memory, rather than being stopped.
+/// Whether a Redis or Sentinel container last ended in an error or out of memory, rather than being
+/// stopped.
 fn failed_by_itself(member: &Member) -> bool {
     let Some((reason, exit_code)) = &member.last_exit else { return false };
     reason == "OOMKilled" || !STOP_EXIT_CODES.contains(exit_code)
 }
 
 /// Detects a stand-in that refuses data files after an upgrade, although the new image reads them.
-/// Redis 7.0 does so in the place of `redis:7`.
+/// That happens, for example, when a local Redis 7.0 stands in for `redis:7`.
 fn unsupported_data_format(context: &SymptomContext<'_>) -> Option<StandInGap> {
     let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let line = context.logs().find_map(|log| log.find(Logged::UnreadableFormat))?;
-    let readable = ImageRef::parse(new_image).reads_files_of(&ImageRef::parse(old_image));
-    if readable != Some(FileCompatibility::Yes) {
+    let compatibility = ImageRef::parse(new_image).reads_files_of(&ImageRef::parse(old_image));
+    if compatibility != Some(FileCompatibility::Yes) {
         return None;
     }
 

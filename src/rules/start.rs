@@ -1,5 +1,8 @@
 //! The rule for manifests that cannot be read or applied. It finds the fields that the API server
 //! would refuse, and repairs them with the nearest valid value.
+//!
+//! A *finding* is a problem as the report shows it, and a [`Refusal`] is one refused field with the
+//! reason. `facts` describes the manifests from the view of one Redis.
 
 use crate::{
     manifest::{
@@ -30,19 +33,22 @@ pub(super) const RULE: CauseRule = CauseRule {
     ..CauseRule::UNKNOWN
 };
 
+// The limits of Kubernetes, in characters.
 const LONGEST_PORT_NAME: usize = 15;
 const LONGEST_LABEL: usize = 63;
 
+/// Predicts from the manifests that the API server refuses the Redis or an object that it needs.
 fn check(facts: &ManifestFacts<'_>) -> Option<Explanation> {
     let workload = facts.object()?;
-    if workload.obstacle().is_some() {
+    let is_untestable = workload.obstacle().is_some();
+    if is_untestable {
         return None;
     }
     explain_padded_image(facts, workload).or_else(|| explain_refused_object(facts, workload))
 }
 
-/// Reports whitespace around an image name. The API server takes such a template, and refuses each
-/// of its pods.
+/// Reports whitespace around an image name. The API server accepts such a pod template, but refuses
+/// each pod that is made from it.
 fn explain_padded_image(facts: &ManifestFacts<'_>, workload: &Object) -> Option<Explanation> {
     let container = Workload::of(workload)?.containers().find(has_padded_image)?;
     let why = "the API server refuses its pods: the image must not have leading or trailing \
@@ -58,6 +64,7 @@ fn has_padded_image(container: &Container<'_>) -> bool {
 /// Reports the first object that the API server refuses, among the workload, the Secrets that it
 /// names and its Services.
 fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Option<Explanation> {
+    // Any string in the spec may be the name of a Secret.
     let mut texts = Vec::new();
     every_text(&workload.json["spec"], &mut texts);
     let names: BTreeSet<&str> = texts.into_iter().collect();
@@ -70,19 +77,19 @@ fn explain_refused_object(facts: &ManifestFacts<'_>, workload: &Object) -> Optio
 
     for object in objects {
         let Some(refusal) = object.refusals().into_iter().next() else { continue };
-        let refused = if object.kind() == workload.kind() {
+        let refused_name = if object.kind() == workload.kind() {
             "it".to_owned()
         } else {
             object.key().to_string()
         };
-        let why = format!("the API server refuses {refused}: {}", refusal.reason);
+        let why = format!("the API server refuses {refused_name}: {}", refusal.reason);
         return Some(facts.warn(why).at(refusal.place).fails(FactSource::Written));
     }
     None
 }
 
-/// Returns the Services that select the object's pods. A Compose service has none, because its
-/// Services are in no file.
+/// Returns the Services that select the object's pods. Returns none for a service of a Compose
+/// file, because the user has not written its Kubernetes Services.
 fn services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object> {
     if object.is_of_compose() {
         return Vec::new();
@@ -93,17 +100,18 @@ fn services<'s>(set: &'s ObjectIndex<'s>, object: &'s Object) -> Vec<&'s Object>
         .collect()
 }
 
-/// Returns the finding for a refused object, if it is a Service of this workload that any cluster
-/// would refuse.
+/// Returns the finding for an object that the cluster refused during a run. `None` unless the
+/// object is a Service of this workload that any cluster would refuse.
 pub(crate) fn refused_service(
     set: &ObjectIndex<'_>,
     workload: &ObjectKey,
-    refused: &ObjectKey,
+    refused_key: &ObjectKey,
 ) -> Option<Finding> {
-    let service =
-        services(set, set.get(workload)?).into_iter().find(|service| service.key() == *refused)?;
+    let service = services(set, set.get(workload)?)
+        .into_iter()
+        .find(|service| service.key() == *refused_key)?;
     let Refusal { place, reason, .. } = service.refusals().into_iter().next()?;
-    let text = format!("The API server refuses {refused}: {reason}.");
+    let text = format!("The API server refuses {refused_key}: {reason}.");
     Some(super::failed_start(workload.to_string(), text, Some(place)))
 }
 
@@ -144,6 +152,7 @@ fn update_references(objects: &[&Object], old: Option<&Value>, new: &Value) -> V
 
 /// Whether a JSON pointer leads into `labels` or `matchLabels`.
 fn is_label(pointer: &str) -> bool {
+    // Without its first letter, the word matches both spellings.
     pointer.contains("abels/")
 }
 
@@ -158,12 +167,13 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
     };
 
     if let Some((_, supported)) = refusal.reason.split_once("supported values: ") {
-        // Every second part is between quotes.
+        // The list reads `"Always", "Never"`, so every second part is a value.
         let choices = supported.split('"').skip(1).step_by(2);
         return choices.min_by_key(|choice| strsim::levenshtein(choice, text)).map(Into::into);
     }
     if is_label(pointer) || pointer.contains("/selector/") {
-        return Some(sanitize_name(text, "._", LONGEST_LABEL).into());
+        let allowed_punctuation = "._";
+        return Some(sanitize_name(text, allowed_punctuation, LONGEST_LABEL).into());
     }
     if let Ok(number) = text.parse::<i64>() {
         return Some(number.into());
@@ -175,25 +185,28 @@ fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
 }
 
 /// Makes a name of at most `max_length` characters that begins and ends with a letter or a digit.
-/// Each run of other characters becomes a `-`, except for the `allowed` ones.
-fn sanitize_name(text: &str, allowed: &str, max_length: usize) -> String {
+/// The characters in `allowed_punctuation` are kept. Each run of other characters becomes a `-`.
+fn sanitize_name(text: &str, allowed_punctuation: &str, max_length: usize) -> String {
     let words: Vec<&str> = text
-        .split(|letter: char| !letter.is_ascii_alphanumeric() && !allowed.contains(letter))
+        .split(|letter: char| {
+            !letter.is_ascii_alphanumeric() && !allowed_punctuation.contains(letter)
+        })
         .filter(|word| !word.is_empty())
         .collect();
     let shortened: String = words.join("-").chars().take(max_length).collect();
     shortened.trim_matches(|letter: char| !letter.is_ascii_alphanumeric()).to_owned()
 }
 
-/// Returns the finding for manifests that build only in a repaired copy.
-pub(crate) fn repaired_build(
-    BuildRepair { error, place, change, risk, .. }: &BuildRepair,
-) -> Finding {
+/// Returns the finding for manifests that could only be rendered after a build error was repaired
+/// in a copy of them. Its advice is to make the same change in the user's files.
+pub(crate) fn repaired_build(build_repair: &BuildRepair) -> Finding {
+    let BuildRepair { error, place, change, risk, .. } = build_repair;
     let advice = match risk {
         Some(risk) => format!("{change} {risk}"),
         None => change.clone(),
     };
-    let fix = Fix::advice(advice, risk.is_none());
+    let is_safe_for_existing_data = risk.is_none();
+    let fix = Fix::advice(advice, is_safe_for_existing_data);
 
     let subject = place.file.display().to_string();
     let finding = super::failed_start(subject, error.clone(), Some(place.clone()));
@@ -201,10 +214,10 @@ pub(crate) fn repaired_build(
 }
 
 /// Adds to a finding that the run went on with a repaired copy of the manifests.
-pub(crate) fn repaired_in_copy(error: Finding) -> Finding {
+pub(crate) fn repaired_in_copy(finding: Finding) -> Finding {
     let text = format!(
         "{}. The other results are from a repaired copy; your files are unchanged.",
-        error.text.trim_end_matches('.')
+        finding.text.trim_end_matches('.')
     );
-    Finding { text, events: Vec::new(), repaired_in_copy: true, ..error }
+    Finding { text, events: Vec::new(), repaired_in_copy: true, ..finding }
 }

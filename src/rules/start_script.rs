@@ -1,8 +1,18 @@
-//! Writes the shell lines with which a Redis takes its role from the Sentinels at each start.
+//! Writes the shell lines with which a Redis takes its role from the Sentinels at each start. Rules
+//! use these lines as their repair, which the command `fix` adds to the manifests.
 //!
 //! Without them, a restarted Redis takes the role in its config, which may be out of date after a
 //! failover. The script is one loop of three parts: [`ASK_SENTINELS`], the lines of
-//! [`choose_role`], and [`WAIT_FOR_FAILOVER`]. Words such as `@PORT@` are placeholders.
+//! [`choose_role`], and [`WAIT_FOR_FAILOVER`]. [`fill_template`] replaces placeholders such as
+//! `@PORT@`.
+//!
+//! The parts share these shell variables:
+//!
+//! * `current`: the address of the master, and `latest`: the highest config epoch so far.
+//! * `silent_ms`: how long that master has not answered the Sentinel.
+//! * `failover`: not empty if the master has been silent so long that a failover may be near.
+//! * `successors`: not empty if the Sentinels know a replica that they could promote.
+//! * `role`: the result, as options for `redis-server`.
 
 use crate::{
     manifest::{Edit, roles::Sentinel},
@@ -38,8 +48,10 @@ for attempt in $(seq @SECONDS@); do
 
 /// Closes the loop, and repeats it while the Sentinels may still promote a replica.
 ///
-/// A round without answers changes nothing. The Sentinels measure the waiting time, so it keeps
-/// running if a probe restarts the container.
+/// The `sed` script selects the replicas that are up, have been in sync, and have a priority other
+/// than 0. A round in which no Sentinel answers keeps the values of the round before. The time
+/// limit applies to `silent_ms`, which the Sentinels measure, so it keeps running if a probe
+/// restarts the container.
 const WAIT_FOR_FAILOVER: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
   [ -z "$replicas" ] || successors=$(echo "$replicas" | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;H;}; /^slave-priority$/{n;/^0$/d;g;/-/d;/down/d;/disconnected/d;p;}')
   [ -n "$successors" ] && [ $silent_ms -lt @SECONDS@000 ] || break
@@ -47,28 +59,31 @@ const WAIT_FOR_FAILOVER: &str = r#"  # That master is down. Let the Sentinels pr
   sleep 1
 done"#;
 
-/// How long a Sentinel stays in TILT mode and does nothing, after it stalled, for example on DNS.
+/// How long a Sentinel stays in TILT mode, in which it does nothing. It enters that mode after it
+/// has stalled, for example on a DNS lookup.
 const TILT_MS: u64 = 30_000;
 
 /// Returns the edits that run the script before Redis starts. `None` if the manifests already have
 /// the script, or if it cannot be written for them.
 pub(super) fn follow_sentinels(facts: &ManifestFacts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
-    if facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()")) {
+    let has_script_already =
+        facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()"));
+    if has_script_already {
         return None;
     }
 
-    let lines = script(facts)?;
+    let new_lines = script(facts)?;
     let start_lines = facts.script_lines(server);
     if start_lines.is_empty() {
         // No script starts Redis yet, so its command is wrapped in one.
-        return Some(vec![facts.wrap_in_script(server, &lines, "$role", Clone::clone)?]);
+        return Some(vec![facts.wrap_in_script(server, &new_lines, "$role", Clone::clone)?]);
     }
 
     let mut edits = Vec::new();
     for (line, place) in start_lines {
         edits.push(facts.append_to_line(server, &line, &place, "${role:-}"));
-        edits.push(Edit::Insert { place, lines: lines.clone() });
+        edits.push(Edit::Insert { place, lines: new_lines.clone() });
     }
     Some(edits)
 }
@@ -78,6 +93,7 @@ fn script(facts: &ManifestFacts<'_>) -> Option<Vec<String>> {
     let server = &facts.redis.server;
     let mut lines = Vec::new();
     if !facts.redis.replicates {
+        // The config names no master, so by default each other pod follows pod 0.
         lines.push(format!(
             "case $HOSTNAME in *-0) ;; *) role='--replicaof {} {}' ;; esac",
             facts.pod_name(server, 0)?,
@@ -113,12 +129,13 @@ fn fill_template(
         None => server.services.first()?.key.name.clone(),
     };
 
-    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its
-    // data waits for that.
+    // Sentinels repeat a failed election after twice the failover timeout. Only a Redis that has
+    // restarted without its data waits for that second election.
     let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
     let longest_wait_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
 
-    // A master that resumes needs the other half to load its data and answer.
+    // A restarted master may resume its role within the first half of `down-after-milliseconds`.
+    // It needs the second half to load its data and answer the Sentinels.
     let margin_ms = monitor.down_after / 2;
 
     let text = template
@@ -141,20 +158,20 @@ fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
     let port = facts.redis.server.port;
     let keeps_data = keeps_data(facts);
 
-    // A promoted replica that restarts without its data must not stay master: it would wipe the
-    // others.
+    // `own_role` applies if the Sentinels name this very pod as the master. A promoted replica that
+    // restarts without its data must not stay master: its replicas would copy the empty data set.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
 
-    // A master with its data resumes at once, unless the Sentinels may be about to replace it, or
-    // would not see it return.
+    // A master that still has its data leaves the loop at once, unless the Sentinels may be about
+    // to replace it, or would not see it return.
     let resume = if keeps_data && is_reachable_before_ready(facts) {
         "; [ -n \"$failover\" ] || break"
     } else {
         ""
     };
 
-    let follow = format!("role=\"--replicaof $current {port}\"");
-    let answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
+    let follow_master = format!("role=\"--replicaof $current {port}\"");
+    let master_answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
         "  [ -n \"$current\" ] || break".to_owned(),
         format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume} ;;"),
@@ -165,15 +182,16 @@ fn choose_role(facts: &ManifestFacts<'_>) -> Vec<String> {
             "    # Keep the configured name, unless another Redis is master and answers."
                 .to_owned(),
             format!("    *) role=; getent hosts {master} | grep -qwF $current && break"),
-            format!("       {answers} && {follow} && break ;;"),
+            format!("       {master_answers} && {follow_master} && break ;;"),
         ]),
-        None => lines.push(format!("    *) {follow}; {answers} && break ;;")),
+        None => lines.push(format!("    *) {follow_master}; {master_answers} && break ;;")),
     }
     lines.push("  esac".to_owned());
     lines
 }
 
-/// Whether the name of a pod resolves as soon as it runs.
+/// Whether the DNS name of a Redis pod resolves as soon as the pod runs, and not only once it is
+/// ready.
 fn is_reachable_before_ready(facts: &ManifestFacts<'_>) -> bool {
     let service =
         facts.object().and_then(|workload| facts.service(workload.str_at("/spec/serviceName")?));

@@ -3,6 +3,10 @@
 //!
 //! The user may state the use in `redis-conformance.yaml`. Otherwise it is inferred from the
 //! clients and the settings, or it stays unknown.
+//!
+//! A *finding* is a problem as the report shows it, and a *draft* is a finding whose severity is
+//! still open. The draft's *impact* says how serious it is: a hint, a risk or a failure. An *event*
+//! is a fault that a run injects, such as a kill, and a *symptom* is what then went wrong.
 
 use crate::{
     manifest::{
@@ -33,11 +37,13 @@ use crate::{
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The longest time between snapshots, in seconds, that counts as a chosen limit for the loss.
+/// If Redis takes a snapshot at least this often, the user has evidently chosen to accept the loss
+/// of the writes in between.
 const FREQUENT_SNAPSHOT_SECONDS: u64 = 60;
 
-/// Returns a sort key that puts the most important findings first: by severity, then an open port,
-/// failing clients and lost data before the rest.
+/// Returns a sort key that puts the most important findings first. The severity decides first, and
+/// accepted findings come after the others. Then an open port, failing clients and lost data come
+/// before the rest.
 pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
     let category = category(&finding.id);
     let topics = [
@@ -50,6 +56,7 @@ pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
 
 /// Whether lost data is acceptable for this Redis, judging by its use or else by its settings.
 pub(crate) fn tolerates_loss(usage: &RedisUsage, redis: &Redis) -> bool {
+    // Without `hides_findings`, every finding counts whatever the use is.
     if !usage.hides_findings {
         return false;
     }
@@ -62,6 +69,8 @@ pub(crate) fn tolerates_loss(usage: &RedisUsage, redis: &Redis) -> bool {
     }
 }
 
+/// Whether this Redis is no replica, and frequently saves every change to a volume that outlives
+/// the pod.
 fn saves_often(redis: &Redis) -> bool {
     let is_frequent =
         |&(seconds, changes): &(u64, u64)| seconds <= FREQUENT_SNAPSHOT_SECONDS && changes <= 1;
@@ -70,14 +79,15 @@ fn saves_often(redis: &Redis) -> bool {
         && redis.server.config.saves().iter().any(is_frequent)
 }
 
-/// Returns the use that the config file states, if any. Such an entry matches a Redis of that name
-/// in every manifest file, and is not meant for those for development.
+/// Returns the use that the config file states, if any. An entry of the config file matches a Redis
+/// of that name in every manifest file, so it is ignored for a Redis that is only for development.
 fn stated_use(usage: &RedisUsage) -> Option<Use> {
     if usage.is_stated() && usage.development.is_none() { usage.kind() } else { None }
 }
 
-/// Returns the impact of a symptom. A loss is a failure at an event that the stated use must
-/// survive, and at a restore.
+/// Returns the impact of a symptom. Lost data is at most a risk for a Redis that is stated to be a
+/// cache. It is a failure at an event that the stated use must survive, and at the restore of a
+/// backup.
 pub(super) fn impact(context: &SymptomContext<'_>) -> FindingImpact {
     let impact = FindingImpact::from(context.symptom.severity);
     let is_lost = matches!(context.symptom.kind, SymptomKind::Lost { .. });
@@ -106,6 +116,7 @@ fn must_keep_data(context: &SymptomContext<'_>, event: Event) -> bool {
     match stated_use(context.facts.usage) {
         Some(Use::Store) => true,
         Some(Use::Queue) => {
+            // A disruptive event stops or cordons nodes.
             let is_routine = !event.spec().disruptive && !event.is_on_request();
             is_routine || context.observation.filled(Fills::Memory)
         }
@@ -137,8 +148,8 @@ pub(super) fn weigh(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
 }
 
 /// Whether the draft reports the lack of something that this use needs.
-fn matters_for(kind: Use, draft: &FindingDraft) -> bool {
-    if kind == Use::Cache {
+fn matters_for(redis_use: Use, draft: &FindingDraft) -> bool {
+    if redis_use == Use::Cache {
         draft.category == Category::CacheNeed
     } else {
         draft.category.is_loss_or_eviction()
@@ -150,11 +161,12 @@ fn explain_need(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut FindingD
     let is_cache = purpose.kind == Use::Cache;
     let is_observed = draft.finding.basis == Basis::Observed;
 
-    // The event decides the impact of an observed loss.
+    // An observed loss of a queue or a store is not raised here: its impact depends on the event.
     if stated_use(usage).is_some() && (is_cache || !is_observed) {
         draft.raise(FindingImpact::Failure, FactSource::Written);
     }
     if draft.impact == FindingImpact::Risk {
+        // The impact stays the same. This only records how the use is known.
         draft.raise(FindingImpact::Risk, purpose.source());
     }
 
@@ -168,7 +180,8 @@ fn explain_need(usage: &RedisUsage, purpose: &RedisPurpose, draft: &mut FindingD
     }
 }
 
-/// Whether nothing shows that the draft matters for this Redis.
+/// Whether the draft can be lowered to a hint, because nothing shows that it matters for this
+/// Redis.
 fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
     let usage = facts.usage;
     let is_about_data =
@@ -186,6 +199,7 @@ fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
     }
 
     if usage.development == Some(Development::Named) {
+        // The name of its file, folder or profile says that this Redis is only for development.
         true
     } else if usage.development.is_some() {
         is_about_data
@@ -202,7 +216,8 @@ fn is_harmless(facts: &ManifestFacts<'_>, draft: &FindingDraft) -> bool {
 fn tries_to_keep_data(facts: &ManifestFacts<'_>, loss: &FindingDraft) -> bool {
     let server = &facts.redis.server;
 
-    // An image's default has the location of the image.
+    // A setting that a vendor's image makes by default is located at the `image` field. It shows
+    // no intention of the user.
     let image_place =
         facts.object().map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
     let setting_place = server.config.setting("appendonly").map(|setting| &setting.place);
@@ -234,7 +249,7 @@ fn keep_restore_working(usage: &RedisUsage, finding: &mut Finding) {
     }
 }
 
-/// Asks the user to state the use, where the advice differs between a cache and a store.
+/// Adds a request to state the use of the Redis, if the advice differs between a cache and a store.
 fn ask_for_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     let name = &facts.redis.server.id.workload.name;
     let depends_on_use = draft.category.is_loss() || draft.is_from_rule(&memory_unbounded::RULE);
@@ -246,8 +261,8 @@ fn ask_for_use(facts: &ManifestFacts<'_>, draft: &mut FindingDraft) {
     }
 }
 
-/// Gives each Redis of unknown use one finding for its losses. The finding about the volume is the
-/// one that stays, because the append-only file keeps little without a volume.
+/// Merges the findings about lost data into one, for each Redis of unknown use. The finding about
+/// the volume is the one that stays, because the append-only file keeps little without a volume.
 pub(crate) fn fold_losses(verdict: &mut Verdict) {
     let loss_ids = [data_on_temporary_volume::RULE.id, snapshot_only::RULE.id];
     let mut losses_by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
@@ -256,10 +271,10 @@ pub(crate) fn fold_losses(verdict: &mut Verdict) {
         if survival.details.purpose.is_some() {
             continue;
         }
-        let redis = (&scenario.system, &survival.redis, &survival.container);
+        let redis_key = (&scenario.system, &survival.redis, &survival.container);
         let findings = survival.details.findings.iter_mut();
         let losses = findings.filter(|finding| loss_ids.contains(&finding.id.as_str()));
-        losses_by_redis.entry(redis).or_default().extend(losses);
+        losses_by_redis.entry(redis_key).or_default().extend(losses);
     }
 
     for losses in losses_by_redis.into_values() {
@@ -268,7 +283,7 @@ pub(crate) fn fold_losses(verdict: &mut Verdict) {
 }
 
 /// Replaces each loss of one Redis by the finding about its volume. Does nothing unless the Redis
-/// has both kinds of loss, and all of them are warnings.
+/// has both a temporary volume and only snapshots, and all these findings are warnings.
 fn fold_into_volume_finding(losses: Vec<&mut Finding>) {
     let are_all_warnings = losses.iter().all(|loss| loss.severity == Severity::Warning);
     let has_loss_at_kill = losses.iter().any(|loss| loss.id == snapshot_only::RULE.id);
@@ -279,11 +294,11 @@ fn fold_into_volume_finding(losses: Vec<&mut Finding>) {
         return;
     };
 
-    let mut folded = Finding::clone(volume_loss);
-    folded
+    let mut merged = Finding::clone(volume_loss);
+    merged
         .text
         .push_str(" A kill loses the writes since the last snapshot, because appendonly is off.");
     for loss in losses {
-        *loss = Finding { events: loss.events.clone(), ..folded.clone() };
+        *loss = Finding { events: loss.events.clone(), ..merged.clone() };
     }
 }

@@ -1,6 +1,8 @@
 //! Reports workers that do not listen again after a fault, or that could not be tested.
 //!
-//! A worker is a workload that listens to Redis: it blocks on a queue or subscribes to a channel.
+//! A *worker* is a workload that listens to Redis: it blocks on a queue or subscribes to a channel.
+//! A run samples the connections of each worker before and after it injects a fault, and stores the
+//! samples in its observation. This file turns them into a finding for the report.
 
 use crate::{
     manifest::{FactSource, ObjectKey, Place, Workload},
@@ -53,42 +55,42 @@ pub(super) const RULES: &[CauseRule] = &[STUCK, HALF_OPEN, UNTESTED];
 pub(crate) fn worker_finding(
     facts: &ManifestFacts<'_>,
     observation: &EventObservation,
-    listener: &ListeningWorkload,
+    worker: &ListeningWorkload,
 ) -> Option<Finding> {
-    let listening = observation.listening.as_ref()?;
-    let key = listener.key();
-    let (rule, mut explanation) = match listening.check(listener) {
+    let record = observation.listening.as_ref()?;
+    let key = worker.key();
+    let (rule, mut explanation) = match record.check(worker) {
         ListeningResult::Again { .. } => return None,
         ListeningResult::NoWorker { reason } | ListeningResult::NotTested { reason } => {
             let why = format!("{key} was not tested: {reason}");
-            (
-                &UNTESTED,
-                Explanation { why, impact: FindingImpact::Unknown, ..Explanation::default() },
-            )
+            let explanation =
+                Explanation { why, impact: FindingImpact::Unknown, ..Explanation::default() };
+            (&UNTESTED, explanation)
         }
         ListeningResult::Exits { exit_code } => (&STUCK, explain_exit(facts, &key, exit_code)),
         ListeningResult::Never => {
-            let has_reconnected = listener.restarts() > 0 || listener.wrong_database.is_some();
+            let has_reconnected = worker.restarts() > 0 || worker.wrong_database.is_some();
             let is_half_open = observation.event == Some(Event::NodeLost)
-                && listening.errors_of(listener).is_empty()
+                && record.errors_of(worker).is_empty()
                 && !has_reconnected;
             let rule = if is_half_open { &HALF_OPEN } else { &STUCK };
-            (rule, explain_stuck(listening, listener))
+            (rule, explain_stuck(record, worker))
         }
     };
 
-    // If the run deleted files that a volume would have kept, the failure rests on an assumption.
+    // The run may have deleted the data files on purpose. If the volume of each master would have
+    // kept them, the failure rests on the assumption that Redis ever loses its data.
     let keeps_data = observation
         .shards
         .iter()
         .all(|shard| shard.persistence.guarantee(Event::PodDeleted).is_some());
-    if listening.was_emptied && keeps_data && explanation.impact == FindingImpact::Failure {
+    if record.was_emptied && keeps_data && explanation.impact == FindingImpact::Failure {
         explanation = explanation.rests_on(FactSource::inferred(
             "Redis loses its data one day, although its volume keeps it at a restart",
         ));
     }
 
-    explanation.evidence.extend(listener.log.iter().map(|line| format!("its log: {line}")));
+    explanation.evidence.extend(worker.log.iter().map(|line| format!("its log: {line}")));
     explanation.subject = key.to_string();
     explanation.place = place_of_image(facts, &key);
     let mut finding = FindingDraft::new(rule, explanation).finish();
@@ -118,30 +120,31 @@ fn explain_exit(facts: &ManifestFacts<'_>, key: &ObjectKey, exit_code: i32) -> E
 }
 
 /// Explains a worker that still did not listen when the run stopped watching it.
-fn explain_stuck(listening: &ListeningRecord, listener: &ListeningWorkload) -> Explanation {
-    let last_sample = listener.after.last().copied().unwrap_or_default();
-    let key = listener.key();
-    let before = usual_level(&listener.before);
-    let after = usual_level(&listener.after);
+fn explain_stuck(record: &ListeningRecord, worker: &ListeningWorkload) -> Explanation {
+    let last_sample = worker.after.last().copied().unwrap_or_default();
+    let key = worker.key();
+    // Each level is the worker's usual number of blocked connections and of subscriptions.
+    let before = usual_level(&worker.before);
+    let after = usual_level(&worker.after);
     let why = format!(
         "{key} never listens again. It had {before} before the fault. {} s after Redis recovered \
          it has {after}",
         last_sample.at_ms / 1000
     );
 
-    let state = match &listener.trouble {
-        Some(trouble) if last_sample.pods < SlowestPodState::Running => trouble.clone(),
+    let state = match &worker.trouble {
+        Some(why_down) if last_sample.pods < SlowestPodState::Running => why_down.clone(),
         _ if last_sample.connections == 0 => "it runs and has no connection to Redis".to_owned(),
         _ => {
-            format!("it runs and is connected; its last commands: {}", listener.commands.join(", "))
+            format!("it runs and is connected; its last commands: {}", worker.commands.join(", "))
         }
     };
     let mut evidence = vec![state];
-    if let Some(database) = listener.wrong_database {
+    if let Some(database) = worker.wrong_database {
         evidence
             .push(format!("it asks for jobs in database {database}, which it did not use before"));
     }
-    let error_counts = listening.errors_of(listener);
+    let error_counts = record.errors_of(worker);
     for (code, count) in &error_counts {
         evidence.push(format!("Redis counts {count} {code} among its replies to all clients"));
     }
@@ -153,7 +156,7 @@ fn explain_stuck(listening: &ListeningRecord, listener: &ListeningWorkload) -> E
             "Let it look up the master again at READONLY and at each reconnect, as Sentinel \
              clients do.",
         )
-    } else if listener.wrong_database.is_some() {
+    } else if worker.wrong_database.is_some() {
         Some("Name the database in the address of its client: a new connection forgets `SELECT`.")
     } else {
         None

@@ -1,4 +1,8 @@
-//! Reads from the manifests how a Redis Cluster is formed.
+//! Reads from the manifests how a Redis Cluster is formed. Rules ask these questions to predict
+//! problems without running anything.
+//!
+//! [`ManifestFacts`] describes the manifests from the view of the Redis under test, which the docs
+//! call "this Redis".
 
 use crate::{
     manifest::{
@@ -8,12 +12,13 @@ use crate::{
     rules::ManifestFacts,
 };
 
-/// `redis-cli` needs three masters, so it gives replicas to no smaller cluster.
+/// `redis-cli --cluster create` needs three masters, so a cluster with fewer nodes than this gets
+/// no replicas.
 const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
 
 impl<'a> ManifestFacts<'a> {
-    /// Returns the containers in the namespace of this cluster node that may run
-    /// `redis-cli --cluster` or `CLUSTER REPLICATE`.
+    /// Returns the containers in the namespace of this Redis that may run `redis-cli --cluster` or
+    /// `CLUSTER REPLICATE`. Returns none if this Redis is not a cluster node.
     pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
         if !self.redis.is_cluster() {
             return Vec::new();
@@ -60,6 +65,7 @@ impl<'a> ManifestFacts<'a> {
         }
 
         let namespace = &self.redis.server.id.workload.namespace;
+        // The count is `None` if a workload has no fixed number of pods.
         let node_count: Option<u64> = self
             .roles
             .redis

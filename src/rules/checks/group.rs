@@ -1,6 +1,9 @@
-//! Finds the replicas and Sentinels that belong to the Redis under test.
+//! Finds the replicas and Sentinels that belong to the Redis under test, which the docs call "this
+//! Redis".
 //!
-//! A set may hold several independent deployments. An unrelated server must not change any answer.
+//! The manifests may hold several independent deployments of Redis. An unrelated server must not
+//! change any answer. A [`Redis`] or a [`Sentinel`] is one container of a workload, so it stands
+//! for all pods of that workload.
 
 use crate::{
     manifest::roles::{Redis, Sentinel, Server},
@@ -24,11 +27,12 @@ impl<'a> ManifestFacts<'a> {
         self.redis_in(&self.redis.server.id.workload.namespace)
     }
 
-    /// Whether `replica` may replicate `master`. A replica that names no Redis of the namespace as
-    /// its master may follow any.
+    /// Whether `replica` may replicate `master`. If the config of a replica names no Redis of the
+    /// namespace as its master, it may replicate any of them.
     fn may_follow(&self, replica: &Redis, master: &Redis) -> bool {
-        let is_named = |other: &Redis| replica.server.names_as_master(&other.server);
-        replica.replicates && (is_named(master) || !self.neighbours().any(is_named))
+        let is_named_as_master = |other: &Redis| replica.server.names_as_master(&other.server);
+        replica.replicates
+            && (is_named_as_master(master) || !self.neighbours().any(is_named_as_master))
     }
 
     /// Whether this Redis and `other` may hold copies of the same data.
@@ -71,7 +75,7 @@ impl<'a> ManifestFacts<'a> {
     /// that watch this Redis or its master.
     pub(in crate::rules) fn sentinels(&self) -> Vec<&'a Sentinel> {
         let watches = self.watches_in_namespace();
-        let takes_strays = LazyCell::new(|| self.takes_stray_sentinels(&watches));
+        let owns_stray_sentinels = LazyCell::new(|| self.takes_stray_sentinels(&watches));
 
         let mut sentinels = Vec::new();
         for watch in &watches {
@@ -79,7 +83,8 @@ impl<'a> ManifestFacts<'a> {
             let belongs_here = if *workload == self.redis.server.id.workload {
                 true
             } else if watch.watched.is_empty() {
-                *takes_strays
+                // The Sentinel is a stray: it names no Redis of the manifests.
+                *owns_stray_sentinels
             } else {
                 let has_own_workload =
                     watch.watched.iter().all(|redis| redis.server.id.workload != *workload);
@@ -115,11 +120,13 @@ impl<'a> ManifestFacts<'a> {
             .any(|watched| watched.server.id == redis.server.id || self.may_follow(redis, watched))
     }
 
-    /// Whether Sentinels that name no Redis of the set count as those of this Redis.
+    /// Whether stray Sentinels, which name no Redis of the manifests, count as those of this Redis.
     ///
-    /// Some Redis must take them, so that their own faults are always found. A Redis without other
-    /// Sentinels comes first, and among equals a replica.
+    /// Rules only check the Sentinels of some Redis. So strays must be assigned to one, or their
+    /// own faults would not be found. They go to a Redis that has no other Sentinels, if possible,
+    /// and among equals to a replica.
     fn takes_stray_sentinels(&self, watches: &[SentinelWatch<'_>]) -> bool {
+        // The lowest rank wins, and `false` is lower than `true`.
         let rank = |redis: &Redis| {
             let has_sentinels = watches.iter().any(|watch| self.watch_covers(watch, redis));
             (has_sentinels, !redis.replicates)
@@ -139,8 +146,8 @@ impl<'a> ManifestFacts<'a> {
         if !self.sentinels().into_iter().any(|sentinel| self.is_meant_to_watch(sentinel)) {
             return false;
         }
-        self.replica_count() != Some(0)
-            || self.neighbours().any(|redis| redis.server.replicas > Some(1))
+        let may_have_replicas = self.replica_count() != Some(0);
+        may_have_replicas || self.neighbours().any(|redis| redis.server.replicas > Some(1))
     }
 
     /// Whether one of [`Self::sentinels`] is evidently meant for this Redis.
@@ -148,10 +155,11 @@ impl<'a> ManifestFacts<'a> {
         if self.redis.replicates || self.watched_by(sentinel).next().is_some() {
             return true;
         }
+        // A stray monitor names a host that the manifests should provide but do not.
         self.pod_count() > 1 && sentinel.stray_monitor(self.set).is_none()
     }
 
-    /// Whether every Sentinel of the set, in any namespace, evidently watches another Redis.
+    /// Whether every Sentinel of the manifests, in any namespace, evidently watches another Redis.
     pub(in crate::rules) fn has_no_sentinel_anywhere(&self) -> bool {
         self.roles.sentinels.iter().all(|sentinel| {
             let mut watched = self.watched_by(sentinel).peekable();

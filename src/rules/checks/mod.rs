@@ -1,5 +1,9 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
 //!
+//! A *finding* is a problem as the report shows it, and a *set* is the objects of one deployment.
+//! [`Roles`] lists the containers of a set that run Redis or Sentinel. A *loose end* is a part of a
+//! Redis that lacks its counterpart, such as a Secret that no file has.
+//!
 //! The questions are methods of [`ManifestFacts`]. In their docs, "this Redis" is the Redis under
 //! test.
 
@@ -25,7 +29,8 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Returns the predicted findings for each Redis of a set.
+/// Returns the predicted findings for each Redis of a set. `usage` returns how the applications use
+/// one Redis.
 pub(crate) fn check(
     set: &ObjectIndex<'_>,
     roles: &Roles,
@@ -42,11 +47,12 @@ pub(crate) fn predict(
     roles: &Roles,
     usage: impl Fn(&Redis) -> RedisUsage,
 ) -> (Vec<Finding>, Vec<Outlook>) {
-    let ends = LooseEndFinder::new(set, roles);
+    let loose_end_finder = LooseEndFinder::new(set, roles);
     let usages: Vec<(&Redis, RedisUsage)> =
         roles.redis.iter().map(|redis| (redis, usage(redis))).collect();
     let predictions = parallel_map(&usages, |(redis, usage)| {
-        predict_for_redis(&ManifestFacts::new(set, roles, redis, usage), &ends.find(redis))
+        let facts = ManifestFacts::new(set, roles, redis, usage);
+        predict_for_redis(&facts, &loose_end_finder.find(redis))
     });
 
     let mut findings = Vec::new();
@@ -59,7 +65,7 @@ pub(crate) fn predict(
         findings.extend(check_sentinels_without_redis(set, roles));
     }
 
-    // Several Redis may share their Sentinels.
+    // Several Redis may share their Sentinels, and would then repeat the findings about them.
     let mut seen = BTreeSet::new();
     findings.retain(|finding: &Finding| {
         seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone()))
@@ -74,15 +80,16 @@ struct RedisPrediction {
 }
 
 fn predict_for_redis(facts: &ManifestFacts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
-    let is_running = facts.redis.server.replicas != Some(0);
-    let predicted = if is_running { apply_rules(facts, loose_ends) } else { Vec::new() };
+    let has_pods = facts.redis.server.replicas != Some(0);
+    let predicted = if has_pods { apply_rules(facts, loose_ends) } else { Vec::new() };
     let outlook = facts.object().map(|object| outlook::predict_outlook(facts, object, &predicted));
 
     let mut drafts = Vec::new();
     for (rule, explanation) in predicted {
         FindingDraft::new(rule, explanation.predicted()).add_to(&mut drafts);
     }
-    let findings = if is_running { finalize_findings(facts, drafts, None) } else { Vec::new() };
+    // Nothing has run, so there is no observation to pass.
+    let findings = if has_pods { finalize_findings(facts, drafts, None) } else { Vec::new() };
     RedisPrediction { findings, outlook }
 }
 
@@ -95,13 +102,15 @@ fn apply_rules(
     for rule in CauseRule::all() {
         let mut explanations = (rule.predict)(facts);
         explanations.extend((rule.check)(facts));
-        explanations.extend(loose_ends.iter().filter_map(|end| (rule.explain_end)(facts, end)));
+        explanations
+            .extend(loose_ends.iter().filter_map(|loose_end| (rule.explain_end)(facts, loose_end)));
         predicted.extend(explanations.into_iter().map(|explanation| (rule, explanation)));
     }
     predicted
 }
 
-/// Reports the Sentinels of a set without a Redis that monitor a host which does not exist.
+/// Checks a set that has Sentinels but no Redis. Reports each Sentinel that monitors a host which
+/// does not exist.
 fn check_sentinels_without_redis(set: &ObjectIndex<'_>, roles: &Roles) -> Vec<Finding> {
     let rule = &sentinel_monitors_wrong_address::RULE;
     roles
@@ -132,8 +141,8 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
     let host = connection.address.split(':').next()?;
     let is_bare_name =
         host.starts_with(char::is_alphabetic) && !host.contains(['.', ',']) && host != "localhost";
-    // Docker's names are all known. In a cluster, a namespace without a Redis counts as the
-    // outside.
+    // In Compose all host names are known, so a missing one is recorded as a fault. In Kubernetes,
+    // an address in a namespace without a Redis is recorded as external instead.
     let is_missing = match &connection.fault {
         Some(fault) => fault.kind == ConnectionFaultKind::Host,
         None => connection.is_external && !client.is_of_compose(),
@@ -142,10 +151,10 @@ fn report_missing_host(set: &ObjectIndex<'_>, connection: &AppConnection) -> Opt
         return None;
     }
 
-    let name = connection.describe_clients();
+    let clients = connection.describe_clients();
     let AppConnection { address, setting, .. } = connection;
     let why = format!(
-        "{name} cannot use {address} ({setting}): these files have no Redis, and nothing named \
+        "{clients} cannot use {address} ({setting}): these files have no Redis, and nothing named \
          {host}"
     );
     let subject = connection.workload.to_string();
@@ -199,21 +208,23 @@ impl<'a> ManifestFacts<'a> {
         }
         match config.value(name) {
             Some(value) => Some(value),
-            // The part of the start that we cannot read may set it.
+            // A part of the start is not in the manifests, or cannot be read. It may set the value.
             None if self.redis.hidden_start.is_some() => None,
             None => Some(default),
         }
     }
 
-    /// Returns the source of the fact that Redis starts with the settings that were read.
+    /// Returns how certain it is that Redis starts with the settings that were read from the
+    /// manifests.
     pub(super) fn start_source(&self) -> FactSource {
         let is_fully_read =
             self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
+        // `max` picks the less certain of the two sources.
         FactSource::written_if(is_fully_read, "nothing changes its settings at the start")
             .max(Self::image_source(&self.redis.server))
     }
 
-    /// Returns the source of the fact that the server's image behaves like the official one.
+    /// Returns how certain it is that the server's image starts like the official one.
     pub(super) fn image_source(server: &Server) -> FactSource {
         FactSource::written_if(
             server.id.image.is_official(),
@@ -221,7 +232,7 @@ impl<'a> ManifestFacts<'a> {
         )
     }
 
-    /// Returns the source of the server's number of pods. Compose also takes that number from its
+    /// Returns how certain the server's number of pods is. Compose also takes that number from its
     /// command line.
     pub(super) fn scale_source(&self, server: &Server) -> FactSource {
         FactSource::written_if(
@@ -233,6 +244,7 @@ impl<'a> ManifestFacts<'a> {
     /// Whether this Redis has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
         let config = &self.redis.server.config;
+        // A password that is only known at run time counts too.
         let may_have_password = self.known_setting("requirepass", "") != Some("");
         may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
@@ -241,6 +253,7 @@ impl<'a> ManifestFacts<'a> {
     /// only known at run time.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
         let append_only = self.known_setting("appendonly", "no")?.eq_ignore_ascii_case("yes");
+        // With the append-only file on, an unknown `save` setting is tolerated.
         if !append_only && self.known_setting("save", "").is_none() {
             return None;
         }
@@ -288,8 +301,8 @@ impl<'a> ManifestFacts<'a> {
         self.pod_count() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
-    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`. `None` if there is no such
-    /// probe, or a script decides.
+    /// Whether a probe, such as `livenessProbe`, passes only if Redis answers `PONG`. `None` if
+    /// there is no such probe, or if its result depends on a script.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
         let mentions = |word: &str| commands.iter().any(|command| command.is_given(word));

@@ -1,8 +1,9 @@
 //! Builds the outlook of a Redis: one line that says which data it keeps and which clients reach
-//! it.
+//! it. The command `check` prints that line.
 //!
 //! The outlook comes from the manifests alone. Anything that only a run can show is reported as
-//! unknown, with the reason.
+//! unknown, with the reason. An *event* is a fault that a run would inject, such as a kill. `facts`
+//! describes the manifests from the view of the one Redis.
 
 use crate::{
     base::assumption::{ProposedVerdict, VerdictTopic, check_against_assumptions},
@@ -33,17 +34,17 @@ const NEW_POD: &[Event] = &[Event::Rollout];
 /// A long list of clients is cut to this many names.
 const MOST_CLIENTS: usize = 2;
 
-/// Returns the outlook of a Redis. `object` is its workload, and `predicted` holds the predictions
-/// of the rules for it.
+/// Returns the outlook of the Redis that runs in `workload`. `predicted` holds each problem that a
+/// rule predicts for this Redis.
 pub(super) fn predict_outlook(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     predicted: &[(&CauseRule, Explanation)],
 ) -> Outlook {
-    let retention = predict_retention(facts, object, predicted);
-    let event_names = if !object.is_of_compose() {
+    let retention = predict_retention(facts, workload, predicted);
+    let event_names = if !workload.is_of_compose() {
         ["a container restart", "a kill", "a rollout"]
-    } else if object.has_data_in_container() {
+    } else if workload.has_data_in_container() {
         ["a recreate", "a kill", "`down`"]
     } else {
         ["a restart", "a kill", "`down`"]
@@ -51,12 +52,12 @@ pub(super) fn predict_outlook(
 
     let clients = ClientGroups::new(facts);
     let is_exposed = predicted.iter().any(|(rule, _)| rule.category == Category::OpenPort);
-    let reach = describe_reach(facts, object, &clients, is_exposed);
+    let reach = describe_reach(facts, workload, &clients, is_exposed);
 
-    let redis = object.subject();
+    let redis_name = workload.subject();
     Outlook {
-        text: format!("{redis}: {}; {reach}", retention.describe(event_names)),
-        redis,
+        text: format!("{redis_name}: {}; {reach}", retention.describe(event_names)),
+        redis: redis_name,
         restart: retention.restart,
         kill: retention.kill,
         rollout: retention.rollout,
@@ -76,6 +77,7 @@ struct DataRetention {
 }
 
 impl DataRetention {
+    /// Returns the retention of a Redis that loses all its data at every event.
     fn nothing(storage: &str) -> Self {
         Self {
             restart: KeptWrites::Nothing,
@@ -117,30 +119,34 @@ impl DataRetention {
         }
     }
 
-    /// Makes each result unknown that an ignored field of the workload can decide, and names the
-    /// ignored fields that the other results may rest on.
-    fn allow_for_ignored_fields(&mut self, object: &Object) {
-        let records = object.ignored_fields();
+    /// Takes into account the fields of a Compose service that the translation to Kubernetes
+    /// ignores. A result that such a field can decide becomes unknown. The ignored fields that the
+    /// other results may depend on are named in `storage`.
+    fn allow_for_ignored_fields(&mut self, workload: &Object) {
+        let assumptions = workload.ignored_fields();
         let needs_last_save = self.kill != KeptWrites::All;
-        let mut ignored = BTreeSet::new();
+        let mut field_names = BTreeSet::new();
         for event in EVENTS {
+            // The topics are the parts of Redis's behaviour on which the result depends.
             let topics: &[VerdictTopic] = match (event.spec().graceful, needs_last_save) {
                 (false, _) => &[VerdictTopic::Start],
                 (true, false) => &[VerdictTopic::Start, VerdictTopic::Stop],
                 (true, true) => &[VerdictTopic::Start, VerdictTopic::Stop, VerdictTopic::LastSave],
             };
-            match check_against_assumptions(ProposedVerdict::Pass, topics, &records) {
+            // The error is an ignored field that can decide the result.
+            match check_against_assumptions(ProposedVerdict::Pass, topics, &assumptions) {
                 Ok(relevant) => {
-                    ignored.extend(relevant.into_iter().map(|record| record.subject.as_str()));
+                    field_names
+                        .extend(relevant.into_iter().map(|assumption| assumption.subject.as_str()));
                 }
-                Err(record) => {
-                    self.mark_unknown(&[event], &format!("{} may change that", record.subject));
+                Err(assumption) => {
+                    self.mark_unknown(&[event], &format!("{} may change that", assumption.subject));
                 }
             }
         }
 
-        if !ignored.is_empty() {
-            let fields = join_with_and(&Vec::from_iter(ignored));
+        if !field_names.is_empty() {
+            let fields = join_with_and(&Vec::from_iter(field_names));
             self.storage = format!("{}, ignoring {}", self.storage, fields);
         }
     }
@@ -194,13 +200,13 @@ fn join_with_and(items: &[&str]) -> String {
 
 fn predict_retention(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     predicted: &[(&CauseRule, Explanation)],
 ) -> DataRetention {
-    if let Some(why) = why_unpredictable(facts, object, predicted) {
+    if let Some(why) = why_unpredictable(facts, workload, predicted) {
         return DataRetention::unknown(why);
     }
-    let Some(mut retention) = retention_by_settings(facts, object) else {
+    let Some(mut retention) = retention_by_settings(facts, workload) else {
         return DataRetention::unknown("the files do not show its settings or its volume".into());
     };
 
@@ -210,15 +216,15 @@ fn predict_retention(
     for (rule, _) in predicted {
         retention.mark_unknown(rule.doubts, &format!("see {}", rule.id));
     }
-    retention.allow_for_ignored_fields(object);
-    add_unreported_doubts(facts, object, &mut retention);
+    retention.allow_for_ignored_fields(workload);
+    add_unreported_doubts(facts, workload, &mut retention);
     retention
 }
 
 /// Returns the reason why nothing can be said about the data of this Redis, if there is one.
 fn why_unpredictable(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     predicted: &[(&CauseRule, Explanation)],
 ) -> Option<String> {
     let redis = facts.redis;
@@ -230,15 +236,15 @@ fn why_unpredictable(
         }
     }
 
-    let is_elsewhere = |host: &String| !host.contains('$') && !server.is_reached_by(host);
+    let is_other_workload = |host: &String| !host.contains('$') && !server.is_reached_by(host);
     if server.replicas == Some(0) {
         Some("it has 0 replicas".into())
-    } else if object.is_of_compose() && object.obstacle().is_some() {
+    } else if workload.is_of_compose() && workload.obstacle().is_some() {
         Some("it was not tested".into())
     } else if redis.is_cluster() {
         Some("its cluster must form again".into())
     } else if redis.replicates
-        && (facts.pod_count() == 1 || server.configured_masters().any(is_elsewhere))
+        && (facts.pod_count() == 1 || server.configured_masters().any(is_other_workload))
     {
         Some("it copies its master".into())
     } else {
@@ -256,14 +262,15 @@ fn may_have_replicas(facts: &ManifestFacts<'_>) -> bool {
 /// Makes results unknown for reasons that no rule reports. The first reason that applies is shown.
 fn add_unreported_doubts(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     retention: &mut DataRetention,
 ) {
     let server = &facts.redis.server;
     let data = &facts.redis.data;
     let needs_last_save = retention.kill == KeptWrites::LastSnapshot;
     let scripts = facts.scripts(server);
-    // The scripts of other images call programs of those images.
+    // The last script is that of the Redis container. In an unofficial image, it calls programs
+    // that only this image has.
     let own_script = if server.id.image.is_official() { scripts.last() } else { None };
 
     let is_shareable = matches!(data.volume, Volume::Claim { .. } | Volume::HostPath { .. });
@@ -287,7 +294,7 @@ fn add_unreported_doubts(
     if facts.usage.restore.is_some() {
         retention.mark_unknown(NEW_POD, "a backup may replace its data");
     }
-    if !object.is_of_compose()
+    if !workload.is_of_compose()
         && scripts.iter().any(|script| script.is_init && may_change_data(facts, script))
     {
         retention.mark_unknown(NEW_POD, "an init container mounts its data");
@@ -296,7 +303,7 @@ fn add_unreported_doubts(
     let has_unknown_file_names = ["dbfilename", "appendfilename", "appenddirname"]
         .iter()
         .any(|name| server.config.unknown(name).is_some());
-    let mount = object.at(&data.mount).unwrap_or(&Value::Null);
+    let mount = workload.at(&data.mount).unwrap_or(&Value::Null);
     if has_unknown_file_names || !mount["subPathExpr"].is_null() {
         retention.mark_unknown(NEW_POD, "the next pod may read other files");
     }
@@ -304,10 +311,12 @@ fn add_unreported_doubts(
 
 /// Whether Redis may stop without saving, although the stop is graceful.
 fn may_skip_last_save(facts: &ManifestFacts<'_>, own_script: Option<&Script>) -> bool {
-    if facts.start_source() != FactSource::Written {
+    let are_settings_certain = facts.start_source() == FactSource::Written;
+    if !are_settings_certain {
         return true;
     }
 
+    // Redis gets SIGTERM if no shell stands between it and the container's signals.
     let gets_sigterm = own_script.and_then(Script::parent_of_redis) == Some(ParentProcess::None);
     let has_custom_stop = ["lifecycle/preStop", "lifecycle/stopSignal"]
         .iter()
@@ -323,7 +332,8 @@ fn may_be_on_host_path(facts: &ManifestFacts<'_>) -> bool {
         .is_some_and(|workload| facts.redis.data.may_be_on_host_path(facts.set, &workload))
 }
 
-/// Whether a container sees the data, and runs anything that is not known to leave it alone.
+/// Whether the container of the script mounts the data files of Redis, and runs anything that is
+/// not known to leave them alone.
 fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
     let Some(files) = DataFiles::all(facts, script) else { return false };
     script.start.is_empty()
@@ -332,8 +342,8 @@ fn may_change_data(facts: &ManifestFacts<'_>, script: &Script) -> bool {
 
 /// Returns how much Redis keeps, judging only by its settings and its volume. `None` if one of
 /// them is unknown.
-fn retention_by_settings(facts: &ManifestFacts<'_>, object: &Object) -> Option<DataRetention> {
-    if !object.is_of_compose() && facts.field_value("volumeMounts").is_none() {
+fn retention_by_settings(facts: &ManifestFacts<'_>, workload: &Object) -> Option<DataRetention> {
+    if !workload.is_of_compose() && facts.field_value("volumeMounts").is_none() {
         return Some(DataRetention::nothing("no volume"));
     }
 
@@ -348,7 +358,7 @@ fn retention_by_settings(facts: &ManifestFacts<'_>, object: &Object) -> Option<D
 
     let data = &facts.redis.data;
     let is_read_only = data.volume.is_read_only()
-        || object.at(&data.mount).is_some_and(|mount| mount["readOnly"] == true);
+        || workload.at(&data.mount).is_some_and(|mount| mount["readOnly"] == true);
     // The append-only file has a folder of its own, which may be on another volume.
     let has_separate_volume =
         append_only && data.below.iter().any(|(path, _)| path.contains("appendonly"));
@@ -356,18 +366,18 @@ fn retention_by_settings(facts: &ManifestFacts<'_>, object: &Object) -> Option<D
         return None;
     }
 
-    retention_on_volume(facts, object, append_only)
+    retention_on_volume(facts, workload, append_only)
 }
 
 /// Returns how much a Redis that writes data files keeps. `None` if its volume is unknown.
 fn retention_on_volume(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     append_only: bool,
 ) -> Option<DataRetention> {
     let data = &facts.redis.data;
-    let is_compose = object.is_of_compose();
-    let volume = match &data.volume {
+    let is_compose = workload.is_of_compose();
+    let volume_text = match &data.volume {
         Volume::Unknown { .. } => return None,
         Volume::Container => {
             return Some(DataRetention::nothing(&format!("{} is on no volume", data.dir)));
@@ -375,10 +385,11 @@ fn retention_on_volume(
         Volume::EmptyDir { memory: true } if is_compose => {
             return Some(DataRetention::nothing("tmpfs"));
         }
-        Volume::EmptyDir { .. } if object.has_data_in_container() => "no volume".to_owned(),
+        Volume::EmptyDir { .. } if workload.has_data_in_container() => "no volume".to_owned(),
         Volume::EmptyDir { .. } if is_compose => "an anonymous volume".to_owned(),
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
         _ if is_compose => "a volume".to_owned(),
+        // The claim may be missing only because rendering used a made-up value.
         Volume::Claim { name, object: None } if facts.set.manifests.lacks_by_stand_in(name) => {
             "a claim".to_owned()
         }
@@ -395,7 +406,7 @@ fn retention_on_volume(
     let at_graceful_stop =
         if facts.has_shutdown_flag("nosave") { at_kill } else { KeptWrites::All };
     Some(DataRetention {
-        restart: if object.has_data_in_container() {
+        restart: if workload.has_data_in_container() {
             KeptWrites::Nothing
         } else {
             at_graceful_stop
@@ -406,7 +417,7 @@ fn retention_on_volume(
         } else {
             KeptWrites::Nothing
         },
-        storage: format!("{files} on {volume}"),
+        storage: format!("{files} on {volume_text}"),
         doubt: None,
     })
 }
@@ -415,8 +426,10 @@ fn retention_on_volume(
 #[derive(Default)]
 struct ClientGroups<'a> {
     reaching: BTreeSet<&'a str>,
+    /// The manifests do not show whether these clients reach the Redis.
     possible: BTreeSet<&'a str>,
     failing: BTreeSet<&'a str>,
+    /// A setting of these clients keeps them from connecting.
     switched_off: BTreeSet<&'a str>,
 }
 
@@ -424,21 +437,23 @@ impl<'a> ClientGroups<'a> {
     fn new(facts: &ManifestFacts<'a>) -> Self {
         let mut groups = Self::default();
         for connection in &facts.usage.connections {
+            // The workload of an assumed connection may not use Redis at all.
             if connection.is_external || connection.is_assumed {
                 continue;
             }
             let AppConnection { clients, doubtful, workload, dial, fault, .. } = connection;
+            let is_testable = dial.is_some();
             let is_in_same_workload = *workload == facts.redis.server.id.workload;
             for client in clients {
                 let group = match fault {
-                    // An env file that other programs have too does not show which of them
-                    // connects.
+                    // A doubtful client has the address only from an env file that it shares with
+                    // other programs, which does not show which of them connects.
                     None if doubtful.contains(client) => &mut groups.possible,
                     Some(fault) if fault.kind == ConnectionFaultKind::SwitchedOff => {
                         &mut groups.switched_off
                     }
                     Some(fault) if !fault.kind.needs_restart_or_failover() => &mut groups.failing,
-                    _ if dial.is_some() || is_in_same_workload => &mut groups.reaching,
+                    _ if is_testable || is_in_same_workload => &mut groups.reaching,
                     _ => &mut groups.possible,
                 };
                 group.insert(client.as_str());
@@ -485,21 +500,22 @@ fn list_clients(clients: &BTreeSet<&str>) -> Option<String> {
 /// rule predicts an open port.
 fn describe_reach(
     facts: &ManifestFacts<'_>,
-    object: &Object,
+    workload: &Object,
     clients: &ClientGroups<'_>,
     is_exposed: bool,
 ) -> String {
     let mut parts = clients.describe();
     if parts.is_empty() {
-        parts.push(why_no_client(facts, object));
+        parts.push(why_no_client(facts, workload));
     }
 
-    if is_exposed || is_open_to_other_machines(facts, object) {
+    if is_exposed || is_open_to_other_machines(facts, workload) {
         parts.push("open to other machines".to_owned());
     }
 
     let server = &facts.redis.server;
     let has_only_tls = server.tls.is_some() && server.port == 0;
+    // `tls-auth-clients` is on by default.
     let needs_certificate = has_only_tls && server.config.is_on("tls-auth-clients", true);
     if !facts.has_login() && !needs_certificate {
         parts.push("no password".to_owned());
@@ -507,8 +523,8 @@ fn describe_reach(
     parts.join("; ")
 }
 
-fn why_no_client(facts: &ManifestFacts<'_>, object: &Object) -> String {
-    if object.is_of_compose() {
+fn why_no_client(facts: &ManifestFacts<'_>, workload: &Object) -> String {
+    if workload.is_of_compose() {
         return "no file gives another service its address".into();
     }
 
@@ -520,7 +536,7 @@ fn why_no_client(facts: &ManifestFacts<'_>, object: &Object) -> String {
     }
 }
 
-fn is_open_to_other_machines(facts: &ManifestFacts<'_>, object: &Object) -> bool {
+fn is_open_to_other_machines(facts: &ManifestFacts<'_>, workload: &Object) -> bool {
     let server = &facts.redis.server;
     let pod_services = server.pod_services(facts.set);
     let is_published = server
@@ -531,8 +547,8 @@ fn is_open_to_other_machines(facts: &ManifestFacts<'_>, object: &Object) -> bool
         .any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
 
     let uses_host_network =
-        object.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
+        workload.is_on_host() || facts.field_value("hostNetwork") == Some(&Value::Bool(true));
     let listens_on_host = uses_host_network && facts.known_setting("bind", "") == Some("");
 
-    is_published || listens_on_host || object.open_port().is_some()
+    is_published || listens_on_host || workload.open_port().is_some()
 }

@@ -1,8 +1,12 @@
-//! Guesses which values may make a chart render a wanted change, the likeliest first.
+//! Guesses which Helm values may make a chart render a wanted change, the likeliest first.
 //!
-//! The guesses go by the names and types of the values. Only rendering the chart shows whether a
-//! guess is right. In this file, `at` is the JSON pointer of a value, such as `/master/extraFlags`,
-//! and `old` is its content before the change.
+//! A rule repairs rendered objects, but the user of a chart can only change its values. A [`Want`]
+//! is one result of that repair, such as a Redis setting, which the chart must render. The guesses
+//! go by the names and types of the values. `values/mod.rs` then renders the chart with each guess,
+//! because only that shows whether the guess is right.
+//!
+//! In this file, `pointer` is the JSON pointer of a value, such as `/master/extraFlags`, and `old`
+//! is the content of that value before the change.
 
 use super::wanted::Want;
 use crate::{
@@ -70,19 +74,21 @@ const DOUBTFUL: u8 = 4;
 const UNLIKELY: u8 = 5;
 const LAST_RESORT: u8 = 6;
 
-// Added to the penalty of a value that the user has not set.
+// If the user has not set a value, these are added to the penalty: the first if no template of
+// Redis reads the value, the second if it belongs to another one of the `COMPONENTS`.
 const UNREAD_PENALTY: u8 = 1;
 const OTHER_COMPONENT_PENALTY: u8 = 2;
 
 /// The values of a chart by their pointers.
 type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
 
-/// The source of guesses for one chart and one repair.
+/// Makes the guesses for one chart and one repair.
 pub(super) struct Candidates<'a> {
     values: &'a EffectiveValues<'a>,
     /// The pointers of the values that the templates of Redis read.
     read_by_templates: BTreeSet<String>,
-    /// The pointers below which the values of the Redis chart are. It may be a subchart.
+    /// The pointer to the values of each chart that renders the Redis. Such a chart may be a
+    /// subchart.
     scopes: BTreeSet<&'a str>,
     /// The edits with which the rule repairs the rendered objects.
     edits: &'a [Edit],
@@ -92,13 +98,14 @@ pub(super) struct Candidates<'a> {
 
 /// Changes of values to try together.
 struct Guess {
+    /// How unlikely the guess is, from [`BEST`] to [`LAST_RESORT`].
     penalty: u8,
     changes: Vec<ValueChange>,
 }
 
 impl Guess {
-    fn single(penalty: u8, at: &str, new: Value) -> Self {
-        Self { penalty, changes: vec![(at.to_owned(), new)] }
+    fn single(penalty: u8, pointer: &str, new: Value) -> Self {
+        Self { penalty, changes: vec![(pointer.to_owned(), new)] }
     }
 }
 
@@ -107,12 +114,15 @@ impl Guess {
 struct GuessRank {
     penalty: u8,
     is_chart_default: bool,
+    /// Values such as `extraFlags` are tried first.
     lacks_extra_in_name: bool,
+    /// The number of keys in the pointer of the value.
     depth: usize,
 }
 
 impl<'a> Candidates<'a> {
-    /// `templates` holds the scope and the text of each template of Redis.
+    /// Each pair in `templates` describes one template of the Redis: the pointer to the values of
+    /// its chart or subchart, and its text.
     pub(super) fn new(
         values: &'a EffectiveValues<'a>,
         templates: &'a [(String, String)],
@@ -135,15 +145,18 @@ impl<'a> Candidates<'a> {
     /// Returns the changes to try for one want, the likeliest first. They apply on top of the
     /// values that were `chosen` for other wants.
     pub(super) fn changes_for(&self, want: &Want, chosen: &[ValueChange]) -> Vec<Vec<ValueChange>> {
-        let current = self.changeable_values(chosen);
+        let current_values = self.changeable_values(chosen);
 
         let mut ranked = Vec::new();
-        for (&at, &old) in &current {
-            for Guess { penalty, changes } in self.guesses_for_value(at, old, want, &current) {
-                let has_effect =
-                    changes.iter().any(|(at, new)| current.get(at.as_str()) != Some(&new));
+        for (&pointer, &old) in &current_values {
+            for Guess { penalty, changes } in
+                self.guesses_for_value(pointer, old, want, &current_values)
+            {
+                let has_effect = changes
+                    .iter()
+                    .any(|(pointer, new)| current_values.get(pointer.as_str()) != Some(&new));
                 if has_effect {
-                    ranked.push((self.rank(at, penalty, want), changes));
+                    ranked.push((self.rank(pointer, penalty, want), changes));
                 }
             }
         }
@@ -156,50 +169,56 @@ impl<'a> Candidates<'a> {
     fn changeable_values<'v>(&'v self, chosen: &'v [ValueChange]) -> ValuesByPointer<'v> {
         // A template may read a value that has no default.
         let mut values: ValuesByPointer<'v> =
-            self.read_by_templates.iter().map(|at| (at.as_str(), &Value::Null)).collect();
-        values.extend(self.values.entries.iter().map(|(at, entry)| (at.as_str(), &entry.value)));
-        values.extend(chosen.iter().map(|(at, value)| (at.as_str(), value)));
-        values.retain(|at, _| self.is_in_scope(at) && !is_protected(at));
+            self.read_by_templates.iter().map(|pointer| (pointer.as_str(), &Value::Null)).collect();
+        values.extend(
+            self.values.entries.iter().map(|(pointer, entry)| (pointer.as_str(), &entry.value)),
+        );
+        values.extend(chosen.iter().map(|(pointer, value)| (pointer.as_str(), value)));
+        values.retain(|pointer, _| self.is_in_scope(pointer) && !is_protected(pointer));
         values
     }
 
-    fn is_in_scope(&self, at: &str) -> bool {
+    fn is_in_scope(&self, pointer: &str) -> bool {
         self.scopes.is_empty()
-            || self.scopes.iter().any(|scope| at.starts_with(&format!("{scope}/")))
+            || self.scopes.iter().any(|scope| pointer.starts_with(&format!("{scope}/")))
     }
 
     fn guesses_for_value(
         &self,
-        at: &str,
+        pointer: &str,
         old: &Value,
         want: &Want,
-        current: &ValuesByPointer<'_>,
+        current_values: &ValuesByPointer<'_>,
     ) -> Vec<Guess> {
         let mut guesses = Vec::new();
         match want {
-            Want::Claim { size, .. } => guesses.extend(guess_for_claim(at, old, size, current)),
+            Want::Claim { size, .. } => {
+                guesses.extend(guess_for_claim(pointer, old, size, current_values));
+            }
             Want::Setting { key, value } => {
-                guesses.extend(self.guesses_from_edits(at, old));
+                guesses.extend(self.guesses_from_edits(pointer, old));
                 if let Some(value) = value {
-                    guesses.extend(self.guesses_for_setting(at, old, &key.name, value));
+                    guesses.extend(self.guesses_for_setting(pointer, old, &key.name, value));
                 }
             }
             Want::Field(field) => {
-                guesses.extend(self.guesses_from_edits(at, old));
-                guesses.extend(self.guesses_for_field(at, old, field));
+                guesses.extend(self.guesses_from_edits(pointer, old));
+                guesses.extend(self.guesses_for_field(pointer, old, field));
             }
         }
         guesses
     }
 
-    fn rank(&self, at: &str, mut penalty: u8, want: &Want) -> GuessRank {
-        let is_set_by_user = self.values.entries.get(at).is_some_and(|entry| entry.is_set_by_user);
+    fn rank(&self, pointer: &str, mut penalty: u8, want: &Want) -> GuessRank {
+        let is_set_by_user =
+            self.values.entries.get(pointer).is_some_and(|entry| entry.is_set_by_user);
         if !is_set_by_user {
-            let is_read = ancestors(at).any(|at| self.read_by_templates.contains(at));
+            let is_read =
+                ancestors(pointer).any(|pointer| self.read_by_templates.contains(pointer));
             if !is_read {
                 penalty += UNREAD_PENALTY;
             }
-            if self.belongs_to_other_component(at, want) {
+            if self.belongs_to_other_component(pointer, want) {
                 penalty += OTHER_COMPONENT_PENALTY;
             }
         }
@@ -207,23 +226,25 @@ impl<'a> Candidates<'a> {
         GuessRank {
             penalty,
             is_chart_default: !is_set_by_user,
-            lacks_extra_in_name: !contains_any(at, &["extra"]),
-            depth: at.matches('/').count(),
+            lacks_extra_in_name: !contains_any(pointer, &["extra"]),
+            depth: pointer.matches('/').count(),
         }
     }
 
     /// Whether the pointer names a component that neither the workload nor the setting names.
-    fn belongs_to_other_component(&self, at: &str, want: &Want) -> bool {
-        let is_meant = |component: &str| {
+    fn belongs_to_other_component(&self, pointer: &str, want: &Want) -> bool {
+        let is_wanted_component = |component: &str| {
             self.values.key.name.contains(component)
                 || matches!(want, Want::Setting { key, .. } if key.name.contains(component))
         };
-        COMPONENTS.iter().any(|component| contains_any(at, &[component]) && !is_meant(component))
+        COMPONENTS
+            .iter()
+            .any(|component| contains_any(pointer, &[component]) && !is_wanted_component(component))
     }
 
-    /// Applies the repair's own replacements to a value that holds their text, or that is the very
-    /// word which they replace.
-    fn guesses_from_edits(&self, at: &str, old: &Value) -> Vec<Guess> {
+    /// Makes the text replacements of the rule's repair in a value. That works if the value
+    /// contains the replaced text, or if the whole value is the one word that an edit replaces.
+    fn guesses_from_edits(&self, pointer: &str, old: &Value) -> Vec<Guess> {
         let mut guesses = Vec::new();
 
         let mut rewritten = old.clone();
@@ -233,40 +254,48 @@ impl<'a> Candidates<'a> {
             }
         }
         if rewritten != *old {
-            guesses.push(Guess::single(BEST, at, rewritten));
+            guesses.push(Guess::single(BEST, pointer, rewritten));
         }
 
         if let Some(word) = self.edits.iter().find_map(|edit| replacement_word(edit, old)) {
             let new = with_type_of(old, word);
             if new != *old {
-                guesses.push(Guess::single(LIKELY, at, new));
+                guesses.push(Guess::single(LIKELY, pointer, new));
             }
         }
         guesses
     }
 
     /// Guesses how this value may give the Redis setting `name` its wanted `value`.
-    fn guesses_for_setting(&self, at: &str, old: &Value, name: &str, value: &str) -> Vec<Guess> {
+    fn guesses_for_setting(
+        &self,
+        pointer: &str,
+        old: &Value,
+        name: &str,
+        value: &str,
+    ) -> Vec<Guess> {
         // A password must not move from its Secret into values.
         if mentions(name, CREDENTIALS) || value.contains(['$', '\n']) {
             return Vec::new();
         }
 
         let option = name.trim_start_matches("sentinel ");
-        let is_named_like_setting = normalize(last_keys(at, 2)).ends_with(&normalize(option));
+        let is_named_like_setting = normalize(last_keys(pointer, 2)).ends_with(&normalize(option));
         if is_named_like_setting && !old.is_object() && !old.is_array() {
-            return vec![Guess::single(BEST, at, with_type_of(old, value))];
+            return vec![Guess::single(BEST, pointer, with_type_of(old, value))];
         }
 
         if name == "appendonly"
-            && let Some(position) = persistence_switch(at, old)
+            && let Some(switch_value) = persistence_switch(pointer, old)
         {
-            let penalty = if contains_any(at, &["aof", "append"]) { BEST } else { UNLIKELY };
-            return vec![Guess::single(penalty, at, position)];
+            let penalty = if contains_any(pointer, &["aof", "append"]) { BEST } else { UNLIKELY };
+            return vec![Guess::single(penalty, pointer, switch_value)];
         }
 
-        let Some(penalty) = self.penalty_for_extra_settings(at, old) else { return Vec::new() };
-        ways_to_add_setting(at, old, name, value)
+        let Some(penalty) = self.penalty_for_extra_settings(pointer, old) else {
+            return Vec::new();
+        };
+        ways_to_add_setting(pointer, old, name, value)
             .into_iter()
             .map(|change| Guess { penalty, changes: vec![change] })
             .collect()
@@ -274,12 +303,12 @@ impl<'a> Candidates<'a> {
 
     /// Returns how unlikely it is that this value takes extra settings. `None` if it is not worth
     /// trying.
-    fn penalty_for_extra_settings(&self, at: &str, old: &Value) -> Option<u8> {
+    fn penalty_for_extra_settings(&self, pointer: &str, old: &Value) -> Option<u8> {
         if holds_flags(old) {
             return Some(PLAUSIBLE);
         }
 
-        let key = last_keys(at, 1);
+        let key = last_key(pointer);
         if contains_any(key, &UNRELATED_WORDS) {
             return None;
         }
@@ -291,24 +320,25 @@ impl<'a> Candidates<'a> {
 
         let is_single_word =
             old.as_str().is_some_and(|text| !text.is_empty() && !text.contains(['\n', ' ']));
-        (self.read_by_templates.contains(at) && !is_single_word).then_some(LAST_RESORT)
+        (self.read_by_templates.contains(pointer) && !is_single_word).then_some(LAST_RESORT)
     }
 
-    /// Guesses that a value sets a field if it holds the field's old content, or is named like the
-    /// field or like one above it.
-    fn guesses_for_field(&self, at: &str, old: &Value, field: &Difference) -> Vec<Guess> {
-        let (leaf, new) = innermost_change(field);
+    /// Guesses how this value may set a field of a rendered object. There are two signs that it
+    /// does: the value holds the field's old content, or it is named like the field or like a
+    /// parent of the field.
+    fn guesses_for_field(&self, pointer: &str, old: &Value, field: &Difference) -> Vec<Guess> {
+        let (leaf_pointer, new) = innermost_change(field);
         let has_same_content = !old.is_object()
             && field.before.as_ref().is_some_and(|before| as_text(before) == as_text(old));
 
         let mut guesses = Vec::new();
         if has_same_content {
-            guesses.push(Guess::single(PLAUSIBLE, at, new.clone()));
+            guesses.push(Guess::single(PLAUSIBLE, pointer, new.clone()));
         }
 
-        let value_name = normalize(last_keys(at, 1));
-        for ancestor in ancestors(&leaf).take_while(|ancestor| has_own_name(ancestor)) {
-            let field_name = normalize(last_keys(ancestor, 1));
+        let value_name = normalize(last_key(pointer));
+        for ancestor in ancestors(&leaf_pointer).take_while(|ancestor| has_own_name(ancestor)) {
+            let field_name = normalize(last_key(ancestor));
             let is_named_alike = value_name.contains(field_name.trim_end_matches('s'));
             let is_common_name =
                 ["type", "command", "exec", "memory", "storage"].contains(&field_name.as_str());
@@ -316,21 +346,26 @@ impl<'a> Candidates<'a> {
                 continue;
             }
 
-            // One point for each sign that is missing.
+            // The penalty is one point for other content, and one for a name that is only similar.
             let penalty = u8::from(!has_same_content) + u8::from(value_name != field_name);
             if old.is_object() || old.is_null() {
-                let below = &leaf[ancestor.len()..];
-                guesses.push(Guess::single(penalty, &format!("{at}{below}"), new.clone()));
+                let path_below = &leaf_pointer[ancestor.len()..];
+                guesses.push(Guess::single(
+                    penalty,
+                    &format!("{pointer}{path_below}"),
+                    new.clone(),
+                ));
 
-                // A map may replace a preset, so the second guess repeats the whole field.
-                if ancestor != leaf
+                // Setting a map may turn a preset of the chart off. So a second guess gives the
+                // whole field, and not only its changed part.
+                if ancestor != leaf_pointer
                     && let Some(object) = self.repaired.get(&field.key)
                     && let Some(whole_field) = object.at(ancestor)
                 {
-                    guesses.push(Guess::single(penalty, at, whole_field.clone()));
+                    guesses.push(Guess::single(penalty, pointer, whole_field.clone()));
                 }
             } else if old.is_array() == new.is_array() && !new.is_object() {
-                guesses.push(Guess::single(penalty, at, new.clone()));
+                guesses.push(Guess::single(penalty, pointer, new.clone()));
             }
         }
         guesses
@@ -339,20 +374,20 @@ impl<'a> Candidates<'a> {
 
 /// Returns the changes that may add a setting to this value, in each form that suits its type: a
 /// line of a config file, a command-line flag, or an entry of a map.
-fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<ValueChange> {
+fn ways_to_add_setting(pointer: &str, old: &Value, name: &str, value: &str) -> Vec<ValueChange> {
     let line = format!("{name} {value}");
     let flag = format!("--{name} {value}");
     let flag_words: Vec<&str> = flag.split(' ').collect();
 
-    let line_in_text = append_to_text(at, old, &format!("\n{line}\n"));
-    let flag_in_text = append_to_text(at, old, &format!(" {flag}"));
-    let words_in_list = append_to_list(at, old, &flag_words);
+    let line_in_text = append_to_text(pointer, old, &format!("\n{line}\n"));
+    let flag_in_text = append_to_text(pointer, old, &format!(" {flag}"));
+    let words_in_list = append_to_list(pointer, old, &flag_words);
     let entry_in_map =
-        (pointer::join(at, name.trim_start_matches("sentinel ")), Value::from(value));
+        (pointer::join(pointer, name.trim_start_matches("sentinel ")), Value::from(value));
 
     match old {
         Value::String(_) => {
-            let takes_flags = holds_flags(old) || contains_any(last_keys(at, 1), &["flag", "arg"]);
+            let takes_flags = holds_flags(old) || contains_any(last_key(pointer), &["flag", "arg"]);
             if takes_flags {
                 vec![flag_in_text, line_in_text]
             } else {
@@ -361,8 +396,8 @@ fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<Va
         }
         Value::Array(_) => vec![
             words_in_list,
-            append_to_list(at, old, &[flag.as_str()]),
-            append_to_list(at, old, &[line.as_str()]),
+            append_to_list(pointer, old, &[flag.as_str()]),
+            append_to_list(pointer, old, &[line.as_str()]),
         ],
         Value::Object(_) => vec![entry_in_map],
         Value::Null => vec![line_in_text, words_in_list, entry_in_map],
@@ -370,15 +405,15 @@ fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<Va
     }
 }
 
-fn append_to_text(at: &str, old: &Value, added: &str) -> ValueChange {
+fn append_to_text(pointer: &str, old: &Value, added: &str) -> ValueChange {
     let text = format!("{}{added}", old.as_str().unwrap_or_default().trim_end());
-    (at.to_owned(), text.trim_start().into())
+    (pointer.to_owned(), text.trim_start().into())
 }
 
-fn append_to_list(at: &str, old: &Value, added: &[&str]) -> ValueChange {
+fn append_to_list(pointer: &str, old: &Value, added: &[&str]) -> ValueChange {
     let mut items = old.as_array().cloned().unwrap_or_default();
     items.extend(added.iter().copied().map(Value::from));
-    (at.to_owned(), Value::Array(items))
+    (pointer.to_owned(), Value::Array(items))
 }
 
 /// Whether the value, or an item of it, starts with `--`.
@@ -390,33 +425,37 @@ fn holds_flags(value: &Value) -> bool {
     }
 }
 
-/// Returns the pointer and the new content of a changed field, below all maps with a single key.
+/// Returns the pointer and the new content of a changed field. While that content is a map with a
+/// single key, it descends into the map: `{limits: {memory: 1Gi}}` gives `…/limits/memory` and
+/// `1Gi`.
 fn innermost_change(field: &Difference) -> (String, Value) {
-    let mut leaf = field.pointer.clone();
+    let mut leaf_pointer = field.pointer.clone();
     let mut new = field.after.as_ref().unwrap_or(&Value::Null);
     while let Value::Object(map) = new
         && map.len() == 1
         && let Some((key, only_value)) = map.iter().next()
     {
-        leaf = pointer::join(&leaf, key);
+        leaf_pointer = pointer::join(&leaf_pointer, key);
         new = only_value;
     }
-    (leaf, new.clone())
+    (leaf_pointer, new.clone())
 }
 
-/// Whether a value could be named after this field. That excludes `spec`, `data` and list indices.
-fn has_own_name(field: &str) -> bool {
-    !["/spec", "/data", ""].contains(&last_keys(field, 1)) && !field.ends_with(char::is_numeric)
+/// Whether a chart value could be named after the field at this pointer. That excludes `spec`,
+/// `data` and list indices.
+fn has_own_name(field_pointer: &str) -> bool {
+    !["/spec", "/data", ""].contains(&last_key(field_pointer))
+        && !field_pointer.ends_with(char::is_numeric)
 }
 
-/// Returns the position of this switch that turns persistence on. `None` if the value is no switch
+/// Returns the boolean with which this value turns persistence on. `None` if the value is no switch
 /// for persistence.
-fn persistence_switch(at: &str, old: &Value) -> Option<Value> {
+fn persistence_switch(pointer: &str, old: &Value) -> Option<Value> {
     if !old.is_boolean() {
         return None;
     }
 
-    let key = last_keys(at, 2);
+    let key = last_keys(pointer, 2);
     if contains_any(key, &PERSISTENCE_OFF_WORDS) {
         Some(Value::Bool(false))
     } else if contains_any(key, &PERSISTENCE_ON_WORDS) {
@@ -426,37 +465,38 @@ fn persistence_switch(at: &str, old: &Value) -> Option<Value> {
     }
 }
 
-/// Guesses how this value may ask for a claim: as a switch, together with an unset size beside it,
-/// or as such a size alone.
+/// Guesses how this value may make the chart render a PersistentVolumeClaim. If it is a persistence
+/// switch, the guess turns it on, and also fills in an unset size beside it. If it is an unset
+/// size, the guess fills in only that.
 fn guess_for_claim(
-    at: &str,
+    pointer: &str,
     old: &Value,
     size: &str,
-    current: &ValuesByPointer<'_>,
+    current_values: &ValuesByPointer<'_>,
 ) -> Option<Guess> {
-    let Some(position) = persistence_switch(at, old) else {
-        let is_claim_size =
-            is_unset_size(at, old) && contains_any(last_keys(at, 2), &PERSISTENCE_ON_WORDS);
-        return is_claim_size.then(|| Guess::single(LIKELY, at, size.into()));
+    let Some(switch_value) = persistence_switch(pointer, old) else {
+        let is_claim_size = is_unset_size(pointer, old)
+            && contains_any(last_keys(pointer, 2), &PERSISTENCE_ON_WORDS);
+        return is_claim_size.then(|| Guess::single(LIKELY, pointer, size.into()));
     };
 
-    let is_main_switch = contains_any(last_keys(at, 1), &["enable", "create"]);
+    let is_main_switch = contains_any(last_key(pointer), &["enable", "create"]);
     let penalty = if is_main_switch { BEST } else { PLAUSIBLE };
-    let mut guess = Guess::single(penalty, at, position);
+    let mut guess = Guess::single(penalty, pointer, switch_value);
 
-    let parent = pointer::parent(at).unwrap_or_default();
-    let size_beside = current
+    let parent = pointer::parent(pointer).unwrap_or_default();
+    let sibling_size = current_values
         .range(parent..)
         .take_while(|(other, _)| other.starts_with(parent))
         .find(|(other, old)| pointer::parent(other) == Some(parent) && is_unset_size(other, old));
-    if let Some((size_at, _)) = size_beside {
-        guess.changes.push(((*size_at).to_owned(), size.into()));
+    if let Some((size_pointer, _)) = sibling_size {
+        guess.changes.push(((*size_pointer).to_owned(), size.into()));
     }
     Some(guess)
 }
 
-fn is_unset_size(at: &str, value: &Value) -> bool {
-    let is_size = contains_any(last_keys(at, 1), &["size"]) && !contains_any(at, &["limit"]);
+fn is_unset_size(pointer: &str, value: &Value) -> bool {
+    let is_size = contains_any(last_key(pointer), &["size"]) && !contains_any(pointer, &["limit"]);
     is_size && (value.is_null() || *value == "")
 }
 
@@ -468,7 +508,8 @@ fn replacement_word<'e>(edit: &'e Edit, old: &Value) -> Option<&'e str> {
     Some(new_word)
 }
 
-/// Replaces `from` behind `after` in each line of a text, or in a list of arguments.
+/// Replaces `from` with `to` where it follows the text `after`. It does so in each line of a text,
+/// or in a list of arguments.
 fn replace_in_value(value: &Value, after: &str, from: &str, to: &str) -> Value {
     match value {
         Value::String(text) => {
@@ -505,8 +546,8 @@ fn replace_in_line(line: &str, after: &str, from: &str, to: &str) -> String {
 }
 
 /// Whether the value is a credential or protects Redis in another way.
-fn is_protected(at: &str) -> bool {
-    let key = last_keys(at, 2);
+fn is_protected(pointer: &str) -> bool {
+    let key = last_keys(pointer, 2);
     contains_any(key, &SECURITY_WORDS) || mentions(key, CREDENTIALS)
 }
 
@@ -516,15 +557,21 @@ fn contains_any(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| text.contains(word))
 }
 
-/// Returns the last keys of a pointer. Its first key may be the name of a subchart, such as
-/// `authentik`, and says nothing about the value.
-fn last_keys(at: &str, count: usize) -> &str {
-    at.rmatch_indices('/').nth(count - 1).map_or(at, |(start, _)| &at[start..])
+/// Returns the last key of a pointer, with the `/` before it.
+fn last_key(pointer: &str) -> &str {
+    last_keys(pointer, 1)
+}
+
+/// Returns the last `count` keys of a pointer, each with the `/` before it. Guesses ignore the
+/// earlier keys: the first may be the name of a subchart, such as `authentik`, which says nothing
+/// about the value.
+fn last_keys(pointer: &str, count: usize) -> &str {
+    pointer.rmatch_indices('/').nth(count - 1).map_or(pointer, |(start, _)| &pointer[start..])
 }
 
 /// Returns the pointer itself, then each pointer above it.
-fn ancestors(at: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(at), |at| pointer::parent(at))
+fn ancestors(pointer: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(pointer), |pointer| pointer::parent(pointer))
 }
 
 /// Returns the letters and digits of a name in lower case, so that `maxmemoryPolicy` equals

@@ -1,5 +1,9 @@
 //! Repairs a copy of the manifests in memory, so that a run can go on after a fault that keeps them
 //! from starting.
+//!
+//! A *finding* is a problem that a rule reports, and its *repair* is the edits that the rule
+//! proposes. The *guard* rejects a repair that weakens the Redis or changes anything else.
+//! [`LineShift`] maps the lines of a repaired copy back to those of the user's files.
 
 use super::{concerned_redis, edits, guard};
 use crate::{
@@ -15,13 +19,17 @@ pub(crate) fn apply_repair_to_copy(set: &ManifestSet, finding: &Finding) -> Opti
     let roles = Roles::of(set);
     let applications = ApplicationAnalysis::from_set(set);
     let redis = concerned_redis(&roles, finding).next()?;
-    let usage = applications.usage(redis, None, false);
+    let stated_use = None;
+    let hides_findings = false;
+    let usage = applications.usage(redis, stated_use, hides_findings);
 
+    // To edit objects in memory, their locations must name fields instead of lines of files.
     let before = with_field_addresses(set);
-    let mut after = before.edited(&edits(&before, &usage, finding)?)?;
+    let repair_edits = edits(&before, &usage, finding)?;
+    let mut after = before.edited(&repair_edits)?;
     guard::judge(&before, &after, &finding.subject).ok()?;
 
-    // Editing in memory replaced the locations. Findings need those in the user's files.
+    // Later findings must point at the user's files, so the original locations are put back.
     for (object, original) in after.objects.iter_mut().zip(&set.objects) {
         object.place.clone_from(&original.place);
         object.places.clone_from(&original.places);
@@ -81,7 +89,7 @@ impl LineShift {
     /// Returns the location as it was before the repair. An added line maps to the line below it.
     pub(crate) fn undo(&self, place: Place) -> Place {
         let first_changed = self.last_unchanged.line + 1;
-        // Only a line within a text has no column.
+        // A line within a script or a config file has the column 0, and a YAML field does not.
         let is_moved = place.file == self.last_unchanged.file
             && place.column == 0
             && (first_changed..=self.last_line).contains(&place.line);

@@ -1,8 +1,9 @@
-//! Writes the advice for a correction: a setting or a field that a failed step expected to have
-//! another value.
+//! Writes the advice for a correction: a setting or a field that a failed step of a feature file
+//! expected to have another value.
 //!
 //! If a rule knows why the value is not in force, that rule's advice comes first. Otherwise the
-//! advice is to set the value, provided that this edit passes the guard.
+//! advice is to set the value, provided that this edit passes the *guard*. The guard rejects an
+//! edit that weakens the Redis, and lists the risks of any other edit.
 
 use super::{
     correction_edits::{
@@ -25,62 +26,69 @@ use serde_json::Value;
 /// `None` if no edit is known to be right.
 pub(crate) async fn advise_corrections(
     facts: &ManifestFacts<'_>,
-    asked: &Fix,
+    requested_fix: &Fix,
     place: Option<Place>,
     releases: Option<&Releases>,
     redactor: &Redactor,
 ) -> Option<(Fix, Option<Place>)> {
-    let mut finding = finding_with_advice(facts, asked, place)?;
+    let mut finding = finding_with_advice(facts, requested_fix, place)?;
 
-    // Advice for chart values replaces the steps, so they are added again afterwards.
-    let cautions = finding.fix.as_ref()?.steps.clone();
+    // `advise_values` replaces the rollout steps of the fix, so they are added again afterwards.
+    let rollout_steps = finding.fix.as_ref()?.steps.clone();
     let place_in_values = match releases {
         Some(releases) => Box::pin(advise_values(facts, releases, &mut finding, redactor)).await,
         None => None,
     };
     let mut fix = finding.fix?;
-    for caution in cautions {
-        push_new(&mut fix.steps, caution);
+    for step in rollout_steps {
+        push_new(&mut fix.steps, step);
     }
     Some((fix, place_in_values.or(finding.place)))
 }
 
-/// Returns a finding whose fix is the advice for the corrections in `asked`. `None` if no edit is
-/// known to be right.
+/// Returns a finding whose fix is the advice for the corrections in `requested_fix`. `None` if no
+/// edit is known to be right.
 fn finding_with_advice(
     facts: &ManifestFacts<'_>,
-    asked: &Fix,
+    requested_fix: &Fix,
     place: Option<Place>,
 ) -> Option<Finding> {
-    for correction in &asked.corrections {
-        // If the files have the value, something else changes it at run time.
-        if is_in_manifests(facts, correction) || !guard::understands(correction) {
+    for correction in &requested_fix.corrections {
+        // If the files have the value already, something else changes it at run time.
+        if is_in_manifests(facts, correction) {
+            return None;
+        }
+        // The guard cannot judge every kind of change, such as one of the login settings.
+        if !guard::understands(correction) {
             return None;
         }
     }
 
+    // This finding only carries the corrections, so it has neither a rule id nor a text.
     let subject = facts.redis.server.id.workload.to_string();
-    let finding =
-        Finding { fix: Some(asked.clone()), ..Finding::warning("", subject, String::new(), place) };
+    let finding = Finding {
+        fix: Some(requested_fix.clone()),
+        ..Finding::warning("", subject, String::new(), place)
+    };
     if let Some(cause) = cause_elsewhere(facts, &finding) {
         return Some(cause);
     }
 
     let mut sentences = Vec::new();
-    for correction in &asked.corrections {
+    for correction in &requested_fix.corrections {
         sentences.push(describe_correction(facts, correction)?);
     }
-    let mut fix = asked.clone();
-    fix.text = format!("{} {}", asked.text, sentences.join(" ")).trim().to_owned();
+    let mut fix = requested_fix.clone();
+    fix.text = format!("{} {}", requested_fix.text, sentences.join(" ")).trim().to_owned();
 
     match Proposal::for_finding(facts.set.manifests, facts, &finding) {
         Some(proposal) => {
             let accepted = guard::judge_correction(facts.set.manifests, &proposal.after).ok()?;
             fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
         }
-        // Scripts often write the options of Sentinel from variables. The guard protects none of
-        // them.
-        None if is_single_sentinel_option(&asked.corrections) => {}
+        // Scripts often write the options of Sentinel from variables, so no edit can be made. The
+        // advice is given anyway, because the guard protects none of these options.
+        None if is_single_sentinel_option(&requested_fix.corrections) => {}
         None => return None,
     }
     Some(Finding { fix: Some(fix), ..finding })
@@ -92,15 +100,17 @@ fn is_single_sentinel_option(corrections: &[Correction]) -> bool {
 
 /// Returns the finding of a rule that knows why the wanted values are not in force, such as a
 /// config file that Redis does not read.
-fn cause_elsewhere(facts: &ManifestFacts<'_>, wanted: &Finding) -> Option<Finding> {
+fn cause_elsewhere(facts: &ManifestFacts<'_>, correction_finding: &Finding) -> Option<Finding> {
     for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
-        if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
+        if cause.subject != correction_finding.subject
+            || !causes::is_about_ignored_setting(&cause.id)
+        {
             continue;
         }
         let Some(proposal) = Proposal::for_finding(facts.set.manifests, facts, &cause) else {
             continue;
         };
-        if has_all_corrections(&proposal.after, facts, wanted) {
+        if has_all_corrections(&proposal.after, facts, correction_finding) {
             cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
             return Some(cause);
         }
@@ -110,12 +120,12 @@ fn cause_elsewhere(facts: &ManifestFacts<'_>, wanted: &Finding) -> Option<Findin
 
 /// Returns the sentence that tells the user to make this correction.
 fn describe_correction(facts: &ManifestFacts<'_>, correction: &Correction) -> Option<String> {
-    let (object, at, value) = match correction {
+    let (object, field_pointer, value) = match correction {
         Correction::Setting { name, value } => return describe_setting(facts, name, value),
         Correction::Field { object, pointer, value } => (object, pointer, value),
     };
 
-    let field = pointer::dotted(&facts.set.get(object)?.json, at);
+    let field = pointer::dotted(&facts.set.get(object)?.json, field_pointer);
     Some(match value {
         Some(Value::String(text)) if needs_no_quotes(text) => {
             format!("Set `{field}` of {object} to `{text}`.")
@@ -144,13 +154,15 @@ fn describe_setting(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Optio
     }
 }
 
-/// `None` if the value is no sensible quorum for the number of Sentinels.
+/// Returns the sentence that tells the user to set the quorum. `None` if the value is no sensible
+/// quorum for the number of Sentinels.
 fn describe_quorum(facts: &ManifestFacts<'_>, value: &str) -> Option<String> {
-    let sentinels: u64 =
+    let sentinel_count: u64 =
         facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
-    // A quorum of all Sentinels is lost with the first of them.
-    let highest = if sentinels >= 3 { sentinels - 1 } else { sentinels };
-    let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=highest).contains(quorum))?;
+    // A quorum that needs all Sentinels cannot be reached once one of them fails.
+    let highest_quorum = if sentinel_count >= 3 { sentinel_count - 1 } else { sentinel_count };
+    let quorum =
+        value.parse::<u64>().ok().filter(|quorum| (1..=highest_quorum).contains(quorum))?;
     Some(format!("Set the quorum, the last number of `sentinel monitor`, to {quorum}."))
 }
 

@@ -1,6 +1,9 @@
-//! Applies the corrections of a failed step to objects in memory.
+//! Applies the corrections of a failed step to objects in memory, so that the advice to make them
+//! can be checked before it is shown.
 //!
-//! A correction is a value that the step expected for a setting or a field, and did not find.
+//! A *correction* is a value that a step of a feature file expected for a setting or a field, and
+//! did not find. A [`Finding`] carries the corrections in its fix. A *set* is the objects of one
+//! deployment, and `facts` describes a set from the view of the Redis under test.
 
 use super::concerned_redis;
 use crate::{
@@ -31,10 +34,12 @@ pub(super) fn server_with_setting<'a>(facts: &ManifestFacts<'a>, name: &str) -> 
     }
 }
 
-/// Applies all corrections of the finding to a set from
-/// [`with_field_addresses`](crate::manifest::with_field_addresses).
+/// Applies all corrections of the finding to a set. The set must come from
+/// [`with_field_addresses`](crate::manifest::with_field_addresses), which prepares it for edits in
+/// memory.
 ///
-/// Returns the edits of the settings, and the corrected set. `None` unless that set has each value.
+/// Returns the edits of the settings, and the corrected set. `None` if the corrected set still
+/// lacks one of the values.
 pub(super) fn apply(
     mut set: ManifestSet,
     facts: &ManifestFacts<'_>,
@@ -75,7 +80,8 @@ pub(super) fn has_all_corrections(
     has_each == Some(true)
 }
 
-/// Calls `query` with the facts about the finding's Redis in another set. `None` if that set has no
+/// Calls `query` with the facts about the finding's Redis as it is in `set`. The given `facts` are
+/// about the original set, and only supply the root folder and the usage. `None` if `set` has no
 /// such Redis, or `query` returns `None`.
 fn with_facts_of<T>(
     set: &ManifestSet,
@@ -123,18 +129,21 @@ fn written_value(facts: &ManifestFacts<'_>, name: &str) -> Option<String> {
     }
 }
 
-/// Returns the edits that give a setting this value. An option of Sentinel must be written already.
+/// Returns the edits that give a setting this value. An option of Sentinel is only changed and
+/// never added, so the manifests must have its line already.
 fn setting_edits(facts: &ManifestFacts<'_>, name: &str, value: &str) -> Option<Vec<Edit>> {
     let config = &server_with_setting(facts, name)?.config;
     if is_sentinel_option(name) {
         let line = config.sentinel_option(name)?;
-        let [.., before, old] = &line.values[..] else { return None };
-        let from = format!("{before} {old}");
-        let to = format!("{before} {value}");
+        // The value is the last word. The word before it makes the replaced text more specific.
+        let [.., previous_word, old_value] = &line.values[..] else { return None };
+        let from = format!("{previous_word} {old_value}");
+        let to = format!("{previous_word} {value}");
         return Some(vec![Edit::replace(&line.place, "", &from, to)]);
     }
 
     match config.setting(name) {
+        // A value of several words, such as that of `save`, is replaced as a whole.
         Some(line) if line.values.len() > 1 => {
             Some(vec![Edit::replace(&line.place, name, &line.values.join(" "), value)])
         }

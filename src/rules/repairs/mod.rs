@@ -1,8 +1,11 @@
 //! Turns a finding into edits, and has the edits that several rules share.
 //!
-//! A repair is the list of edits that a rule proposes for its finding. The `fix` command writes
-//! repairs to files. Other commands only apply them in memory, to work out their advice. The shared
-//! edits are methods of [`ManifestFacts`].
+//! A *finding* is a problem that a rule reports, and a *repair* is the list of edits that the rule
+//! proposes for it. The `fix` command writes repairs to files. Other commands only apply them in
+//! memory, to work out their advice.
+//!
+//! The shared edits are methods of [`ManifestFacts`], which describes the manifests from the view
+//! of one Redis. A *server* is a container that runs Redis or Sentinel.
 
 mod candidates;
 mod copy;
@@ -50,10 +53,19 @@ pub(crate) async fn repair(
     let index = &ObjectIndex::with_root(set, root);
     let roles = &Roles::from_index(index);
     let redis = concerned_redis(roles, finding).next()?;
-    let usage = &ApplicationAnalysis::analyze(index, roles).usage(redis, None, false);
-    values::edits(&ManifestFacts::new(index, roles, redis, usage), releases, finding)
-        .await
-        .or_else(|| run_repair(CauseRule::with_id(&finding.id)?.repair?, index, usage, finding))
+    let stated_use = None;
+    let hides_findings = false;
+    let usage =
+        &ApplicationAnalysis::analyze(index, roles).usage(redis, stated_use, hides_findings);
+
+    let chart_edits =
+        values::edits(&ManifestFacts::new(index, roles, redis, usage), releases, finding).await;
+    if chart_edits.is_some() {
+        return chart_edits;
+    }
+
+    let rule = CauseRule::with_id(&finding.id)?;
+    run_repair(rule.repair?, index, usage, finding)
 }
 
 /// Returns each Redis that a finding may be about. A finding about Sentinels or a Service may
@@ -62,6 +74,7 @@ pub(crate) fn concerned_redis<'r>(
     roles: &'r Roles,
     finding: &Finding,
 ) -> impl Iterator<Item = &'r Redis> {
+    // The fix of a failed step names the Redis that it corrects.
     let corrected_redis = finding.fix.as_ref().and_then(|fix| fix.corrected_redis.as_ref());
     let subject = corrected_redis.unwrap_or(&finding.subject);
     let is_subject = move |redis: &Redis| redis.server.id.workload.to_string() == *subject;
@@ -117,7 +130,8 @@ impl ManifestFacts<'_> {
         Some(Edit::push(self.object()?, pointer, value))
     }
 
-    /// Replaces the rolling update of a Deployment by `Recreate`. `None` if there is none.
+    /// Replaces the rolling update of a Deployment by `Recreate`. `None` if the workload is no
+    /// Deployment, or has that strategy already.
     pub(super) fn set_recreate_strategy(&self) -> Option<Edit> {
         let object = self.object()?;
         let has_rolling_update = object.kind() == "Deployment"
@@ -125,8 +139,9 @@ impl ManifestFacts<'_> {
         has_rolling_update.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
     }
 
-    /// Returns the group to which a new disk must belong. `None` if the pod has an `fsGroup`, or
-    /// Redis takes the disk over by itself.
+    /// Returns the id of the group that must own a new volume, so that Redis can write to it.
+    /// `None` if the pod has an `fsGroup`, or the container changes the owner of the volume by
+    /// itself.
     pub(super) fn needed_group(&self) -> Option<u64> {
         let security_field = |field: &str| self.field_value(&format!("securityContext/{field}"));
         if security_field("fsGroup").is_some() {
@@ -203,7 +218,7 @@ impl ManifestFacts<'_> {
 
 /// Edits of the command line and the settings of a server.
 impl ManifestFacts<'_> {
-    /// Returns whether the server runs as a Sentinel or as a Redis.
+    /// Returns the program that the server runs: Sentinel or Redis.
     fn runs(&self, server: &Server) -> StartedProgram {
         if self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id) {
             StartedProgram::Sentinel
@@ -214,21 +229,24 @@ impl ManifestFacts<'_> {
 
     /// Returns the lines of a command or script that start this server.
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let runs = self.runs(server);
+        let program = self.runs(server);
         let mut lines = self.lines(server);
-        // A line may also be part of a message, or of a file that nothing runs.
+        // A line of a script counts only if it is known to start the server. It may also be part
+        // of a message, or of a file that nothing runs.
         lines.retain(|(_, place)| {
             !is_inside_text(place) || server.starts.iter().any(|start| is_same_line(start, place))
         });
         lines.retain(|(line, _)| {
-            line.contains(' ') && server_commands(line).iter().any(|command| command.runs == runs)
+            line.contains(' ')
+                && server_commands(line).iter().any(|command| command.runs == program)
         });
         lines
     }
 
     /// Returns the shortest line that starts this server, preferably a line of a script.
     pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
-        // The words of a list also appear joined into one line, after the words themselves.
+        // `lines` returns the items of `command` and `args` one by one, and then joined into one
+        // line. Reversing makes the earliest of equally good lines win.
         self.start_lines(server)
             .into_iter()
             .rev()
@@ -278,7 +296,8 @@ impl ManifestFacts<'_> {
             container.items("command").map(|(_, word)| map_word(word)).collect();
         let has_args = container.items("args").next().is_some();
 
-        // The script names the program if it can. Otherwise it gets the old command as parameters.
+        // The script names the program itself if no quotes are needed. Otherwise the old command
+        // is passed to the script as its parameters.
         let program = if command.is_empty() {
             Some(official_entry_point(&container, has_args)?.to_owned())
         } else {
@@ -305,13 +324,14 @@ impl ManifestFacts<'_> {
         Some(set_command(&container, shell, parameters))
     }
 
-    /// Makes a word the first argument of the server. Only for a sketch: a file may have variables
-    /// where the objects have values.
+    /// Makes a word the first argument of the server. Use it only for an edit that is tried in
+    /// memory and never written: a file may have variables where the rendered objects have values.
     pub(super) fn insert_first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
         let container = self.container(server)?;
         for field in ["command", "args"] {
-            let program = container.items(field).position(|(_, item)| is_server_program(item));
-            if let Some(index) = program {
+            let program_index =
+                container.items(field).position(|(_, item)| is_server_program(item));
+            if let Some(index) = program_index {
                 return Some(insert_word(&container, field, index + 1, word));
             }
         }
@@ -328,24 +348,27 @@ impl ManifestFacts<'_> {
         let append_to = |(line, place): (String, Place)| {
             self.append_to_line(server, &line, &place, &words.join(" "))
         };
-        let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append_to).collect();
-        if !in_script.is_empty() {
-            return Some(in_script);
+        let script_edits: Vec<Edit> =
+            self.script_lines(server).into_iter().map(append_to).collect();
+        if !script_edits.is_empty() {
+            return Some(script_edits);
         }
 
         let container = self.container(server)?;
         let object = container.workload.object;
         let values: Vec<Value> = words.iter().map(|word| (*word).into()).collect();
-        let list = ["args", "command"].into_iter().find(|field| container.json[field].is_array());
-        let in_list = if let Some(field) = list {
+        let list_field =
+            ["args", "command"].into_iter().find(|field| container.json[field].is_array());
+        let list_edit = if let Some(field) = list_field {
             Edit::Push { place: object.place_of(&format!("{}/{field}", container.pointer)), values }
         } else {
-            let name = if self.is_compose(server) { "command" } else { "args" };
-            Edit::set(object, &format!("{}/{name}", container.pointer), values)
+            let new_field = if self.is_compose(server) { "command" } else { "args" };
+            Edit::set(object, &format!("{}/{new_field}", container.pointer), values)
         };
 
+        // The first alternative that fits the text of the file is made.
         let mut alternatives = Vec::from_iter(self.start_line(server).map(append_to));
-        alternatives.push(in_list);
+        alternatives.push(list_edit);
         Some(vec![Edit::FirstOf(alternatives)])
     }
 
@@ -372,8 +395,9 @@ impl ManifestFacts<'_> {
         }
     }
 
-    /// Sets `sentinel NAME yes` where it is written, or above the line of this monitor, or else on
-    /// the command line.
+    /// Sets `sentinel NAME yes`. If the option is written already, its line is changed. Otherwise a
+    /// new line goes above the `sentinel monitor` line of `monitor`, or else the option goes on the
+    /// command line.
     pub(super) fn enable_in_sentinel(
         &self,
         sentinel: &Server,
@@ -381,7 +405,9 @@ impl ManifestFacts<'_> {
         name: &str,
     ) -> Option<Vec<Edit>> {
         if let Some(setting) = Self::sentinel_setting(sentinel, name) {
-            return Some(vec![Edit::replace(&setting.place, name, setting.values.get(1)?, "yes")]);
+            // The words after `sentinel` are the name of the option and its value.
+            let old_value = setting.values.get(1)?;
+            return Some(vec![Edit::replace(&setting.place, name, old_value, "yes")]);
         }
 
         let is_monitor_line = |(line, place): &(String, Place)| {
@@ -423,7 +449,8 @@ impl ManifestFacts<'_> {
         };
 
         let line = format!("{name} {value}");
-        // Above a setting, the new line would separate that setting from its comment.
+        // In a `.conf` file the line goes to the end. Above another setting, it would separate
+        // that setting from its comment.
         let edit = if place.file.extension().is_some_and(|extension| extension == "conf") {
             Edit::Append { place, line }
         } else {
@@ -442,10 +469,12 @@ fn change_setting(
     value: &str,
 ) -> Option<Vec<Edit>> {
     let old_value = setting.values.first()?;
-    if setting.open || old_value.is_empty() {
+    let is_known_only_at_run_time = setting.open;
+    if is_known_only_at_run_time || old_value.is_empty() {
         return None;
     }
-    // `slave-priority` is read as `replica-priority`, so only the end of the name is searched for.
+    // The file may spell `replica-priority` as `slave-priority`, so only the end of the name is
+    // searched for.
     let name = name.rsplit("replica").next()?;
 
     let mut edits = Vec::new();
@@ -541,7 +570,8 @@ fn is_same_line(place: &Place, other: &Place) -> bool {
     place.file == other.file && place.line == other.line
 }
 
-/// Whether this is the last line of a script that runs its arguments.
+/// Whether this line of a script replaces the shell with the script's arguments, as `exec "$@"`
+/// does.
 fn runs_arguments(line: &str) -> bool {
     ["exec \"$@\"", "exec docker-entrypoint.sh \"$@\""].iter().any(|start| line.starts_with(start))
 }

@@ -1,8 +1,13 @@
-//! Applies the repair of a finding to objects in memory. Advice takes its cautions and its Helm
-//! values from the result.
+//! Applies the repair of a finding (a reported problem) to objects in memory. The advice of the
+//! finding takes its cautions and its Helm values from the result.
 //!
-//! The edits come from the corrections that a failed step asks for, from the rule's `repair`, or
-//! from the rule's `sketch`. A sketch is never written to a file, so it may invent a value.
+//! The edits come from one of three sources:
+//!
+//! * The *corrections* of a failed step: the values that the step expected and did not find.
+//! * The *repair* of the finding's rule, which the command `fix` can also write to files.
+//! * The rule's *trial repair*. It is never written to a file, so it may invent a value.
+//!
+//! The *guard* then judges the edits, and lists their risks to existing data.
 
 use super::{correction_edits, guard, run_repair};
 use crate::{
@@ -19,12 +24,14 @@ pub(super) struct Proposal {
 }
 
 impl Proposal {
-    /// `None` if no edits are known for the finding, or they cannot be applied to this set.
+    /// Makes the edits for a finding in a copy of the set. `None` if no edits are known for the
+    /// finding, or they cannot be applied to this set.
     pub(super) fn for_finding(
         set: &ManifestSet,
         facts: &ManifestFacts<'_>,
         finding: &Finding,
     ) -> Option<Self> {
+        // To edit objects in memory, their locations must name fields instead of lines of files.
         let set = with_field_addresses(set);
         if is_correction(finding) {
             let (edits, after) = correction_edits::apply(set, facts, finding)?;
@@ -43,8 +50,8 @@ impl Proposal {
     }
 }
 
-/// Returns the rule of the finding, if a report may show its advice. `--require` shows an observed
-/// hint.
+/// Returns the rule of the finding, if a report may show its advice. A predicted hint is left out.
+/// A hint that a run observed is kept, because the option `--require` can make the report show it.
 fn rule_if_shown(finding: &Finding) -> Option<&'static CauseRule> {
     let is_predicted_hint = finding.is_hint && finding.basis != Basis::Observed;
     if is_predicted_hint || finding.severity == Severity::Untested {
@@ -63,7 +70,7 @@ pub(super) fn is_advised(finding: &Finding) -> bool {
     is_correction(finding) || rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
 }
 
-/// Whether a report may show the advice of the finding, and its rule has a sketch.
+/// Whether a report may show the advice of the finding, and its rule has a trial repair.
 pub(super) fn is_sketched(finding: &Finding) -> bool {
     rule_if_shown(finding).is_some_and(|rule| rule.sketch.is_some())
 }
@@ -73,11 +80,11 @@ pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Fi
     if facts.usage.needs_no_advice {
         return;
     }
-    // A sketch may invent a value, so it is only used to check advice that its rule marks as
+    // A trial repair may invent a value, so it is only used to check advice that its rule marks as
     // unsafe.
     let is_marked_unsafe = finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data);
-    let is_unsafe_sketch = is_marked_unsafe && is_sketched(finding);
-    if !is_unsafe_sketch && !is_advised(finding) {
+    let needs_trial_repair = is_marked_unsafe && is_sketched(finding);
+    if !needs_trial_repair && !is_advised(finding) {
         return;
     }
 
@@ -85,8 +92,8 @@ pub(in crate::rules) fn add_cautions(facts: &ManifestFacts<'_>, finding: &mut Fi
     let Some(proposal) = Proposal::for_finding(&before, facts, finding) else { return };
     let Ok(accepted) = guard::judge(&before, &proposal.after, &finding.subject) else { return };
     if let Some(fix) = &mut finding.fix {
-        // The guard's answer replaces the rule's mark.
-        fix.safe_for_existing_data |= is_unsafe_sketch;
+        // The rule's own "unsafe" is reset here, so that only the guard's risks decide below.
+        fix.safe_for_existing_data |= needs_trial_repair;
         fix.set_rollout_steps(accepted.cautions(), accepted.preparations);
     }
 }
@@ -134,7 +141,8 @@ impl Fix {
         self.steps.clear();
         risks.retain(|risk| !repeats_advice(risk, &self.text));
 
-        // Reports show the steps instead of the general caution, so it becomes a step itself.
+        // If a fix has steps, reports omit the general caution to back the data up. So that
+        // caution becomes the first step.
         if risks.is_empty() && !preparations.is_empty() {
             risks.extend(self.general_caution().map(str::to_owned));
         }

@@ -1,7 +1,9 @@
-//! Finds the ways in which a repair can harm existing data, which a test run does not have.
+//! Finds the ways in which a repair of the manifests can harm existing data. A test run cannot show
+//! that harm, because it starts without data.
 //!
-//! Each check compares a Redis, a workload or a field before and after the repair. It returns the
-//! step that the user should take before the rollout, or `None` if there is no such risk.
+//! The guard (`guard/mod.rs`), which judges each repair, calls these checks. Each compares a Redis,
+//! a workload or a field before the repair (`old`) and after it (`new`). It returns the step that
+//! the user should take before the rollout, or `None` if there is no such risk.
 
 use crate::manifest::{
     Difference, Object, ObjectIndex, Quantity,
@@ -24,8 +26,8 @@ const LOADING_SETTINGS: [(&str, &str); 7] = [
     ("cluster-config-file", "nodes.conf"),
 ];
 
-/// Returns all words of a setting. Redis refuses a line with too many words, so removing those puts
-/// the setting in force.
+/// Returns all words of a setting, and not only its value. Redis refuses a line with too many
+/// words, so a repair that only removes the extra words also changes the setting in force.
 fn setting_words<'r>(redis: &'r Redis, name: &str, default: &'r str) -> Vec<&'r str> {
     match redis.server.config.setting(name) {
         Some(setting) => setting.values.iter().map(String::as_str).collect(),
@@ -37,8 +39,8 @@ fn is_changed(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
     setting_words(old, name, default) != setting_words(new, name, default)
 }
 
-/// Whether the repaired Redis cannot find files of an earlier version: no volume kept them, and it
-/// gets no volume that exists already.
+/// Whether the repaired Redis cannot find any data files from before the repair: no volume kept
+/// them, and it gets no volume that exists already.
 pub(super) fn has_no_old_files(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> bool {
     let Some(workload) = set.get(&old.server.id.workload) else { return false };
     // Docker Compose keeps an anonymous volume.
@@ -105,31 +107,31 @@ pub(super) fn other_data(
     new_set: &ObjectIndex<'_>,
     new: &Redis,
 ) -> Option<String> {
-    let mut changed: Vec<&str> = LOADING_SETTINGS
+    let mut changed_names: Vec<&str> = LOADING_SETTINGS
         .iter()
         .filter(|(name, default)| is_changed(old, new, name, default))
         .map(|(name, _)| *name)
         .collect();
-    // `dir /data` may only name the working directory.
+    // A new line such as `dir /data` may just name the directory that Redis used anyway.
     if old.data.dir == new.data.dir && has_known_dir(old) && has_known_dir(new) {
-        changed.retain(|name| *name != "dir");
+        changed_names.retain(|name| *name != "dir");
     }
 
     if DataLocation::new(old_set, old) != DataLocation::new(new_set, new) {
-        changed.push("the data directory");
+        changed_names.push("the data directory");
     }
     let becomes_replica = new.replicates && !old.replicates;
     if becomes_replica || is_changed(old, new, "replicaof", "") {
-        changed.push("replicaof");
+        changed_names.push("replicaof");
     }
 
-    if changed.is_empty() {
+    if changed_names.is_empty() {
         return None;
     }
     Some(format!(
         "The change to {} decides which data Redis loads, and an earlier version may have left \
          some. Back the data up, and move it to where Redis will load it from.",
-        changed.join(" and ")
+        changed_names.join(" and ")
     ))
 }
 
@@ -172,9 +174,10 @@ pub(super) fn eviction(old: &Redis, new: &Redis) -> Option<String> {
 
 /// Warns if Redis may hold more today than the new `maxmemory` allows.
 pub(super) fn lower_maxmemory(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -> Option<String> {
+    // `flatten` treats a value that is unknown like one that is not set.
     let new_maxmemory = new.maxmemory().flatten()?;
 
-    // A line with further words was never in force.
+    // Redis refuses a line with extra words, so its value was never in force.
     let was_valid = setting_words(old, "maxmemory", "0").len() == 1;
     let old_maxmemory = if was_valid { old.maxmemory().flatten() } else { None };
     let old_limit = old_maxmemory.or_else(|| old.memory_limit(set));
@@ -190,14 +193,16 @@ pub(super) fn lower_maxmemory(set: &ObjectIndex<'_>, old: &Redis, new: &Redis) -
 }
 
 /// Warns if the workload gains a script that creates the first append-only file. The script does
-/// not replace an old file, which a test run never has.
+/// not replace an existing append-only file, which may be outdated. A test run never has such a
+/// file.
 pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
-    // A backup sidecar may name the file already.
-    let mentions = |object: &Object| object.json.to_string().matches("appendonly.aof").count();
+    // The mentions are counted, because a backup sidecar may name the file already.
+    let count_mentions =
+        |object: &Object| object.json.to_string().matches("appendonly.aof").count();
     let step = "Back the data up. If appendonly was ever on, as before a rollback, Redis loads \
                 the old append-only file: run `CONFIG SET appendonly yes` before the rollout, and \
                 wait for the rewrite.";
-    (mentions(new) > mentions(old)).then(|| step.into())
+    (count_mentions(new) > count_mentions(old)).then(|| step.into())
 }
 
 /// Warns if the claim templates of a StatefulSet change, which the API server refuses.

@@ -1,8 +1,12 @@
 //! Tries advice out before it is shown, to find what else it would break.
 //!
-//! A trial applies the edits of a finding in memory and runs the rules again. It does so first for
-//! the Redis of the finding, and then for each other Redis that reads a changed line, as overlays
-//! of one base do. Nothing is rendered again.
+//! A *finding* is a problem that a rule reports, and its *advice* is the change that the report
+//! recommends. A *trial* makes that change in memory and runs the rules again. Nothing is rendered
+//! again.
+//!
+//! A *site* is one Redis of one deployment. The advice is tried first on the site of its finding,
+//! and then on each other site that reads a changed line, as Kustomize overlays of one base do.
+//! Findings call the name of their deployment `system`.
 
 use super::{
     LineShift, concerned_redis,
@@ -28,6 +32,7 @@ use std::{
 
 /// Advice names at most this many of the findings that it causes in its own Redis.
 const MOST_NAMED: usize = 2;
+/// Replaces the advice to turn eviction off, if the same Redis is also a cache.
 const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one \
                                   is a cache, which needs eviction.";
 
@@ -35,9 +40,10 @@ const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of 
 enum TrialOutcome {
     /// The advice stands, with these further sentences.
     Stands(String),
-    /// The advice turns eviction off in a Redis that needs it, so the next advice would undo it.
+    /// The advice turns eviction off in a Redis that needs it as a cache. Another rule would then
+    /// advise turning it on again.
     DefeatsCache,
-    /// The value that a step asks for causes an error.
+    /// The value that a failed step asks for causes an error, so the advice is withdrawn.
     CausesError,
 }
 
@@ -79,7 +85,9 @@ pub(crate) fn try_advice<'f>(
                 }
             }
             Some(TrialOutcome::DefeatsCache) => {
-                finding.fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true));
+                let is_safe_for_existing_data = true;
+                finding.fix =
+                    Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), is_safe_for_existing_data));
             }
             Some(TrialOutcome::CausesError) => finding.fix = None,
             None => {}
@@ -97,25 +105,27 @@ fn run_trials(
         deployments.iter().map(|deployment| ObjectIndex::new(&deployment.set)).collect();
     let trials = AdviceTrials::new(deployments, &indices, config, findings);
 
-    // A run has the same finding at several events.
-    let distinct: BTreeMap<TrialKey, &Finding> = findings
+    // A run can report the same finding for several faults. One trial serves all of them.
+    let distinct_findings: BTreeMap<TrialKey, &Finding> = findings
         .iter()
         .map(|&(system, finding)| (TrialKey::new(system, finding), finding))
         .collect();
-    let distinct = Vec::from_iter(distinct);
-    let followed =
-        parallel_map(&distinct, |(key, finding)| trials.try_on_own_site(&key.system, finding));
+    let distinct_findings = Vec::from_iter(distinct_findings);
+    let applied_advice = parallel_map(&distinct_findings, |(key, finding)| {
+        trials.try_on_own_site(&key.system, finding)
+    });
 
     // Overlays get the same advice for a line of their base, so each edit is tried once.
-    let by_edit: HashMap<_, &FollowedAdvice<'_>> =
-        followed.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
-    let by_edit = Vec::from_iter(by_edit);
-    let affected =
-        parallel_map(&by_edit, |(edit_key, advice)| (*edit_key, trials.try_on_other_sites(advice)));
+    let advice_by_edit: HashMap<_, &FollowedAdvice<'_>> =
+        applied_advice.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
+    let advice_by_edit = Vec::from_iter(advice_by_edit);
+    let affected = parallel_map(&advice_by_edit, |(edit_key, advice)| {
+        (*edit_key, trials.try_on_other_sites(advice))
+    });
     let affected_by_edit: HashMap<_, _> = affected.into_iter().collect();
 
     let mut outcomes = HashMap::new();
-    for ((key, _), advice) in distinct.iter().zip(&followed) {
+    for ((key, _), advice) in distinct_findings.iter().zip(&applied_advice) {
         if let Some(advice) = advice {
             outcomes.insert(key.clone(), advice.outcome(&affected_by_edit[&advice.edit_key]));
         }
@@ -123,7 +133,7 @@ fn run_trials(
     outcomes
 }
 
-/// Equal for findings that can share one trial.
+/// Identifies a trial. Findings with equal keys share one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct TrialKey {
     system: String,
@@ -152,19 +162,22 @@ pub(crate) fn new_findings(
     fixed: &Finding,
     usage: impl Fn(&ApplicationAnalysis, &Redis) -> RedisUsage,
 ) -> Vec<Finding> {
-    let mut new = predict_without_advice(after, &usage);
-    new.retain(|finding| may_be_side_effect(finding, fixed));
-    if new.is_empty() {
-        return new;
+    let mut caused = predict_without_advice(after, &usage);
+    caused.retain(|finding| may_be_side_effect(finding, fixed));
+    if caused.is_empty() {
+        return caused;
     }
 
-    // A hint that becomes a warning was true before.
-    let old = predict_without_advice(before, &usage);
-    new.retain(|finding| {
-        !old.iter().any(|known| known.has_cause_of(finding) && known.severity >= finding.severity)
+    // A finding is not new if the same cause was reported before, at least as severely. That
+    // includes a hint that becomes a warning: its cause was there before.
+    let earlier_findings = predict_without_advice(before, &usage);
+    caused.retain(|finding| {
+        !earlier_findings
+            .iter()
+            .any(|known| known.has_cause_of(finding) && known.severity >= finding.severity)
     });
-    new.sort_by_key(priority);
-    new
+    caused.sort_by_key(priority);
+    caused
 }
 
 fn predict_without_advice(
@@ -186,7 +199,8 @@ fn may_be_side_effect(finding: &Finding, fixed: &Finding) -> bool {
         return false;
     }
 
-    // Once Redis keeps its data, the other risks to that data show. It was lost anyway before.
+    // Once Redis keeps its data, the other risks to that data show up. They are not the fault of
+    // the change, because the data was lost anyway before.
     let is_only_uncovered = category(&fixed.id).is_loss()
         && (category(&finding.id).is_loss() || finding.severity == Severity::Warning);
     !is_only_uncovered
@@ -312,16 +326,19 @@ impl TracedChange {
     }
 }
 
-fn nearest_written_field(object: &Object, mut at: &str) -> Option<WrittenField> {
+fn nearest_written_field(object: &Object, mut field_pointer: &str) -> Option<WrittenField> {
     loop {
-        if let Some(place) = object.places.get(at) {
-            return Some(WrittenField { pointer: at.to_owned(), place: with_normal_path(place) });
+        if let Some(place) = object.places.get(field_pointer) {
+            return Some(WrittenField {
+                pointer: field_pointer.to_owned(),
+                place: with_normal_path(place),
+            });
         }
-        at = pointer::parent(at)?;
+        field_pointer = pointer::parent(field_pointer)?;
     }
 }
 
-/// Advice that was followed on the Redis of its finding.
+/// Advice that was applied in memory to the Redis of its finding.
 struct FollowedAdvice<'t> {
     site: RedisSite<'t>,
     finding: &'t Finding,
@@ -345,8 +362,8 @@ struct AdviceTrials<'t> {
     sites: Vec<RedisSite<'t>>,
     /// The index of each site, by the name of its deployment and the subject of its findings.
     site_indices: HashMap<(&'t str, String), usize>,
-    /// The site index and the rule id of each warning and error. Such a site gets that advice
-    /// itself.
+    /// The site index and the rule id of each warning and error. Such a site gets that rule's
+    /// advice itself, so it needs no warning about a shared line.
     advised: HashSet<(usize, String)>,
     /// The fields that get their value from each line.
     fields_by_line: OnceLock<HashMap<Place, Vec<SiteField<'t>>>>,
@@ -399,7 +416,7 @@ impl<'t> AdviceTrials<'t> {
         index_of(redis.server.id.workload.to_string())
     }
 
-    /// Follows the advice of a finding on its own Redis. `None` if the advice cannot be applied.
+    /// Applies the advice of a finding to its own Redis. `None` if the advice cannot be applied.
     fn try_on_own_site(&self, system: &str, finding: &'t Finding) -> Option<FollowedAdvice<'t>> {
         let site = self.sites[self.site_index_of(system, finding)?];
         let before = site.relevant_objects();
@@ -413,7 +430,8 @@ impl<'t> AdviceTrials<'t> {
             .map(|difference| TracedChange::new(&before, difference))
             .collect();
 
-        // Releases of one chart share its templates, and not their values.
+        // Releases of one chart share its templates, but not their values. So an edit for one
+        // release never equals that for another.
         let release = (!site.deployment.releases.is_empty()).then_some((system, &finding.subject));
         let lines: Vec<_> =
             changes.iter().map(|change| (&change.written, &change.difference.after)).collect();
@@ -433,7 +451,8 @@ impl<'t> AdviceTrials<'t> {
     ) -> Vec<Finding> {
         let after = apply_changes(before, changes);
 
-        // The relevant objects have only some of the clients that show the use.
+        // `before` holds only some of the clients that show what the Redis is used for. So all but
+        // the connections comes from the whole deployment.
         let usage = |applications: &ApplicationAnalysis, redis: &Redis| RedisUsage {
             connections: self.config.usage(applications, redis).connections,
             ..self.config.usage(&site.deployment.applications, redis)
@@ -451,14 +470,16 @@ impl<'t> AdviceTrials<'t> {
         caused
     }
 
-    /// Returns the sites without this finding that read a changed line and may suffer from it.
+    /// Returns the sites that read a changed line and may suffer from the change. It skips the
+    /// sites that have the same finding themselves.
     fn try_on_other_sites(&self, advice: &FollowedAdvice<'t>) -> Vec<AffectedSite<'t>> {
         let mut changes_by_site = self.changes_by_site(advice);
         if changes_by_site.is_empty() {
             return Vec::new();
         }
 
-        // The advice for a chart changes a value, and not the template.
+        // The advice for a chart changes a value, and not the template. So it only affects the
+        // sites that take this value from the same line.
         if let Some(workload) = advice.site.own_workload()
             && advice.site.deployment.releases.values_for(workload).is_some()
         {
@@ -488,12 +509,13 @@ impl<'t> AdviceTrials<'t> {
             let fields_by_line = self.fields_by_line.get_or_init(|| self.index_fields_by_line());
             let Some(fields) = fields_by_line.get(&written.place) else { continue };
 
-            let below = &difference.pointer[written.pointer.len()..];
+            // The changed field may lie below the written one, if the advice adds it.
+            let path_below = &difference.pointer[written.pointer.len()..];
             let was_text = difference.before.as_ref().is_some_and(Value::is_string);
             for field in fields {
-                let pointer = [field.pointer, below].concat();
-                // One line of a Compose file gives several fields, and a file may have another key
-                // in each ConfigMap.
+                let pointer = [field.pointer, path_below].concat();
+                // One line of a Compose file gives several fields, so the pointers must match. A
+                // text is exempt, because each ConfigMap may hold the same file under another key.
                 let is_same_field = field.pointer == written.pointer || was_text;
                 let has_same_value = field.object.at(&pointer) == difference.before.as_ref();
                 let has_own_advice =
@@ -517,8 +539,8 @@ impl<'t> AdviceTrials<'t> {
 
         for (site_index, site) in self.sites.iter().enumerate() {
             for object in with_references(site.set, site.workloads()) {
-                for (at, place) in &object.places {
-                    let field = SiteField { site_index, object, pointer: at.as_str() };
+                for (field_pointer, place) in &object.places {
+                    let field = SiteField { site_index, object, pointer: field_pointer.as_str() };
                     fields.entry(with_normal_path(place)).or_default().push(field);
                 }
             }
@@ -534,7 +556,8 @@ impl<'t> AdviceTrials<'t> {
         mut changes: Vec<Difference>,
         advice: &FollowedAdvice<'t>,
     ) -> Option<AffectedSite<'t>> {
-        // The site also gets each object that the advice adds, in its own namespace.
+        // The site also gets each object that the advice adds, in its own namespace. The
+        // difference for such an object has an empty pointer.
         let namespace = site.redis.server.id.workload.namespace.as_str();
         for change in advice.changes.iter().filter(|change| change.difference.pointer.is_empty()) {
             let mut added = change.difference.clone();
@@ -569,20 +592,25 @@ fn apply_changes(before: &ManifestSet, changes: &[Difference]) -> ManifestSet {
 }
 
 impl FollowedAdvice<'_> {
+    /// Decides what becomes of the advice. `affected` holds the sites that share an edited line.
     fn outcome(&self, affected: &[AffectedSite<'_>]) -> TrialOutcome {
         if is_correction(self.finding)
-            && self.caused.iter().any(|new| new.severity == Severity::Error)
+            && self.caused.iter().any(|caused| caused.severity == Severity::Error)
         {
             return TrialOutcome::CausesError;
         }
         if category(&self.finding.id) == Category::Eviction
-            && self.caused.iter().any(|new| category(&new.id) == Category::CacheNeed)
+            && self.caused.iter().any(|caused| category(&caused.id) == Category::CacheNeed)
         {
             return TrialOutcome::DefeatsCache;
         }
 
-        let mut sentences: String =
-            self.caused.iter().take(MOST_NAMED).map(|new| self.describe_caused(new)).collect();
+        let mut sentences: String = self
+            .caused
+            .iter()
+            .take(MOST_NAMED)
+            .map(|caused| self.describe_caused(caused))
+            .collect();
         if let Some(warning) = self.describe_shared_line(affected) {
             sentences.push_str(&warning);
         }
@@ -590,25 +618,26 @@ impl FollowedAdvice<'_> {
     }
 
     /// Returns the sentences about a finding that the advice causes in its own Redis.
-    fn describe_caused(&self, new: &Finding) -> String {
-        // Only a line of another file is named. Without a line of their own files, variants keep
-        // the same advice and are reported together.
+    fn describe_caused(&self, caused_finding: &Finding) -> String {
+        // A line is named only if it is in another file than the finding. Variants of a deployment
+        // then keep the same advice, so that the report can show them together.
         let own_file = self.finding.place.as_ref().map(|place| &place.file);
-        let place = match &new.place {
+        let place = match &caused_finding.place {
             Some(place) if own_file != Some(&place.file) => {
                 format!(" ({})", Place { column: 0, ..place.clone() })
             }
             _ => String::new(),
         };
 
-        // After a correction, the rule might advise against the value that the guarantee asks for.
-        let fix = match &new.fix {
+        // If a failed step asked for the change, the fix of the caused finding is left out. It
+        // might advise against the very value that the step expects.
+        let fix = match &caused_finding.fix {
             Some(fix) if !is_correction(self.finding) => {
                 format!(" {}", self.site.deployment.redactor.text(&fix.text))
             }
             _ => String::new(),
         };
-        format!(" That alone brings {}{place}: {}{fix}", new.id, new.text)
+        format!(" That alone brings {}{place}: {}{fix}", caused_finding.id, caused_finding.text)
     }
 
     /// Returns a warning if another Redis reads the edited line, and would get a further finding or
@@ -619,21 +648,22 @@ impl FollowedAdvice<'_> {
             .filter(|other| !std::ptr::eq(other.site.redis, self.site.redis))
             .collect();
 
-        let is_further = |new: &&Finding| self.caused.iter().all(|own| own.id != new.id);
+        let is_additional =
+            |caused_finding: &&Finding| self.caused.iter().all(|own| own.id != caused_finding.id);
         let mut harmed = Vec::new();
         for other in &others {
-            if let Some(new) = other.caused.iter().find(is_further) {
-                harmed.push((other.site, new));
+            if let Some(caused_finding) = other.caused.iter().find(is_additional) {
+                harmed.push((other.site, caused_finding));
             }
         }
-        if let Some((site, new)) = harmed.first() {
+        if let Some((site, caused_finding)) = harmed.first() {
             return Some(format!(
                 " Do that for this Redis only. The line is shared with {}{}, which would get {}: \
                  {}",
                 self.name_of(site),
                 and_more(harmed.len()),
-                new.id,
-                new.text
+                caused_finding.id,
+                caused_finding.text
             ));
         }
 
