@@ -1,5 +1,10 @@
 //! Watches containers while they start, and turns the diagnosis of one that does not into the
 //! failure of a step.
+//!
+//! The [`ScenarioStage`] holds the manifests of a scenario and the target that runs them. If an
+//! image is not available, programs of this machine run in its place and are called its *stand-in*.
+//! Such a difference from production is an [`Assumption`]. A failure that an assumption may explain
+//! does not count against the manifests.
 
 use crate::{
     base::{
@@ -29,7 +34,8 @@ use std::{cell::RefCell, collections::BTreeSet, future::Future, sync::Arc, time:
 
 /// The timeout of a watch. It is longer than any wait that the watch accompanies.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
-/// An init container that misses the same tool this often is taken to wait for it in a loop.
+/// If a container reports the same missing tool this often, it is taken to wait for the tool in a
+/// loop.
 const REPEATS: usize = 5;
 
 impl ScenarioStage {
@@ -43,18 +49,20 @@ impl ScenarioStage {
         let set = self.set()?;
         let roles = self.roles()?;
 
-        let missing_tool = self.watch_for_missing_tool(workloads.iter().cloned().collect()).await?;
+        let wait_for_missing_tool =
+            self.watch_for_missing_tool(workloads.iter().cloned().collect()).await?;
         let poll = || find_blocked_pod(target.as_ref(), &set, &roles, workloads);
-        let blocked_pod = Until::within(WATCH_TIMEOUT)
+        let wait_for_blocked_pod = Until::within(WATCH_TIMEOUT)
             .on(target.changes())
             .every(Duration::from_secs(1))
             .met("a program that does not start", poll);
 
+        // `watched(drop, …)` hides a wait from the progress display.
         let blocked = tokio::select! {
             biased;
             result = wait => return result,
-            failure = missing_tool => return Err(failure?),
-            blocked = watched(drop, blocked_pod) => blocked?,
+            failure = wait_for_missing_tool => return Err(failure?),
+            blocked = watched(drop, wait_for_blocked_pod) => blocked?,
         };
         Err(self.diagnose_failed_start(blocked.workload, &blocked.name, &blocked.obstacle).await)
     }
@@ -85,10 +93,11 @@ impl ScenarioStage {
         pods: &[Value],
         container: &str,
     ) -> Option<Failure> {
+        // A missing image is not counted as an obstacle here.
+        let needs_image = false;
         for pod in pods {
-            if let Some(obstacle) =
-                ContainerStatus::for_container(pod, container).obstacle(false, RESTARTS)
-            {
+            let status = ContainerStatus::for_container(pod, container);
+            if let Some(obstacle) = status.obstacle(needs_image, RESTARTS) {
                 return Some(
                     self.diagnose_failed_start(workload, &key_of(pod).name, &obstacle).await,
                 );
@@ -108,13 +117,16 @@ impl ScenarioStage {
             Ok(roles) => roles,
             Err(failure) => return failure,
         };
+        // `None` if the kubelet could not even create the container.
+        let crashing_container = &obstacle.ending;
         let container = ContainerRef {
             namespace: object.namespace().to_owned(),
             pod: pod.to_owned(),
-            container: obstacle.ending.clone().unwrap_or_default(),
+            container: crashing_container.clone().unwrap_or_default(),
         };
         let log =
-            if obstacle.ending.is_some() { self.log_tail(&container).await } else { Vec::new() };
+            if crashing_container.is_some() { self.log_tail(&container).await } else { Vec::new() };
+
         let applied = self.applied().cloned().unwrap_or_default();
         let failed =
             FailedPod { workload: object, roles: &roles, applied: &applied, obstacle, log };
@@ -125,7 +137,9 @@ impl ScenarioStage {
     async fn diagnosed_start_failure(&self, failed: &FailedPod<'_>, container: &str) -> Failure {
         let object = failed.workload;
         let obstacle = failed.obstacle;
-        let title = match &obstacle.ending {
+        let obstacle_message = &obstacle.words;
+        let crashing_container = &obstacle.ending;
+        let title = match crashing_container {
             Some(name) => format!("container {name} of {} does not start", object.key()),
             None => format!("a container of {} cannot be created", object.key()),
         };
@@ -134,8 +148,9 @@ impl ScenarioStage {
             CrashDiagnosis::Runtime(text) => Failure::broken(text),
             CrashDiagnosis::StandIn { lack, place } => needs_image(lack, &place),
             CrashDiagnosis::NoTools { image, place } => needs_tools(&image, &place),
-            // A complete set has stand-ins for all that it needs from outside, so only there is a
-            // missing object a mistake.
+            // The container refers to something that the manifests lack, and that may exist in
+            // production. That is a violation only if the run has generated everything that the
+            // manifests need from outside.
             CrashDiagnosis::NotCreated { cause, place }
                 if obstacle.missing && !self.is_complete =>
             {
@@ -144,20 +159,22 @@ impl ScenarioStage {
                 Failure::skipped(text).standing_at([place]).caused_by(cause)
             }
             CrashDiagnosis::NotCreated { cause, place } => {
-                let written = self.case.subject.manifests().await.ok();
-                let record = written
-                    .and_then(|written| operator_key_assumption(&written, object, &obstacle.words));
+                let user_manifests = self.case.subject.manifests().await.ok();
+                let assumption = user_manifests.and_then(|user_manifests| {
+                    operator_key_assumption(&user_manifests, object, obstacle_message)
+                });
                 Failure::violated(format!("{}, at {place}", cause.text))
                     .titled(&title)
                     .standing_at([place])
                     .caused_by(cause)
-                    .held_against(record)
+                    .held_against(assumption)
             }
             CrashDiagnosis::Exits { cause, place } => {
-                // The kubelet's error names a program that is missing.
+                // Search the kubelet's error too, because it names a program that is missing.
                 let mut output = failed.log.clone();
-                output.push(obstacle.words.clone());
-                let file_record = self.assumption_for_logged_file(object, container, &output).await;
+                output.push(obstacle_message.clone());
+                let file_assumption =
+                    self.assumption_for_logged_file(object, container, &output).await;
 
                 let log = quote_log(&failed.log);
                 let failure = Failure::violated(format!("{}, at {place}; {log}", cause.text))
@@ -165,8 +182,10 @@ impl ScenarioStage {
                     .standing_at([place])
                     .caused_by(cause);
                 match self.assumption_for_crash(&object.key()) {
-                    Ok(crash_record) => failure.held_against(crash_record.or(file_record)),
-                    Err(broken) => broken,
+                    Ok(crash_assumption) => {
+                        failure.held_against(crash_assumption.or(file_assumption))
+                    }
+                    Err(error) => error,
                 }
             }
         }
@@ -223,7 +242,8 @@ fn start_obstacle(pod: &Value, workload: &Workload<'_>, roles: &Roles) -> Option
         return crash;
     }
 
-    // A procedure may shut a server down and start it again.
+    // A stopped Redis or Sentinel is no obstacle: a procedure of a runbook may shut it down and
+    // start it again.
     let is_server = roles.servers().any(|server| server.id.workload == workload.object.key());
     if is_server { None } else { ContainerStatus::first_main(pod).stopped_obstacle() }
 }
@@ -269,16 +289,17 @@ impl MissingToolWatch {
             return None;
         }
 
-        // Its pod may be gone by now.
-        let log = self.target.logs(&container, false).await.ok()?;
+        // Errors are ignored, because the container's pod may be gone by now.
+        let previous_run = false;
+        let log = self.target.logs(&container, previous_run).await.ok()?;
         let log = String::from_utf8_lossy(&log);
         if Logged::Started.is_in(&log) {
             self.started.borrow_mut().insert(container);
             return None;
         }
 
-        let lack = repeatedly_missing_tool(stand_in, &log)?;
-        Some(needs_image(lack, &place))
+        let gap = repeatedly_missing_tool(stand_in, &log)?;
+        Some(needs_image(gap, &place))
     }
 }
 
@@ -292,9 +313,9 @@ fn quote_log(lines: &[String]) -> String {
 
 /// Returns the failure for a container that needs its real image, because the stand-in lacks
 /// something.
-fn needs_image(lack: StandInGap, place: &Place) -> Failure {
-    Failure::unsupported(Capability::Program(lack.record.subject.clone()), lack.message_at(place))
-        .held_against(Some(lack.record))
+fn needs_image(gap: StandInGap, place: &Place) -> Failure {
+    Failure::unsupported(Capability::Program(gap.record.subject.clone()), gap.message_at(place))
+        .held_against(Some(gap.record))
 }
 
 /// Returns the failure for an image in which our init container cannot prepare a Compose volume.
@@ -303,12 +324,13 @@ fn needs_tools(image: &str, place: &Place) -> Failure {
         "{image} lacks the shell or the tools with which a cluster prepares the volume at {place}"
     );
     let reason = format!("{text}; use the target local or docker");
-    let record = Assumption::hindering(AssumptionKind::StandIn, image, text);
-    Failure::unsupported(Capability::Program(image.to_owned()), reason).held_against(Some(record))
+    let assumption = Assumption::hindering(AssumptionKind::StandIn, image, text);
+    Failure::unsupported(Capability::Program(image.to_owned()), reason)
+        .held_against(Some(assumption))
 }
 
-/// Returns the running containers whose script may delay a server: the server's own, and the init
-/// containers and sidecars of a pending pod.
+/// Returns the running containers whose script may delay a Redis or a Sentinel: that server's own
+/// container, and the init containers and sidecars of a pending pod.
 async fn starting_containers(
     target: &dyn Target,
     workload: &ObjectKey,
@@ -335,9 +357,9 @@ async fn starting_containers(
 /// times.
 fn repeatedly_missing_tool(stand_in: ImageStandIn<'_>, log: &str) -> Option<StandInGap> {
     for line in log.lines().rev() {
-        if let Some(lack) = stand_in.lacks_program([line]) {
+        if let Some(gap) = stand_in.lacks_program([line]) {
             let count = log.lines().filter(|other| *other == line).count();
-            return if count >= REPEATS { Some(lack) } else { None };
+            return if count >= REPEATS { Some(gap) } else { None };
         }
     }
     None

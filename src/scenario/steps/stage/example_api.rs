@@ -1,7 +1,9 @@
 //! Checks that an application has the HTTP API that a built-in guarantee needs.
 //!
-//! Some steps drive an application through the API of one of our example servers. If neither the
-//! example nor a program with the same API can run, the failure tells the team what to supply.
+//! The program comes with feature files, whose *guarantees* their scenarios test, and with small
+//! *example servers* that can run in place of an application's image. Some steps drive an
+//! application through the API of such an example. If neither the example nor a program with the
+//! same API can run, the failure tells the user what to supply.
 
 use super::{
     ScenarioStage,
@@ -17,14 +19,15 @@ use crate::{
 /// The port of an example server, unless `HTTP_PORT` names another.
 const DEFAULT_PORT: u64 = 8080;
 
-/// The HTTP API that steps expect of an application, beyond the requirements of the document.
+/// The HTTP API that steps expect of an application, although the guarantees do not require it.
 pub(crate) struct ExampleApi {
+    /// The name of the built-in system that the guarantees belong to.
     pub(crate) system: &'static str,
     /// The ids of the guarantees that need the API.
     pub(crate) guarantees: &'static [&'static str],
     /// The example server that implements the API.
     pub(crate) program: &'static str,
-    /// The requests that the steps send.
+    /// A description of the requests that the steps send, for messages.
     pub(crate) requests: &'static str,
     /// The paths at which the example answers a probe.
     pub(crate) probes: &'static [&'static str],
@@ -35,7 +38,8 @@ impl ExampleApi {
     /// fit the manifests.
     pub(crate) fn require(&self, stage: &mut ScenarioStage, id: &ContainerId) -> StepResult {
         let applied = stage.applied()?;
-        let is_example = applied.fixtures.iter().any(|fixture| fixture.owner == id.workload);
+        // `fixtures` lists the containers in which an example server replaces the image.
+        let runs_example = applied.fixtures.iter().any(|fixture| fixture.owner == id.workload);
         let left_out = applied
             .without_program
             .iter()
@@ -46,13 +50,13 @@ impl ExampleApi {
         stage.require_program(&id.workload, self.program)?;
 
         let set = stage.set()?;
-        if is_example
+        if runs_example
             && let Some(workload) = set.get(&id.workload).and_then(Workload::of)
             && let Some(container) = workload.containers().find(|other| other.name() == id.name)
-            && let Some(misfit) = self.mismatch(&set, &container)
+            && let Some(mismatch) = self.mismatch(&set, &container)
         {
             let problem =
-                format!("the example cannot stand in for {}, which {misfit}", id.workload);
+                format!("the example cannot stand in for {}, which {mismatch}", id.workload);
             return Err(self.missing(&problem));
         }
         Ok(())
@@ -60,10 +64,10 @@ impl ExampleApi {
 
     /// Returns the failure for a container that was left out because its image has no program.
     fn no_program(&self, left_out: &WithoutProgram) -> Failure {
-        let why = left_out.reason.as_deref().unwrap_or("no program here stands for it");
+        let cause = left_out.reason.as_deref().unwrap_or("no program here stands for it");
         let entry = format!("images: {{ \"{}\": /path/to/program }}", left_out.image);
         let reason = format!(
-            "{why}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  \
+            "{cause}; {}. In {FILE}, list it under `exempt`, or name a program with that API:  \
              {entry}",
             self.requirement()
         );

@@ -1,5 +1,9 @@
 //! Leaves out a metrics exporter that crash-loops. Such a sidecar keeps the pods of Redis from
 //! becoming ready, and would hide every other fault.
+//!
+//! A crash is recorded in the case's `subject`, which all scenarios of a system share. Later
+//! scenarios then apply the manifests without that container. They list it as [`WithoutProgram`],
+//! like any container that cannot run.
 
 use crate::{
     manifest::{ManifestSet, Object, Workload, roles::ContainerId},
@@ -25,7 +29,8 @@ impl ScenarioStage {
     /// Returns the exporters that crashed in another scenario with the same manifests. A scenario
     /// about deploying the manifests keeps its exporters, unless it shares its deployment.
     pub(super) fn exporters_to_leave_out(&self) -> Vec<WithoutProgram> {
-        let keeps_exporters = self.case.is_tagged(DEPLOYS) && self.case.manner() != Manner::Looks;
+        let shares_deployment = self.case.manner() == Manner::Looks;
+        let keeps_exporters = self.case.is_tagged(DEPLOYS) && !shares_deployment;
         if keeps_exporters {
             return Vec::new();
         }
@@ -124,9 +129,13 @@ pub(super) fn without(mut objects: Vec<Object>, exporters: &[WithoutProgram]) ->
 }
 
 fn remove_container(object: &mut Object, name: &str) {
-    let Some(pod) = Workload::of(object).map(|workload| workload.pod_spec()) else { return };
+    let Some(pod_spec_pointer) = Workload::of(object).map(|workload| workload.pod_spec()) else {
+        return;
+    };
     for list in ["initContainers", "containers"] {
-        if let Some(Value::Array(containers)) = object.json.pointer_mut(&format!("{pod}/{list}")) {
+        if let Some(Value::Array(containers)) =
+            object.json.pointer_mut(&format!("{pod_spec_pointer}/{list}"))
+        {
             containers.retain(|container| container["name"] != name);
         }
     }

@@ -1,7 +1,11 @@
-//! Keeps the invented values of stand-ins from deciding a guarantee.
+//! Keeps the values that a run has invented from deciding whether a scenario passes.
 //!
-//! A run creates a stand-in for each Secret or ConfigMap that the manifests refer to and that is in
-//! no file. An invented password is as good as the real one, but a setting must be the user's.
+//! A run generates a *stand-in* for each Secret or ConfigMap that the manifests refer to and that
+//! is in no file. An invented password is as good as the real one, but a setting must be the
+//! user's. So a scenario that needs such a setting is skipped. If a stand-in only may matter, the
+//! run records an [`Assumption`]: a difference from production that can explain a failure.
+//!
+//! The *written* manifests are those that the user wrote, without stand-ins.
 
 use crate::{
     base::{
@@ -18,7 +22,7 @@ use crate::{
     survival::wordings::Logged,
 };
 
-/// Words in the names of variables whose stand-in is the address of Redis.
+/// Words in the names of variables for which a stand-in holds the address of Redis.
 const ADDRESS_WORDS: [&str; 6] = ["URL", "URI", "HOST", "PORT", "ADDR", "ENDPOINT"];
 
 fn name_contains_any(name: &str, words: &[&str]) -> bool {
@@ -55,11 +59,12 @@ pub(crate) fn invented_config(written: &Roles, server: &Server) -> Option<String
     let original = written
         .servers()
         .find(|other| other.id.workload == server.id.workload && other.id.name == server.id.name)?;
+    // The config file may be on a volume that is filled outside the manifests.
     if let Some(outside) = &original.config.outside {
         return Some(outside.why.clone());
     }
 
-    // A file that was missing and no longer is comes from a stand-in.
+    // If a file is missing in the written manifests but present now, a stand-in provides it.
     let (file, place) =
         original.config.missing.iter().find(|file| !server.config.missing.contains(file))?;
     Some(format!(
@@ -122,6 +127,7 @@ fn missing_for_service(service: &Object) -> Option<Assumption> {
     }
 
     let ignored_fields = service.ignored_fields_of_application();
+    // The check fails with the first ignored field that can explain a failed start.
     check_against_assumptions(ProposedVerdict::Failure, &[VerdictTopic::Start], &ignored_fields)
         .err()
         .cloned()
@@ -136,20 +142,20 @@ impl ScenarioStage {
             .collect())
     }
 
-    /// Skips the scenario if a variable that matters has an invented value. `matters` receives the
-    /// name of the container and the name of the variable.
+    /// Skips the scenario if a relevant variable of the workload has an invented value.
+    /// `is_relevant` receives the name of the container and the name of the variable.
     pub(crate) fn needs_real_variables(
         &self,
         workload: &ObjectKey,
-        matters: impl Fn(&str, &str) -> bool,
+        is_relevant: impl Fn(&str, &str) -> bool,
     ) -> StepResult {
         let set = self.set()?;
-        let Some(owner) = set.get(workload).and_then(Workload::of) else { return Ok(()) };
+        let Some(definition) = set.get(workload).and_then(Workload::of) else { return Ok(()) };
 
-        for container in owner.containers() {
+        for container in definition.containers() {
             for Variable { name, source, .. } in set.environment(&container) {
                 let Some((source, _)) = source else { continue };
-                if self.is_stand_in(&source) && matters(container.name(), &name) {
+                if self.is_stand_in(&source) && is_relevant(container.name(), &name) {
                     let reason = format!("{workload} reads {name}, and {}", supply_advice(&source));
                     return Err(Failure::absent(reason));
                 }
@@ -189,8 +195,8 @@ impl ScenarioStage {
     /// Records an assumption if the run generated a certificate, because an application may trust
     /// only the real CA.
     pub(super) fn record_certificate(&mut self, set: &ManifestSet) {
-        if let Some(holder) = set.generated_certificate() {
-            self.assumed.add(stand_in_record(&holder));
+        if let Some(object_with_certificate) = set.generated_certificate() {
+            self.assumed.add(stand_in_record(&object_with_certificate));
         }
     }
 
@@ -213,8 +219,8 @@ impl ScenarioStage {
         log: &[String],
     ) -> Option<Assumption> {
         let written = self.case.subject.manifests().await.ok()?;
-        if let Some(record) = missing_on_volume(&written, &workload.key(), container, log) {
-            return Some(record);
+        if let Some(assumption) = missing_on_volume(&written, &workload.key(), container, log) {
+            return Some(assumption);
         }
         if !self.is_complete {
             return None;

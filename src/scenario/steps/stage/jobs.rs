@@ -1,4 +1,8 @@
 //! Runs a Job, a CronJob or a one-shot Compose service once, and reads its exit code and its log.
+//!
+//! Steps use this to run a job of the user's manifests on the [`Target`], the cluster or machine
+//! that runs the scenario's pods. In this file a *run* is one such execution. If an image is not
+//! available, programs of this machine run in its place and are called its *stand-in*.
 
 use super::late_policies;
 use crate::{
@@ -42,12 +46,13 @@ const NAME_PREFIX_LENGTH: usize = 40;
 pub(in crate::scenario::steps) struct RunnableJob {
     /// The Job, the CronJob or the Compose service.
     pub(in crate::scenario::steps) key: ObjectKey,
+    /// The job's location in the manifests.
     pub(in crate::scenario::steps) place: Place,
     /// The Job that each run applies under a new name.
     template: Object,
     /// The job's `activeDeadlineSeconds`, if that is within [`TIME_LIMIT`].
     deadline: Option<Duration>,
-    /// Images for which a program of this machine runs, without their other tools.
+    /// The job's images that are replaced by a stand-in, which may lack some of their tools.
     stand_ins: BTreeSet<String>,
 }
 
@@ -71,7 +76,8 @@ pub(in crate::scenario::steps) fn find<'s>(
 /// Whether the workload may run to completion. A service that Docker always restarts never does.
 fn can_run_as_job(workload: &Workload<'_>) -> bool {
     let object = workload.object;
-    !workload.lasts() || (object.is_of_compose() && object.restart() != Restart::Always)
+    let is_long_running = workload.lasts();
+    !is_long_running || (object.is_of_compose() && object.restart() != Restart::Always)
 }
 
 /// Finds the job, and checks that the target can run it. The objects that the job refers to were
@@ -86,6 +92,7 @@ pub(in crate::scenario::steps) async fn prepare(
     if stage.roles()?.servers().any(|server| server.id.workload == key) {
         return Err(Failure::broken(format!("{name} runs Redis and does not end; name a job")));
     }
+    // This fails unless an earlier step has applied the manifests.
     stage.applied()?;
     stage.require_may_start(&key)?;
 
@@ -103,14 +110,18 @@ pub(in crate::scenario::steps) async fn prepare(
     stage.require_program(&key, &key.name)?;
     job.stand_ins = applied.stand_ins;
 
+    // Some clusters apply network policies to a new pod only after some seconds. There the job must
+    // first wait until it can reach a master.
     let has_late_policies =
         target.has_late_policies() && set.of_kind("NetworkPolicy").next().is_some();
     if has_late_policies
-        && let Some(run) = &world.engine.run
-        && let Some((master, _)) =
-            run.view().masters().find(|(master, _)| !run.is_under_lasting_fault(master))
+        && let Some(survival_run) = &world.engine.run
+        && let Some((master, _)) = survival_run
+            .view()
+            .masters()
+            .find(|(master, _)| !survival_run.is_under_lasting_fault(master))
     {
-        late_policies::add(&mut job.template, &run.deployment.endpoint(master)?);
+        late_policies::add(&mut job.template, &survival_run.deployment.endpoint(master)?);
     }
     Ok(job)
 }
@@ -156,12 +167,13 @@ impl RunnableJob {
     /// Applies and deletes a suspended copy of the job. It starts no pod, but the target's report
     /// shows which programs are missing for it.
     async fn apply_suspended(&self, target: &dyn Target) -> StepResult<Applied> {
-        let mut trial = self.instance();
-        trial.json["spec"]["suspend"] = json!(true);
-        let mut applied = target.apply(std::slice::from_ref(&trial)).await?;
-        target.delete(&trial.key(), None).await?;
+        let mut suspended_copy = self.instance();
+        suspended_copy.json["spec"]["suspend"] = json!(true);
+        let mut applied = target.apply(std::slice::from_ref(&suspended_copy)).await?;
+        let default_grace_period = None;
+        target.delete(&suspended_copy.key(), default_grace_period).await?;
 
-        // The report names the copy, and later checks look for the job.
+        // The target's report names the copy, but later checks look for the name of the job.
         for left_out in &mut applied.without_program {
             left_out.owner.clone_from(&self.key);
         }
@@ -206,6 +218,7 @@ impl RunnableJob {
 
     /// Returns the pods of a run, once all have succeeded or one container has failed.
     async fn await_end(&self, target: &dyn Target, run: &ObjectKey) -> StepResult<Vec<Value>> {
+        // Polls at each change in the cluster until the run has ended.
         let end = Until::within(self.deadline.unwrap_or(TIME_LIMIT))
             .on(target.changes())
             .met(format!("{} to end", self.key), || poll_run(target, run))
@@ -217,8 +230,8 @@ impl RunnableJob {
         }
     }
 
-    /// Points a failed wait at the job. A timeout is a violation only if the deadline is the job's
-    /// own.
+    /// Adds the job's location to the failure of a wait. A timeout is a violation only if the
+    /// deadline is the job's own, and not [`TIME_LIMIT`].
     fn wait_failure(&self, failure: Failure) -> Failure {
         let failure = failure.pointing_to(Some(self.place.clone()));
         if self.deadline.is_some() {
@@ -235,6 +248,7 @@ impl RunnableJob {
             self.key.to_string(),
             "it needs something that the manifests do not have",
         );
+        // An object that the manifests lack may exist in production, so that is no violation.
         Failure::violated_at(self.place.clone(), message)
             .titled(&format!("{} does not start", self.key))
             .held_against(obstacle.missing.then_some(missing_object))
@@ -252,8 +266,10 @@ async fn poll_run(target: &dyn Target, run: &ObjectKey) -> StepResult<Look<JobRu
         return Ok(Look::Ready(JobRunEnd::Finished(pods)));
     }
 
+    // A missing image keeps the job from starting, whichever container needs it.
+    let needs_image = true;
     for status in pods.iter().flat_map(ContainerStatus::all) {
-        if let Some(obstacle) = status.obstacle(true, RESTARTS) {
+        if let Some(obstacle) = status.obstacle(needs_image, RESTARTS) {
             return Ok(Look::Ready(JobRunEnd::CannotStart(obstacle)));
         }
     }
@@ -294,7 +310,8 @@ async fn container_log(
     {
         return Ok(exit.message.to_owned());
     }
-    let log = target.logs(&container_in(pod, status.name), false).await?;
+    let previous_instance = false;
+    let log = target.logs(&container_in(pod, status.name), previous_instance).await?;
     Ok(String::from_utf8_lossy(&log).into_owned())
 }
 

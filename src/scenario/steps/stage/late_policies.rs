@@ -1,7 +1,8 @@
 //! Delays a job until the network policies have taken effect for its pod.
 //!
-//! Some clusters, such as k3s, admit a new pod only some seconds after its start. A second attempt
-//! of the job would not help, because its pod is new again.
+//! On some clusters, such as k3s, network policies let a new pod connect only some seconds after
+//! its start. A second attempt of the job would not help, because its pod is new again. So a job
+//! that a step runs gets an init container that waits until it can connect to Redis.
 
 use super::live::{describe, pods_of};
 use crate::{
@@ -26,7 +27,8 @@ const START_TIMEOUT: Duration = Duration::from_mins(2);
 /// Gives the Job a first init container that waits until it reaches Redis.
 pub(super) fn add(job: &mut Object, redis: &Endpoint) {
     let pod = &mut job.json["spec"]["template"]["spec"];
-    // A quota or a Pod Security level that admits the job must admit this container too.
+    // The container runs our own program with a hidden subcommand, which waits until it can
+    // connect. A quota or a Pod Security level that admits the job must admit this container too.
     let container = json!({
         "name": CONTAINER,
         "image": CLIENT_IMAGE,
@@ -53,6 +55,7 @@ pub(super) async fn wait(target: &dyn Target, job: &Object) -> StepResult {
         return Ok(());
     }
 
+    // Polls at each change in the cluster until the container has exited.
     let key = job.key();
     Until::within(START_TIMEOUT + POLICY_DELAY)
         .on(target.changes())
@@ -60,6 +63,7 @@ pub(super) async fn wait(target: &dyn Target, job: &Object) -> StepResult {
         .await
 }
 
+/// Checks once whether the init container has exited. If it has failed, the step is inconclusive.
 async fn poll(target: &dyn Target, job: &ObjectKey) -> StepResult<Look<()>> {
     let pods = pods_of(target, job).await?;
     match pods.iter().find_map(|pod| ContainerStatus::for_container(pod, CONTAINER).exit()) {

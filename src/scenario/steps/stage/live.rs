@@ -1,4 +1,7 @@
-//! Reads the live pods and events of any workload, and waits for its pods.
+//! Reads the live pods and Kubernetes events of any workload, and waits for its pods.
+//!
+//! The [`ScenarioStage`] holds the manifests of a scenario and its [`Target`], the cluster or
+//! machine that runs them.
 
 use crate::{
     base::{
@@ -52,14 +55,16 @@ impl ScenarioStage {
             .met(format!("the pods of {key} to be ready"), poll);
         let pods = self.await_unless_start_fails(std::slice::from_ref(key), wait).await;
 
-        let record = has_unschedulable.get().then(|| {
+        // If a pod fits on no node of the test cluster, a failure is not the fault of the
+        // manifests.
+        let no_fitting_node = has_unschedulable.get().then(|| {
             Assumption::hindering(
                 AssumptionKind::Invented,
                 "nodes",
                 format!("no node here can run {key}"),
             )
         });
-        pods.map_err(|failure| failure.held_against(record))
+        pods.map_err(|failure| failure.held_against(no_fitting_node))
     }
 
     /// Waits until the workload has all its pods, and each is ready and passes `is_acceptable`.
@@ -110,13 +115,13 @@ fn are_all_ready(
     desired: u64,
     is_acceptable: impl Fn(&Value) -> StepResult<bool>,
 ) -> StepResult<bool> {
-    let mut count: u64 = 0;
+    let mut pod_count: u64 = 0;
     let mut all_ready = true;
     for pod in pods.iter().filter(|pod| !is_terminating(pod)) {
-        count += 1;
+        pod_count += 1;
         all_ready &= is_acceptable(pod)? && holds(pod, "Ready");
     }
-    Ok(count >= desired && all_ready)
+    Ok(pod_count >= desired && all_ready)
 }
 
 /// Returns the volume that holds this directory of a container.
@@ -163,10 +168,14 @@ pub(in crate::scenario::steps) fn describe(
 fn describe_pod(pod: &Value, events: &[Value]) -> String {
     let name = key_of(pod).name;
     let phase = pod["status"]["phase"].as_str().unwrap_or("without a phase");
-    let ending = if is_terminating(pod) { ", ending" } else { "" };
+    let terminating_note = if is_terminating(pod) { ", ending" } else { "" };
     let containers: Vec<String> =
         ContainerStatus::long_running(pod).map(describe_container).collect();
-    format!("{name} is {phase}{ending} [{}]; {}", containers.join(", "), last_event_of(events, pod))
+    format!(
+        "{name} is {phase}{terminating_note} [{}]; {}",
+        containers.join(", "),
+        last_event_of(events, pod)
+    )
 }
 
 fn describe_container(status: ContainerStatus<'_>) -> String {
@@ -225,6 +234,7 @@ pub(in crate::scenario::steps) fn restarts(pod: &Value, container: &str) -> u64 
     ContainerStatus::for_container(pod, container).restarts
 }
 
+/// Returns the reference by which a target finds this container of the pod.
 pub(crate) fn container_in(pod: &Value, container: &str) -> ContainerRef {
     let key = key_of(pod);
     ContainerRef { namespace: key.namespace, pod: key.name, container: container.to_owned() }
@@ -240,8 +250,9 @@ pub(in crate::scenario::steps) fn start_time(workload: &Workload<'_>) -> Duratio
 
     let starts_one_by_one =
         workload.object.kind() == "StatefulSet" && spec["podManagementPolicy"] != "Parallel";
-    let rounds = if starts_one_by_one { workload.replicas().unwrap_or(1).max(1) } else { 1 };
-    Duration::from_secs(seconds_per_pod * rounds)
+    let sequential_starts =
+        if starts_one_by_one { workload.replicas().unwrap_or(1).max(1) } else { 1 };
+    Duration::from_secs(seconds_per_pod * sequential_starts)
 }
 
 /// Returns how long the startup and readiness probes of a container may take together.

@@ -4,6 +4,13 @@
 //! Each scenario's `World` has one [`ScenarioStage`]. The first steps load a set of manifests and
 //! apply it, and later steps reach both through the stage. The child modules add methods for one
 //! topic each.
+//!
+//! * The *target* is the cluster or machine on which the pods run.
+//! * A *stand-in* is an object that the run generates because the manifests need it and no file has
+//!   it, or a program of this machine that runs in place of an image.
+//! * An *assumption* is a difference between the run and production, such as a stand-in.
+//! * The *evidence* is the folder with the logs and the timeline of the scenario.
+//! * A *runbook* is a user's document whose commands a scenario runs.
 
 pub(crate) mod admission;
 pub(crate) mod assumed;
@@ -59,6 +66,7 @@ pub(crate) struct ScenarioStage {
     pub(in crate::scenario::steps) notes: Vec<String>,
     /// The example programs that ran in place of images.
     pub(crate) fixtures: Vec<String>,
+    /// The ways in which this run differs from production.
     pub(crate) assumed: assumed::ScenarioAssumptions,
     /// The pool of environments from which the scenario takes its target.
     pub(in crate::scenario::steps) places: Arc<Environments>,
@@ -70,10 +78,12 @@ pub(crate) struct ScenarioStage {
 
     /// The current manifests. `None` until a step loads them.
     set: Option<Arc<ManifestSet>>,
+    /// Which objects of the set were generated, or changed to fit the cluster.
     stand_ins: stand_ins::SetStandIns,
     /// The set with its stand-ins, before any step changed it.
     as_read: Option<Arc<ManifestSet>>,
-    /// The name of the user's variant that the set is from.
+    /// The name of the variant of the manifests that the set is from, if the user wrote that
+    /// variant.
     pub(in crate::scenario::steps) overlay: Option<String>,
     /// The roles of the set's containers, computed at the first use.
     roles: OnceCell<Arc<Roles>>,
@@ -84,7 +94,8 @@ pub(crate) struct ScenarioStage {
 
     /// The target's report on the applied objects. `None` until a step applies them.
     applied: Option<Applied>,
-    /// Whether the case's mutant (a deliberate mistake in the manifests) has changed something.
+    /// Whether the case's mutant has changed something. A mutant is a deliberate change to the
+    /// manifests, which the scenario must detect.
     pub(in crate::scenario::steps) mutated: bool,
     /// Whether the set holds only the objects that Redis needs, with a stand-in for each one that
     /// is in no file.
@@ -94,12 +105,12 @@ pub(crate) struct ScenarioStage {
     pub(in crate::scenario::steps) reads_only_files: bool,
     /// The objects that were left out because the API server refuses them.
     pub(super) refused: Vec<RefusedObject>,
-    /// A storage class that this scenario must not have.
+    /// A storage class that must not be created, because the scenario tests its absence.
     pub(in crate::scenario::steps) absent_class: Option<String>,
     tree_copy: Option<TreeCopy>,
 }
 
-/// A temporary copy of the user's manifest tree, which the scenario may change.
+/// A temporary copy of the folder with the user's manifests, which the scenario may change.
 struct TreeCopy {
     path: PathBuf,
     /// Deletes the copy when the scenario ends.
@@ -109,7 +120,7 @@ struct TreeCopy {
 impl ScenarioStage {
     pub(in crate::scenario::steps) fn new(
         case: Case,
-        places: Arc<Environments>,
+        environments: Arc<Environments>,
         evidence: Evidence,
     ) -> Self {
         Self {
@@ -118,7 +129,7 @@ impl ScenarioStage {
             notes: Vec::new(),
             fixtures: Vec::new(),
             assumed: assumed::ScenarioAssumptions::default(),
-            places,
+            places: environments,
             target: None,
             unrecorded: None,
             set: None,
@@ -177,7 +188,7 @@ impl ScenarioStage {
         if self.reads_only_files { None } else { self.target.as_ref() }
     }
 
-    /// Returns the timeout for waits that neither the manifests nor the document limit.
+    /// Returns the timeout for waits for which neither the manifests nor the feature give one.
     pub(crate) fn default_timeout(&self) -> Duration {
         self.places.patience()
     }
@@ -195,6 +206,7 @@ impl ScenarioStage {
         Ok(Arc::clone(self.roles.get_or_init(|| Arc::new(Roles::of(&set)))))
     }
 
+    /// Returns what the manifests say about the applications that use Redis.
     pub(in crate::scenario::steps) fn applications(&self) -> StepResult<Arc<ApplicationAnalysis>> {
         let applications = match &self.applications {
             Some(applications) => Arc::clone(applications),
@@ -204,8 +216,9 @@ impl ScenarioStage {
         Ok(applications)
     }
 
-    /// Returns how the applications use a Redis. A feature states its own requirements, so its
-    /// stated use comes from a step and not from the config file.
+    /// Returns how the applications use a Redis. A scenario of `verify PATH` that injects an event
+    /// takes the stated use from the config file. Any other feature states its own requirements, so
+    /// there it comes from a step.
     pub(in crate::scenario::steps) fn usage(
         &self,
         applications: &ApplicationAnalysis,
@@ -217,7 +230,8 @@ impl ScenarioStage {
 
         let is_under_test = self.redis().is_ok_and(|own| own.role.server.id == redis.server.id);
         let stated_use = if is_under_test { self.stated_use } else { None };
-        applications.usage(redis, stated_use, false)
+        let hides_findings = false;
+        applications.usage(redis, stated_use, hides_findings)
     }
 
     /// Returns the target. The first call takes an environment from the pool.
@@ -239,7 +253,8 @@ impl ScenarioStage {
             self.case.injected_events().any(|event| event.traits().fills == Some(Fills::Volume));
         if fills_volume {
             match target.make_volumes_resizable().await {
-                // The event itself reports missing support, once it knows its Redis.
+                // The step that injects the event reports missing support later, once it knows
+                // which Redis it is about.
                 Ok(()) | Err(TargetError::Unsupported(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -260,12 +275,12 @@ impl ScenarioStage {
 
         let stand_ins = self.stand_ins.clone();
         let written = self.written()?;
-        let crashing: Vec<_> =
+        let crashing_exporters: Vec<_> =
             self.left_out_exporters().into_iter().map(|crash| crash.exporter).collect();
         let recorded =
             Recorded::new(Arc::clone(unrecorded), self.evidence.clone(), self.case.manner());
         Ok(Arc::new(recorded.preparing(move |objects| {
-            exporters::without(stand_ins.fit(&written.objects, objects), &crashing)
+            exporters::without(stand_ins.fit(&written.objects, objects), &crashing_exporters)
         })))
     }
 
@@ -316,7 +331,8 @@ impl ScenarioStage {
         Ok(self.target().await?.get(&key).await?)
     }
 
-    /// Polls the target at each of its changes until `poll` is ready.
+    /// Polls the target at each of its changes until `poll` is ready. Fails after `limit`, with a
+    /// message that names the `goal`.
     pub(crate) async fn watch<T>(
         &self,
         limit: Duration,
@@ -335,7 +351,8 @@ impl ScenarioStage {
         container: &ContainerRef,
         command: &[&str],
     ) -> StepResult<String> {
-        let output = self.target().await?.exec(container, command, b"").await?;
+        let stdin = b"";
+        let output = self.target().await?.exec(container, command, stdin).await?;
         let stdout = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();
         if output.code != 0 {
             let stderr = String::from_utf8_lossy(&output.stderr);
@@ -349,6 +366,7 @@ impl ScenarioStage {
         Ok(stdout)
     }
 
+    /// Returns the systems that come with the program.
     pub(in crate::scenario::steps) fn built_ins(&self) -> BuiltIns {
         self.case.subject.config.built_ins
     }

@@ -1,5 +1,8 @@
 //! Resolves the names of workloads and Services in steps: `shop`, `store/shop`, `deployment/shop`,
 //! `shop:http`.
+//!
+//! A name that cannot be resolved says nothing about the manifests. So it gives
+//! [`Failure::broken`], which makes the step inconclusive.
 
 use crate::{
     manifest::{
@@ -9,6 +12,7 @@ use crate::{
     scenario::steps::{Failure, StepResult},
 };
 
+/// The JSON pointer, within a pod template, to the annotation that names the default container.
 const DEFAULT_CONTAINER: &str = "/metadata/annotations/kubectl.kubernetes.io~1default-container";
 /// How many objects an error message lists at most.
 const MAX_LISTED: usize = 10;
@@ -22,11 +26,12 @@ pub(in crate::scenario::steps) fn workload<'s>(
     let (name, container) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.workloads().map(|workload| workload.object).collect();
     let object = only("workload", name, &candidates)?;
-    let Some(workload) = Workload::of(object).filter(Workload::lasts) else {
+    let long_running = Workload::of(object).filter(Workload::lasts);
+    let Some(workload) = long_running else {
         return Err(Failure::broken(format!("{} has no pods that keep running", object.key())));
     };
 
-    let wanted = if container.is_empty() {
+    let wanted_container = if container.is_empty() {
         text(&object.json, &format!("{}{DEFAULT_CONTAINER}", workload.template))
     } else {
         container
@@ -36,10 +41,14 @@ pub(in crate::scenario::steps) fn workload<'s>(
         .filter(|container| !container.init)
         .map(|container| container.name())
         .collect();
-    match containers.iter().copied().find(|name| wanted.is_empty() || *name == wanted) {
+    match containers
+        .iter()
+        .copied()
+        .find(|name| wanted_container.is_empty() || *name == wanted_container)
+    {
         Some(container) => Ok((workload, container)),
         None => Err(Failure::broken(format!(
-            "{} has no container {wanted}; it has: {}",
+            "{} has no container {wanted_container}; it has: {}",
             object.key(),
             containers.join(", ")
         ))),
@@ -51,7 +60,7 @@ pub(in crate::scenario::steps) fn service<'s>(
     set: &'s ManifestSet,
     name: &str,
 ) -> StepResult<(&'s Object, u64)> {
-    let (name, wanted) = name.split_once(':').unwrap_or((name, ""));
+    let (name, wanted_port) = name.split_once(':').unwrap_or((name, ""));
     let candidates: Vec<&Object> = set.of_kind("Service").collect();
     let service = only("Service", name, &candidates)?;
 
@@ -60,7 +69,10 @@ pub(in crate::scenario::steps) fn service<'s>(
     for entry in list(&service.json, "/spec/ports") {
         let Some(port) = entry["port"].as_u64() else { continue };
         ports.push(port);
-        if wanted.is_empty() || text(entry, "/name") == wanted || port.to_string() == wanted {
+        if wanted_port.is_empty()
+            || text(entry, "/name") == wanted_port
+            || port.to_string() == wanted_port
+        {
             matching.push(port);
         }
     }
@@ -70,7 +82,7 @@ pub(in crate::scenario::steps) fn service<'s>(
 
     // The name of a headless Service, and so of a Compose service, leads to every port.
     let is_headless = service.json["spec"]["clusterIP"] == "None";
-    if is_headless && let Ok(port) = wanted.parse::<u64>() {
+    if is_headless && let Ok(port) = wanted_port.parse::<u64>() {
         return Ok((service, port));
     }
 
@@ -116,9 +128,9 @@ pub(in crate::scenario::steps) fn claim_template<'s>(
 }
 
 /// Returns the only candidate with this name, and fails if there is none or there are several.
-/// `what` names the kind of object in the error message.
+/// `kind` names the kind of object in the error message.
 pub(in crate::scenario::steps) fn only<'s>(
-    what: &str,
+    kind: &str,
     name: &str,
     candidates: &[&'s Object],
 ) -> StepResult<&'s Object> {
@@ -126,8 +138,8 @@ pub(in crate::scenario::steps) fn only<'s>(
         candidates.iter().copied().filter(|object| object.is_called(name)).collect();
     let message = match matching[..] {
         [object] => return Ok(object),
-        [] if candidates.is_empty() => format!("the manifests have no {what} {name}, and no other"),
-        [] => format!("the manifests have no {what} {name}; they have: {}", list_keys(candidates)),
+        [] if candidates.is_empty() => format!("the manifests have no {kind} {name}, and no other"),
+        [] => format!("the manifests have no {kind} {name}; they have: {}", list_keys(candidates)),
         _ => format!(
             "{name} is ambiguous: {}; write NAMESPACE/NAME or KIND/NAME",
             list_keys(&matching)

@@ -1,7 +1,8 @@
 //! Finds the reasons that Redis or an application cannot run here, before any wait begins.
 //!
-//! Either the manifests hold no Redis, or a needed container was left out because no program on
-//! this machine stands in for its image. The failures name the line in the manifests if they can.
+//! Either the manifests hold no Redis, or a needed container was *left out*: its image is not
+//! available, and no program on this machine can run in its place. The failures name the line in
+//! the manifests if they can.
 
 use crate::{
     base::assumption::{Assumption, AssumptionKind, VerdictTopic},
@@ -42,13 +43,14 @@ pub(in crate::scenario::steps) fn no_redis_message(set: &ManifestSet) -> String 
         .take(MAX_LISTED)
         .map(|object| format!("{} ({})", object.key(), object.place))
         .collect();
-    let more = set.objects.len().saturating_sub(listed.len());
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let unlisted_count = set.objects.len().saturating_sub(listed.len());
+    let more =
+        if unlisted_count > 0 { format!(" and {unlisted_count} more") } else { String::new() };
     format!("no container of these manifests runs Redis; they hold {}{more}", listed.join(", "))
 }
 
-/// Names the first file in the container's command whose ConfigMap or Secret the set lacks. With an
-/// empty stand-in for that file, Redis does not start.
+/// Returns a message about the first file in the container's command whose ConfigMap or Secret the
+/// set lacks. The run would generate an empty file, and Redis would not start with that.
 fn missing_start_file(set: &ManifestSet, id: &ContainerId) -> Option<String> {
     let object = set.get(&id.workload)?;
     let container =
@@ -85,8 +87,9 @@ impl ScenarioStage {
             }
         }
 
-        // Without one of its replicas or Sentinels, the set would only seem broken.
-        for (peer, _) in peers(&roles, &redis.role) {
+        // If one of its replicas or Sentinels were left out, Redis would seem broken although the
+        // manifests are not at fault.
+        for (peer, _is_sentinel) in peers(&roles, &redis.role) {
             if let Some(left_out) = applied.left_out(&peer.id.workload, &peer.id.name) {
                 return Err(missing_image(left_out, "program").standing_at([peer.id.place.clone()]));
             }
@@ -128,7 +131,8 @@ impl ScenarioStage {
         if let Some(left_out) = left_out {
             let set = self.set()?;
             let mut failure = missing_image(left_out, program);
-            // The message about an image without a name of its own has this command already.
+            // Advise to build the image of a Compose service with `build`. If the image has no name
+            // of its own, the message has this advice already.
             if let Some(service) = set.get(workload)
                 && service.is_built()
                 && BuiltImage::from_reference(&left_out.image).is_none()
@@ -139,11 +143,12 @@ impl ScenarioStage {
             return Err(failure);
         }
 
-        let fixtures = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
+        let examples = applied.fixtures.iter().filter(|fixture| fixture.owner == *workload);
         let programs: BTreeSet<_> =
-            fixtures.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
+            examples.map(|fixture| fixture.program.clone()).chain(self.fixtures.clone()).collect();
         self.fixtures = programs.into_iter().collect();
 
+        // From now on, the verdict depends on how the applications differ from production.
         self.assumed.touch(VerdictTopic::Applications);
         self.needs_real_settings(workload)
     }
@@ -175,14 +180,14 @@ fn needed_container_failure(needed: &Container<'_>, left_out: &WithoutProgram) -
         reason.as_ref().unwrap_or(&advice)
     );
 
-    let record = Assumption::hindering(
+    let assumption = Assumption::hindering(
         AssumptionKind::StandIn,
         image,
         format!("no program stands in for {image}"),
     );
     Failure::unsupported(Capability::Program(image.clone()), text)
         .standing_at([place])
-        .held_against(Some(record))
+        .held_against(Some(assumption))
 }
 
 /// Returns the failure for a container whose image has no program here. `program` is the name that

@@ -1,7 +1,7 @@
 //! Finds the line in the manifests to which a failure should point.
 //!
 //! A [`Place`] is a file with a line and a column. The lookups return `None` if the manifests are
-//! not loaded or hold nothing to point to.
+//! not loaded or hold nothing to point to. "Redis" is the one that the scenario tests.
 
 use crate::{
     manifest::{Object, ObjectIndex, ObjectKey, Place},
@@ -16,10 +16,10 @@ impl ScenarioStage {
     /// Returns the line that sets the first of these settings that Redis has, or else its config
     /// file or its container.
     pub(crate) fn place_of_setting(&self, names: &[&str]) -> Option<Place> {
-        let role = self.redis().ok()?.role;
-        let first_set = names.iter().find(|name| role.server.config.setting(name).is_some());
-        let name = first_set.or(names.first())?;
-        Some(role.server.place_of_setting(name))
+        let redis = self.redis().ok()?.role;
+        let first_present = names.iter().find(|name| redis.server.config.setting(name).is_some());
+        let name = first_present.or(names.first())?;
+        Some(redis.server.place_of_setting(name))
     }
 
     /// Returns the line that decides which volume holds the data directory of Redis.
@@ -27,21 +27,22 @@ impl ScenarioStage {
         self.redis().ok().map(|redis| redis.role.data.place)
     }
 
-    /// Completes a failure about data that is gone after a restart. It gets the line and the fix of
-    /// the rule that predicts such a loss, or else the line of the data volume.
+    /// Completes a failure about data that is gone after a restart. If a rule of the `check`
+    /// command predicts such a loss from the manifests, the failure gets that rule's line and fix.
+    /// Otherwise it gets the line of the data volume.
     pub(crate) fn blame_persistence(&self, failure: Failure) -> StepResult<Failure> {
         let set = self.set()?;
         let applications = self.applications()?;
-        let subject = self.redis()?.workload.to_string();
+        let workload = self.redis()?.workload.to_string();
 
         let predictions = rules::check(&ObjectIndex::new(&set), self.roles()?.as_ref(), |redis| {
             self.usage(&applications, redis)
         });
         let predicted_loss = predictions
             .into_iter()
-            .find(|finding| finding.subject == subject && rules::category(&finding.id).is_loss());
+            .find(|finding| finding.subject == workload && rules::category(&finding.id).is_loss());
         Ok(match predicted_loss {
-            Some(cause) => failure.pointing_to(cause.place).or_fixed_by(cause.fix),
+            Some(prediction) => failure.pointing_to(prediction.place).or_fixed_by(prediction.fix),
             None => failure.pointing_to(self.place_of_data()),
         })
     }
@@ -98,17 +99,24 @@ impl ScenarioStage {
     }
 }
 
+/// Returns the location of the first line with this text in the files of one ConfigMap.
 fn find_in_config_map(config_map: &Object, text: &str) -> Option<Place> {
     for (name, content) in config_map.json["data"].as_object()? {
         let Some(content) = content.as_str() else { continue };
-        let Some(index) = content.lines().position(|line| line.contains(text)) else { continue };
+        let Some(line_index) = content.lines().position(|line| line.contains(text)) else {
+            continue;
+        };
 
-        let key = config_map.place_of(&format!("/data/{name}"));
+        let key_place = config_map.place_of(&format!("/data/{name}"));
         if !content.contains('\n') {
-            return Some(key);
+            return Some(key_place);
         }
         // A file of several lines begins on the line below its key.
-        return Some(Place { line: key.line + index as u64 + 1, column: 0, ..key });
+        return Some(Place {
+            line: key_place.line + line_index as u64 + 1,
+            column: 0,
+            ..key_place
+        });
     }
     None
 }

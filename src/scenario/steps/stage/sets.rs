@@ -1,8 +1,13 @@
-//! Loads the manifests of a scenario, and the other files of the user's tree.
+//! Loads the manifests of a scenario, and the other files of the user's *tree*: the folder with the
+//! manifests.
 //!
-//! A set of manifests is rendered from its files. If the case has a mutant, which is a deliberate
-//! mistake that a scenario must catch, the mutant changes the set. Then the set is completed with
-//! stand-ins for the objects that are in no file.
+//! A set of manifests is rendered from its files. It is either the system's own, which steps call
+//! `.`, or a named *variant* of them, such as an overlay. If the case has a *mutant*, a deliberate
+//! change that the scenario must detect, the mutant changes the set. Then the set is completed with
+//! *stand-ins*: generated objects for those that are needed and are in no file.
+//!
+//! The *document* is the description of the system that the scenarios test. A *remark* is a
+//! sentence that the report shows beside the results.
 
 use crate::{
     base::{root::BaseFolder, trust::Trust},
@@ -31,7 +36,8 @@ use std::{
 /// Returns the path of the file of this name in the manifests' folder or in a folder above it. If
 /// there is none, returns the path that it would have in `tree`.
 pub(crate) fn file_near(tree: &Path, name: &str) -> PathBuf {
-    // The README above the manifests is about something else.
+    // The folders are, nearest first: the manifests' own, the one that also holds their bases, and
+    // its parent. A README in that parent is about something else.
     let folder_count = if name == "README.md" { 2 } else { 3 };
     folders_near(tree, BaseFolder::CURRENT)
         .into_iter()
@@ -46,6 +52,7 @@ impl ScenarioStage {
     /// mutant, adds the stand-ins, and makes the result the current set.
     pub(crate) async fn take_set(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let set = self.rendered(name).await?;
+        // If an earlier start failed and a rule has repaired the fault, the repair is applied.
         let written = self.mutate(self.case.subject.starts.repaired(set))?;
         let written = self.with_image_volumes(written).await?;
         let set = self.with_stand_ins(&written).await?;
@@ -101,10 +108,10 @@ impl ScenarioStage {
         mut name: &str,
     ) -> StepResult<Arc<ManifestSet>> {
         if let Some(mutant) = self.case.mutant
-            && let Change::Instead(other) = mutant.change
+            && let Change::Instead(other_variant) = mutant.change
         {
             self.mutated = true;
-            name = other;
+            name = other_variant;
         }
 
         let subject = Arc::clone(&self.case.subject);
@@ -147,7 +154,8 @@ impl ScenarioStage {
         Ok(set)
     }
 
-    /// Derives a variant for which the tree has no overlay from the system's own manifests.
+    /// Makes a variant by editing the system's own manifests, because the tree has no overlay for
+    /// it.
     async fn derive_variant(&mut self, name: &str) -> StepResult<Arc<ManifestSet>> {
         let subject = &self.case.subject;
         let set = own_manifests(subject).await?;
@@ -174,9 +182,10 @@ impl ScenarioStage {
     pub(in crate::scenario::steps) async fn take_needed(&mut self) -> StepResult<Arc<ManifestSet>> {
         let (mut set, remark_on_unrelated) =
             self.case.subject.needed().await.map_err(|error| Failure::from(error.as_ref()))?;
-        let whole = own_manifests(&self.case.subject).await?;
-        whole.teach_names(self.evidence().redactor());
+        let all_manifests = own_manifests(&self.case.subject).await?;
+        all_manifests.teach_names(self.evidence().redactor());
 
+        // Workers are the applications that the user allows to run.
         let workers = self.case.subject.workers().await;
         if self.case.runs_applications() && !workers.is_empty() {
             set = Arc::new(workers.set.clone());
@@ -184,7 +193,7 @@ impl ScenarioStage {
 
         let set = self.mutate(self.only_started(set))?;
         let applications = if self.mutated {
-            Arc::new(ApplicationAnalysis::from_set(self.mutate(whole)?.as_ref()))
+            Arc::new(ApplicationAnalysis::from_set(self.mutate(all_manifests)?.as_ref()))
         } else {
             self.case.subject.applications().await
         };
@@ -219,7 +228,7 @@ impl ScenarioStage {
 
         let rendered = own_manifests(&self.case.subject).await?;
         let mut whole = Arc::unwrap_or_clone(self.mutate(rendered)?);
-        // A later step may have applied a variant.
+        // The current objects take precedence, because a later step may have applied a variant.
         whole.objects.retain(|object| written.get(&object.key()).is_none());
         whole.objects.extend(written.objects.iter().cloned());
         Ok(Arc::new(whole))
@@ -230,21 +239,21 @@ impl ScenarioStage {
         &mut self,
         set: Arc<ManifestSet>,
     ) -> StepResult<Arc<ManifestSet>> {
-        let mut declared = BTreeMap::new();
+        let mut volumes_by_image = BTreeMap::new();
         for service in set.workloads().filter(|workload| workload.object.is_of_compose()) {
             for container in service.containers() {
                 let image = container.json["image"].as_str().unwrap_or_default();
                 let target = self.target().await?;
                 if let Some(volumes) = target.image_volumes(image).await {
-                    declared.insert(image.to_owned(), volumes);
+                    volumes_by_image.insert(image.to_owned(), volumes);
                 }
             }
         }
 
-        if declared.is_empty() {
+        if volumes_by_image.is_empty() {
             return Ok(set);
         }
-        Ok(Arc::new(compose::with_image_volumes(&set, &declared)))
+        Ok(Arc::new(compose::with_image_volumes(&set, &volumes_by_image)))
     }
 
     /// Returns the set with stand-ins that fit the cluster.
@@ -263,7 +272,8 @@ impl ScenarioStage {
         Ok(completed)
     }
 
-    /// Returns the set as changed by the case's mutant, if that changes objects.
+    /// Returns the set as changed by the case's mutant. It is unchanged if there is no mutant, or
+    /// if the mutant does not edit objects.
     fn mutate(&mut self, set: Arc<ManifestSet>) -> StepResult<Arc<ManifestSet>> {
         let Some(mutant) = self.case.mutant else { return Ok(set) };
         let change: &dyn Fn(&mut ManifestSet) -> bool = match &mutant.change {
@@ -280,6 +290,7 @@ impl ScenarioStage {
         Ok(set)
     }
 
+    /// Returns the limits on what the manifests and features may access.
     pub(in crate::scenario::steps) fn trust(&self) -> &Trust {
         &self.case.subject.options.trust
     }
@@ -302,7 +313,7 @@ impl ScenarioStage {
             .map_err(|error| unreadable_file(name, &path, &error))?;
         self.evidence().redactor().learn_from_output(text.as_bytes());
 
-        // The files of a copy have the mutant's change already.
+        // The files in a copy of the tree have the mutant's change already.
         let text = if self.tree_copy.is_some() { text } else { self.mutate_file(name, text) };
         Ok((path, text))
     }
@@ -323,15 +334,17 @@ impl ScenarioStage {
     /// Copies the tree to a temporary folder, which a runbook may change. Later steps read the
     /// files of that copy.
     pub(in crate::scenario::steps) fn copy_the_tree(&mut self) -> StepResult {
-        let broken =
+        let copy_failure =
             |error: io::Error| Failure::broken(format!("the manifests cannot be copied: {error}"));
-        let tree = home(&self.case.subject.system.tree).canonicalize().map_err(broken)?;
-        let folder = tempfile::tempdir().map_err(broken)?;
+        // `home` returns the folder that holds a kustomization and all those that it builds on.
+        let tree = home(&self.case.subject.system.tree).canonicalize().map_err(copy_failure)?;
+        let folder = tempfile::tempdir().map_err(copy_failure)?;
 
-        // The runbook's commands refer to the tree as `k8s/<system>`.
+        // The runbook's commands refer to the tree as `k8s/<system>`, so the copy keeps the last
+        // two components of the path.
         let root = tree.ancestors().nth(2).unwrap_or(&tree);
         let copied = folder.path().join(tree.strip_prefix(root).unwrap_or(&tree));
-        copy_folder(&tree, &copied).map_err(broken)?;
+        copy_folder(&tree, &copied).map_err(copy_failure)?;
         if self.trust().is_inside(&tree) {
             self.trust().admit_copy(&copied);
         }
@@ -340,8 +353,8 @@ impl ScenarioStage {
             && let Change::File { name, .. } = mutant.change
         {
             let file = copied.join(name);
-            let text = fs::read_to_string(&file).map_err(broken)?;
-            fs::write(&file, self.mutate_file(name, text)).map_err(broken)?;
+            let text = fs::read_to_string(&file).map_err(copy_failure)?;
+            fs::write(&file, self.mutate_file(name, text)).map_err(copy_failure)?;
         }
 
         self.tree_copy = Some(TreeCopy { path: copied, _folder: folder });
@@ -365,7 +378,8 @@ impl ScenarioStage {
             let set = ManifestSet::load_with(folder, &self.case.subject.options)
                 .await
                 .map_err(|error| Failure::from(&error))?;
-            // Locations must name the user's tree: the copy is deleted before the report is read.
+            // Move the locations from the copy to the user's tree, because the copy is deleted
+            // before the report is read.
             let original = home(&self.case.subject.system.tree);
             return Ok(Arc::new(set.told_below(&copy.path, &original)));
         }

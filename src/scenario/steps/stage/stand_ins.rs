@@ -1,8 +1,12 @@
 //! Completes the manifests of a system with stand-ins, and remembers what the files said.
 //!
 //! Manifests often rely on things outside their files, such as a Secret or a node label. The run
-//! creates the missing objects and changes others to fit the cluster. [`ScenarioStage::written`]
-//! undoes both, for checks of the user's own text.
+//! creates the missing objects, which are called *stand-ins*, and changes others to fit the
+//! cluster. [`ScenarioStage::written`] undoes both, for checks of the user's own text.
+//!
+//! An object is *unrelated* if neither Redis nor its clients need it. A *built-in* guarantee comes
+//! with the program, unlike those in a user's own features. A *remark* is a sentence that the
+//! report shows beside the results.
 
 use crate::{
     manifest::{
@@ -24,16 +28,16 @@ use std::{
     sync::Arc,
 };
 
-/// Kinds that checks read and that need not be applied.
+/// The kinds of monitoring objects. Checks read them, but they need not be applied.
 const MONITORING: [&str; 4] =
     ["ServiceMonitor", "PodMonitor", "PrometheusRule", "GrafanaDashboard"];
 
 /// How the set of a scenario differs from its files.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SetStandIns {
-    /// Objects that no file holds.
+    /// The stand-ins: objects that were generated because no file holds them.
     made: BTreeSet<ObjectKey>,
-    /// Objects that were changed to fit the cluster, as the files have them.
+    /// The original form of each object that was changed to fit the cluster.
     originals: BTreeMap<ObjectKey, Object>,
     /// Objects that checks can read and that are not applied.
     unapplied: BTreeSet<ObjectKey>,
@@ -55,8 +59,8 @@ impl SetStandIns {
             storage_classes.extend(named);
         }
 
-        // Volumes behave as the cluster's own: a guess at a cloud's disks must not decide a
-        // guarantee.
+        // `has_disks` is off, so that volumes behave as the cluster's own do. A guess at how a
+        // cloud's disks behave must not decide a guarantee.
         let surroundings =
             Surroundings { nodes: &self.nodes, classes: &storage_classes, has_disks: false };
         complete(&ManifestSet { objects, remarks: Vec::new() }, &surroundings)
@@ -88,16 +92,16 @@ impl SetStandIns {
         let mut objects = Vec::new();
         for object in &written.objects {
             let key = object.key();
-            let is_custom = !is_built_in(object.api_version());
-            let stays_unchanged = is_custom || self.unapplied.contains(&key);
+            let is_custom_resource = !is_built_in(object.api_version());
+            let stays_unchanged = is_custom_resource || self.unapplied.contains(&key);
             let fitted =
                 if stays_unchanged { Some(object.clone()) } else { completed.remove(&key) };
 
             if fitted.as_ref().is_none_or(|fitted| fitted.json != object.json) {
                 self.originals.insert(key.clone(), object.clone());
             }
-            // No built-in guarantee needs a custom resource on the target. A team's scenario may.
-            if fitted.is_none() || (is_custom && case.is_built_in()) {
+            // No built-in guarantee needs a custom resource in the cluster. A user's scenario may.
+            if fitted.is_none() || (is_custom_resource && case.is_built_in()) {
                 self.unapplied.insert(key);
             }
             objects.extend(fitted);
@@ -123,7 +127,8 @@ async fn placeholders(
     let mut objects: Vec<Object> =
         related.iter().map(|object| placeholder("Namespace", object.namespace())).collect();
 
-    // An existing cluster has its own priority classes, and the run may not add any.
+    // A target that lacks this capability is an existing cluster. It has its own priority classes,
+    // and the run may not add any.
     if target.capability(Capability::StorageClasses).await.is_err() {
         for workload in written.workloads() {
             let pointer = format!("{}/priorityClassName", workload.pod_spec());
@@ -141,8 +146,8 @@ fn placeholder(kind: &str, name: &str) -> Object {
     Object::made(json!({ "kind": kind, "metadata": { "name": name } }), Place::default())
 }
 
-/// Adds the remarks that the subject does not have yet. Locations are not compared, because each
-/// variant needs the same stand-in at other lines.
+/// Adds the remarks that the system under test does not have yet. Locations are not compared,
+/// because each variant of the manifests needs the same stand-in at other lines.
 fn add_new_remarks(subject: &Subject, remarks: Vec<String>) {
     let known = subject.remarks();
     for remark in remarks {
@@ -191,7 +196,7 @@ impl ScenarioStage {
         Ok(Arc::new(set))
     }
 
-    /// Returns the objects that the guarantees of a built-in document do not need. For a user's own
+    /// Returns the objects that the guarantees of a built-in system do not need. For a user's own
     /// features there are none, because those may rely on any object.
     fn unrelated(&self, written: &ManifestSet) -> StepResult<BTreeSet<ObjectKey>> {
         let Some(system) = self.case.built_in() else { return Ok(BTreeSet::new()) };
@@ -210,7 +215,8 @@ impl ScenarioStage {
         let target = self.target().await?;
         let mut existing = BTreeMap::new();
         // In a shared deployment, such objects are only the stand-ins of another scenario.
-        if self.case.manner() == Manner::Looks {
+        let shares_deployment = self.case.manner() == Manner::Looks;
+        if shares_deployment {
             return Ok(existing);
         }
 
@@ -247,7 +253,7 @@ impl ScenarioStage {
     /// that were applied for a user's own features.
     pub(super) fn condense_remarks(&self, remarks: &[String]) -> Vec<String> {
         let mut remarks = remarks.to_vec();
-        // Only a team's scenario applies unrelated objects, because its steps may need any.
+        // Only a user's own scenario applies unrelated objects, because its steps may need any.
         if self.is_complete || self.case.is_built_in() {
             return remarks;
         }

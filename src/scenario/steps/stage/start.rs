@@ -1,7 +1,11 @@
-//! Shares the result of a scenario's first start with the other scenarios.
+//! Shares the result of a scenario's first start of the manifests with the other scenarios.
 //!
 //! If the manifests are certain not to start, only one scenario waits for that failure, and the
-//! others adopt it. If a rule can repair the fault, the next round runs on a repaired copy.
+//! others adopt it. A rule may explain the failure with a [`Finding`], and know edits that repair
+//! it. The scenarios then run again, in a further *round*, on a repaired copy of the manifests.
+//!
+//! The shared state is in the case's `subject`, the system under test. A *mutant* is a deliberate
+//! change to the manifests that only one scenario has.
 
 use crate::{
     base::{wait, wait::Poll},
@@ -23,9 +27,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The kubelet waits 10 s before the second restart of a container, and 20 s before the third.
+/// How long to wait for the restarts of a sidecar. The kubelet waits 10 s before the second restart
+/// of a container, and 20 s before the third.
 const BACK_OFFS: Duration = Duration::from_secs(35);
-/// A container that fails on its configuration exits sooner.
+/// A container counts as staying up once it has run this long. One that fails on its configuration
+/// exits sooner.
 const STAYS_UP: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -82,7 +88,8 @@ impl World {
         self.stage.has_failed_to_start && self.engine.run.is_none()
     }
 
-    /// Turns the files-only mode on or off. In it, a step that needs the target gives no verdict.
+    /// Turns on or off the mode in which steps may only read the manifests. In that mode, a step
+    /// that needs a running deployment gives no verdict.
     pub(crate) fn read_only_files(&mut self, is_on: bool) {
         self.stage.reads_only_files = is_on;
     }
@@ -129,7 +136,8 @@ impl ScenarioStage {
 
     /// Publishes a failed start to the other scenarios, and proposes repairs for its findings.
     async fn share_failure(&mut self, failure: &Failure, key: Option<StartKey>) -> StepResult {
-        // A mutant, a stand-in or this machine may be the cause.
+        // The failure is not shared if its cause may be a mutant, a difference between this run and
+        // production, or a limit of this machine.
         if self.case.mutant.is_some()
             || assumed::can_explain_failed_start(self)
             || self.limit_hit().await.is_some()
@@ -140,8 +148,9 @@ impl ScenarioStage {
         let Ok(manifests) = subject.manifests().await else { return Ok(()) };
         let written = self.written()?;
 
-        // If the manifests were changed, the fault may be that of a variant or a step, which the
-        // guarantee is about.
+        // If a variant or a step has changed the manifests, that change may be the fault, and the
+        // guarantee is about it. Then only the faults that the original manifests show are
+        // repaired.
         let is_unchanged = key.is_some()
             && written.hashes() == subject.starts.repaired(Arc::clone(&manifests)).hashes();
         let predictions = subject.predictions().await;
@@ -157,8 +166,9 @@ impl ScenarioStage {
         // The scenarios that adopt this failure must know which exporter to leave out next time.
         self.find_crashing_exporters().await?;
 
-        let located = failure.clone().at(String::new());
-        let (_, message) = step_and_message(&located);
+        let no_step = String::new();
+        let outcome = failure.clone().at(no_step);
+        let (_, message) = step_and_message(&outcome);
         let failed = FailedStart {
             guarantee: self.case.guarantee.clone(),
             message: message.to_owned(),
@@ -168,7 +178,8 @@ impl ScenarioStage {
             findings: failure.findings().to_vec(),
             is_visible_in_files: is_fault_in_manifests(failure, predictions, &written),
         };
-        // No start has the default key. Such a record only links the crash to its findings.
+        // No start has the default key, so no scenario adopts a failure that is recorded under it.
+        // Such a record only links the crash to its findings.
         subject.starts.record_failure(key.unwrap_or_default(), failed);
         Ok(())
     }
@@ -251,5 +262,6 @@ fn is_undecided_in_all(pods: &[Value], sidecar: &str) -> bool {
 fn is_undecided(sidecar: ContainerStatus<'_>) -> bool {
     let uptime = sidecar.running_since().and_then(|since| since.elapsed().ok());
     let stays_up = uptime.is_some_and(|uptime| uptime >= STAYS_UP);
-    sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(false, RESTARTS).is_none()
+    let needs_image = false;
+    sidecar.last_exit.is_some() && !stays_up && sidecar.obstacle(needs_image, RESTARTS).is_none()
 }

@@ -1,7 +1,9 @@
 //! Finds the commands of a container that may behave differently on a stand-in than in the image.
 //!
-//! A stand-in runs the container's scripts with the tools of this machine. The real image, which is
-//! based on Debian or on Alpine's BusyBox, may have other versions of those tools, or none.
+//! If an image is not available, a *stand-in* runs the container's scripts with the tools of this
+//! machine. The real image, which is based on Debian or on Alpine's BusyBox, may have other
+//! versions of those tools, or none. Such a difference from production is recorded as an
+//! [`Assumption`].
 
 use crate::{
     base::{
@@ -25,28 +27,28 @@ const PORTABLE: &str = "awk:Fv base64:dw basename: cat: chgrp:R chmod:R chown:Rh
                         printenv: pwd: rm:Rfrv rmdir: sed:Eeinr seq: sha1sum: sha256sum: sleep: \
                         sort:nru sync: tail:cfn tee:a touch: tr:cds true: uniq:c wc:clw whoami: \
                         flock:nsux readlink:f stat:Lc uname:amnrs xargs:Inr";
-/// The shell of BusyBox has these, and that of Debian does not.
+/// Commands that the shell of BusyBox has, and the shell of Debian does not.
 const ONLY_IN_ASH: [&str; 3] = ["[[", "let", "source"];
-/// Besides the portable ones, every Debian has these, from its required packages.
+/// The tools that every Debian has from its required packages, besides those in [`PORTABLE`].
 const IN_DEBIAN: &str = "[ apt apt-get bash chroot cmp comm dash dd df diff du echo egrep env \
                          fgrep find fold getconf getent getopt groups gunzip gzip install join \
                          kill mkfifo mountpoint nice nl nohup nproc numfmt od paste perl pidof \
                          printf realpath rev setpriv setsid sh sha512sum shuf split stdbuf su tac \
                          tar test timeout truncate unlink which yes zcat";
-/// Scripts often call these, and the official images on Debian do not have them.
+/// Tools that scripts often call, and that the official images on Debian do not have.
 const NOT_IN_DEBIAN: &str = "curl dig envsubst host ip jq kubectl nc netstat nslookup pgrep ping \
                              pkill ps python python3 ss sudo sysctl wget";
-/// Scripts often call these, and the official images on Alpine do not have them.
+/// Tools that scripts often call, and that the official images on Alpine do not have.
 const NOT_IN_ALPINE: &str = "bash curl dig envsubst jq kubectl perl python python3 sudo";
-/// These install a tool, or ask whether there is one.
+/// Commands that install a tool, or ask whether one exists.
 const FINDS_TOOLS: [&str; 6] = ["apk", "apt", "apt-get", "command", "type", "which"];
 
 /// Returns the assumption for a container that runs on a stand-in. `None` if its commands behave as
-/// they do in the image. `is_of_server` says whether its pod runs a Redis or a Sentinel.
+/// they do in the image. `is_in_server_pod` says whether its pod runs a Redis or a Sentinel.
 pub(super) fn record(
     set: &ManifestSet,
     container: &Container<'_>,
-    is_of_server: bool,
+    is_in_server_pod: bool,
 ) -> Option<Assumption> {
     let image = container.image();
     let image_name = text(container.json, "/image");
@@ -56,11 +58,12 @@ pub(super) fn record(
     }
 
     let index = ObjectIndex::new(set);
-    if let Some(tool) = missing_at_start(&index, container, is_of_server) {
+    if let Some(tool) = missing_at_start(&index, container, is_in_server_pod) {
         let text = format!(
             "{image_name} has no {tool}, and its stand-in has; do without it, or run with access \
              to the registry"
         );
+        // With `Decides`, neither a pass nor a failure of the scenario counts.
         return Some(Assumption::new(
             AssumptionKind::StandIn,
             VerdictEffect::Decides,
@@ -85,18 +88,19 @@ pub(super) fn record(
 
     let tools = list_programs(&commands);
     let lacks_busybox = needs_busybox && shell::applets().is_empty();
-    let install = if lacks_busybox { "install busybox-static, or " } else { "" };
+    let remedy = if lacks_busybox { "install busybox-static, or " } else { "" };
     let text = format!(
-        "{image_name} may lack {tools} of this machine, or behave differently; {install}run with \
+        "{image_name} may lack {tools} of this machine, or behave differently; {remedy}run with \
          access to the registry"
     );
-    let record = Assumption::new(
+    // With `Helps`, a pass counts, and the report says that it may depend on these tools.
+    let assumption = Assumption::new(
         AssumptionKind::StandIn,
         VerdictEffect::Helps,
         format!("this machine's {tools}"),
         text,
     );
-    Some(if is_of_server { record } else { record.in_application() })
+    Some(if is_in_server_pod { assumption } else { assumption.in_application() })
 }
 
 /// Lists the programs of these commands for a message, each only once.
@@ -113,33 +117,36 @@ fn list_programs(commands: &[ScriptCommand]) -> String {
 fn missing_at_start(
     set: &ObjectIndex<'_>,
     container: &Container<'_>,
-    is_of_server: bool,
+    is_in_server_pod: bool,
 ) -> Option<String> {
     let image = container.image();
     if !image.is_official() {
         return None;
     }
 
+    // The scripts of the init containers come first, and the container's own is the last.
     let mut commands = Script::read_up_to(set, container).pop()?.start;
-    // The script of an application may have nothing to do with the guarantee.
-    if !is_of_server {
+    // For an application only the first command counts, because the rest of its script may have
+    // nothing to do with the guarantee.
+    if !is_in_server_pod {
         commands.truncate(1);
     }
 
-    let missing = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
+    let tools_not_in_image = if image.is_alpine() { NOT_IN_ALPINE } else { NOT_IN_DEBIAN };
     for tool in commands.iter().map(ScriptCommand::program) {
         // From here on, the script may have installed its tools or checked for them.
         if FINDS_TOOLS.contains(&tool) {
             return None;
         }
         // Scripts go on if they cannot tune the kernel.
-        if tool != "sysctl" && is_listed(tool, missing) && is_on_machine(tool) {
+        if tool != "sysctl" && is_listed(tool, tools_not_in_image) && is_on_machine(tool) {
             return Some(tool.to_owned());
         }
     }
     None
 }
 
+/// Whether a command runs a tool that this machine has, and that an image on Debian may lack.
 fn differs_from_debian(command: &ScriptCommand) -> bool {
     !is_in_debian(command.program()) && is_on_machine(command.program())
 }
@@ -179,7 +186,7 @@ fn is_portable(command: &ScriptCommand) -> bool {
     match command.program() {
         "getent" | "kill" | "printf" | "sh" => true,
         "[" | "test" => !command.has_argument("=="),
-        // Debian's shell always reads escapes, and that of BusyBox only after `-e`.
+        // Debian's shell always interprets escapes, and the shell of BusyBox only after `-e`.
         "echo" => arguments
             .all(|word| !has_escape(word) && !["-e", "-en", "-ne"].contains(&word.as_str())),
         tool => {

@@ -1,4 +1,8 @@
 //! Selects the Redis that a scenario tests, and finds its workload, its pods and its container.
+//!
+//! [`Roles`] says which containers of a set of manifests run Redis or Sentinel. The *peers* of a
+//! Redis are the Redis itself, and each Redis and Sentinel that may belong to it. The
+//! [`ScenarioStage`] holds the manifests of the scenario and the cluster or machine that runs them.
 
 use crate::{
     manifest::{
@@ -37,7 +41,7 @@ pub(crate) struct RedisUnderTest {
     pub(in crate::scenario::steps) data_in_container: bool,
 }
 
-/// Returns the Redis for a scenario that names none. Steps reach only its peers.
+/// Returns the Redis for a scenario that names none. Steps can reach only the peers of this Redis.
 fn first_master(roles: &Roles) -> &roles::Redis {
     roles.redis.iter().find(|redis| !redis.replicates).unwrap_or(&roles.redis[0])
 }
@@ -47,10 +51,10 @@ fn first_master(roles: &Roles) -> &roles::Redis {
 fn is_one_deployment(roles: &Roles) -> bool {
     let standalone_masters =
         roles.redis.iter().filter(|redis| !redis.replicates && !redis.is_cluster()).count();
-    let clusters = usize::from(roles.redis.iter().any(roles::Redis::is_cluster));
-    let reachable =
+    let cluster_count = usize::from(roles.redis.iter().any(roles::Redis::is_cluster));
+    let reachable_redis =
         peers(roles, first_master(roles)).iter().filter(|(_, is_sentinel)| !is_sentinel).count();
-    reachable == roles.redis.len() && standalone_masters + clusters <= 1
+    reachable_redis == roles.redis.len() && standalone_masters + cluster_count <= 1
 }
 
 /// Returns the Redis with this index. Without an index, returns the only Redis, or the first master
@@ -71,7 +75,7 @@ fn select_role(roles: &Roles, index: Option<usize>) -> StepResult<&roles::Redis>
     }
 }
 
-/// Skips the scenario, because it is unknown which of several Redis the document means.
+/// Skips the scenario, because it is unknown which of several Redis its steps mean.
 fn ambiguous_redis(candidates: &[roles::Redis]) -> Failure {
     let names: Vec<String> = candidates
         .iter()

@@ -1,4 +1,8 @@
 //! Steps about the applications of a Redis: their connections, and what they use it for.
+//!
+//! The steps do not run the applications. The survival engine, which drives the scenario's
+//! deployment, connects a test client with the settings of each application. A *fault* is a
+//! disruption that an earlier step has injected.
 
 use crate::{
     manifest::{ManifestSet, Object, ObjectIndex, json::every_text, mentions_redis, roles::Server},
@@ -13,6 +17,7 @@ use crate::{
 };
 use cucumber::{given, then};
 
+/// Follows the name of a custom workload, such as a Rollout, whose connection was not tried.
 const NOT_TRIED: &str =
     "may use Redis, and its kind does not run here; test a copy as a Deployment";
 
@@ -29,11 +34,11 @@ async fn redis_is_used_as(world: &mut World, kind: words::Use) -> StepResult {
 async fn every_application_reaches_redis(world: &mut World) -> StepResult {
     let run = recovered_run(world).await?;
     if run.has_faults() {
-        let settling = run.await_masters(None).await?;
-        world.ensure_settled(&run, "Redis has no master", settling).await?;
+        let settled_state = run.await_masters(None).await?;
+        world.ensure_settled(&run, "Redis has no master", settled_state).await?;
     }
 
-    let earlier_attempts = run.observation.borrow().connections.len();
+    let earlier_attempt_count = run.observation.borrow().connections.len();
     Box::pin(run.try_connections()).await?;
 
     let observation = run.observation.borrow().clone();
@@ -48,6 +53,7 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
         return Err(Failure::violated(&first.text).with_findings(errors));
     }
 
+    // After a disruption, the report notes that this pass shows less than the step's text claims.
     if run.has_faults() || world.fault.has_acted_before(world.step) {
         let reason = "a test client connected with the settings of each application, which does \
                       not show that the application reconnects";
@@ -58,7 +64,7 @@ async fn every_application_reaches_redis(world: &mut World) -> StepResult {
         world.record_not_checked(client.clone(), NOT_TRIED);
     }
 
-    check_conclusive(&observation.connections[earlier_attempts..], &warnings, &untried)
+    check_conclusive(&observation.connections[earlier_attempt_count..], &warnings, &untried)
 }
 
 /// Skips the scenario if the attempts to connect leave a doubt, or if none of them was about this
@@ -86,6 +92,8 @@ fn check_conclusive(
     }
 }
 
+/// Whether an attempt leaves open if the application reaches Redis. An attempt whose address leads
+/// outside the manifests does not count.
 fn is_inconclusive(attempt: &ConnectionAttempt) -> bool {
     match attempt.result {
         ConnectionOutcome::External => false,

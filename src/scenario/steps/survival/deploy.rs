@@ -1,7 +1,13 @@
-//! Applies the objects that a Redis needs, and hands the deployment to the survival engine.
+//! Applies the objects that a Redis needs, and hands the deployment to the survival engine, which
+//! writes data, injects faults and finds lost writes.
 //!
-//! Each event (a fault such as a killed pod) gets a new deployment of the same manifests. The first
-//! event of a Redis deploys alone, so that the others need not wait for a start that must fail.
+//! Each *event* (a fault such as a killed pod) has its own scenario, which gets a new deployment of
+//! the same manifests. The first event of a Redis deploys alone, so that the others need not wait
+//! for a start that must fail.
+//!
+//! A *stand-in* is an object that the run generates because no file has it. The *written* manifests
+//! are those without stand-ins. The *peers* of a Redis are the Redis and Sentinels that may belong
+//! to it.
 
 use crate::{
     base::{
@@ -35,9 +41,11 @@ use futures::FutureExt as _;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::OwnedMutexGuard;
 
-/// Each event deploys the pods again, so a larger workload would fill the machine.
+/// The most replicas that a workload may have. Each event deploys the pods again, so a larger
+/// workload would fill the machine.
 const MAX_PODS: u64 = 30;
-/// A refused login shows within this time, also if the pods are ready.
+/// How long the first event deploys alone, even if its pods are ready sooner. A refused login shows
+/// within this time.
 const HEAD_START: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -58,6 +66,7 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
         return world.deploy_old().await;
     }
 
+    // Adopt the failure of the first event, with its row for the report's table of events.
     if let FirstStart::Failed(row, message, places) = first_start
         && let Some(event) = world.stage.case.tagged_event()
     {
@@ -65,8 +74,8 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
             "it did not start for the event {}, whose folder has the evidence",
             row.event
         ));
-        let compose = world.empty_event_row(event, row.fate).compose;
-        world.engine.result = Some(Survival { event, compose, ..*row });
+        let name_in_compose = world.empty_event_row(event, row.fate).compose;
+        world.engine.result = Some(Survival { event, compose: name_in_compose, ..*row });
         return Err(Failure::violated(message).standing_at(places));
     }
 
@@ -78,8 +87,8 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
         let pods_ready = pods_are_ready(target.as_ref(), &redis.workload, replicas);
         tokio::select! {
             deployed = &mut deploying => deployed,
-            // Once the pods are ready, the other events may deploy. Otherwise they would wait twice
-            // for a start that gets this far and takes longer.
+            // Once the pods are ready, the other events may deploy. If the rest of the start is
+            // slow, they would otherwise wait for it twice: for this one, and for their own.
             Ok(()) = pods_ready, if lock.is_some() => {
                 if let Some(mut state) = lock.take() {
                     *state = FirstStart::Done;
@@ -117,8 +126,8 @@ async fn await_turn(world: &World) -> DeploymentTurn {
     DeploymentTurn { first_start, lock: is_first.then_some(state) }
 }
 
-/// Whether the case deploys the same as the other events of its Redis. Some cases deploy other
-/// manifests, or on other volumes.
+/// Whether the case deploys the same objects as the other events of its Redis. Some cases deploy
+/// other manifests, or use other volumes.
 fn shares_first_start(case: &Case) -> bool {
     if case.mutant.is_some() || case.runs_applications() {
         return false;
@@ -128,8 +137,8 @@ fn shares_first_start(case: &Case) -> bool {
 
 /// Returns the result of the first event's deployment, for the other events to adopt.
 async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart {
-    // An assumption, a refused object or a limit of this machine changes the result after this
-    // step.
+    // The result may still change after this step if a difference from production can explain the
+    // failure, if the API server refused an object, or if a limit of this machine was hit.
     let is_final = !assumed::can_explain_failed_start(&world.stage)
         && world.stage.refused.is_empty()
         && world.stage.limit_hit().await.is_none();
@@ -146,7 +155,8 @@ async fn first_start_outcome(world: &World, deployed: &StepResult) -> FirstStart
 /// Returns a failure if the API server would refuse the workload, whatever its missing files hold.
 fn certain_refusal(workload: &Object) -> Option<Failure> {
     let refusal = workload.refusals().into_iter().next()?;
-    if workload.obstacle().is_some() {
+    let is_untestable = workload.obstacle().is_some();
+    if is_untestable {
         return None;
     }
 
@@ -224,6 +234,7 @@ fn check_servers(
         }
     }
 
+    // A workload has an obstacle if no run would show how it behaves when it is deployed.
     for (server, _) in &servers {
         if let Some((place, reason)) = set.get(&server.id.workload).and_then(Object::obstacle) {
             return Err(Failure::skipped(reason).standing_at([place]));
@@ -297,6 +308,7 @@ fn limit_replicas(
 pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResult {
     let redis = world.stage.redis()?;
     let target = world.stage.target().await?;
+    // Shorten the delays of probes and restarts, if the target can.
     if !world.stage.case.subject.config.real_time {
         target.skip_waits(Skip::ALL);
     }
@@ -305,7 +317,8 @@ pub(super) async fn deploy(world: &mut World, objects: Vec<Object>) -> StepResul
     world.engine.objects = objects;
     let started = world.run().await.map(drop);
 
-    // Any later step of a feature may measure time.
+    // Outside of an event's scenario, any later step may measure time. So the waits must have their
+    // real length again.
     if world.stage.case.tagged_event().is_none() {
         target.skip_waits(Skip::default());
     }
@@ -321,7 +334,7 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan
         objects: world.engine.objects.clone(),
         roles: world.stage.roles()?,
         redis,
-        // A runbook applies its objects itself.
+        // The stage has applied nothing if the commands of a runbook applied the objects.
         applied: world.stage.applied().cloned().unwrap_or_default(),
         config: world.stage.case.subject.config.clone(),
         redactor: world.stage.evidence().redactor().clone(),
@@ -333,13 +346,13 @@ pub(in crate::scenario::steps) fn plan(world: &World) -> StepResult<SurvivalPlan
     })
 }
 
-/// Returns once [`HEAD_START`] is over and the workload has `wanted` ready pods, which may be
+/// Returns once [`HEAD_START`] is over and the workload has `replicas` ready pods, which may be
 /// never.
-async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, wanted: u64) -> StepResult {
+async fn pods_are_ready(target: &dyn Target, workload: &ObjectKey, replicas: u64) -> StepResult {
     let poll = wait::poll(POLL_INTERVAL, async || {
         let pods = pods_of(target, workload).await?;
         let ready = pods.iter().filter(|pod| holds(pod, "Ready")).count();
-        Ok(if ready as u64 >= wanted {
+        Ok(if ready as u64 >= replicas {
             Poll::Ready(())
         } else {
             Poll::Pending(String::new(), Duration::ZERO)

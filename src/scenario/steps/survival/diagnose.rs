@@ -1,7 +1,9 @@
 //! Adds findings to the failure of a violated guarantee, by the rules that `verify PATH` uses.
 //!
-//! A step describes what went wrong as symptoms, such as lost writes. The rules match the symptoms
-//! against the manifests and the engine's observation, and name a cause with its line and its fix.
+//! The *survival engine* ([`SurvivalRun`]) writes data, injects faults and records what it sees in
+//! an *observation*. A step describes what went wrong as *symptoms*, such as lost writes. The rules
+//! match the symptoms against the manifests and the observation. Each cause that they name is a
+//! [`Finding`], with its line and its fix.
 
 use super::{judge::skip_if_tool_is_missing, values};
 use crate::{
@@ -29,7 +31,8 @@ pub(in crate::scenario::steps) fn unless_stalled(run: &SurvivalRun, failure: Fai
 /// that keep writing.
 fn lost_earlier_writes(observation: &EventObservation, shard: usize) -> bool {
     let shard = &observation.shards[shard];
-    if has_replicas_at_start(observation) || shard.acknowledged != 0 {
+    let has_test_data_from_before_event = shard.acknowledged != 0;
+    if has_replicas_at_start(observation) || has_test_data_from_before_event {
         return false;
     }
 
@@ -68,6 +71,8 @@ impl World {
         let index = ObjectIndex::new(&plan.set);
         let facts = ManifestFacts::new(&index, &plan.roles, &plan.redis, &plan.usage);
         let mut diagnosis = rules::diagnose(&facts, observation, symptoms);
+        // Add what the rules predict for each Redis that is not tested itself, because it is
+        // configured like this one.
         for redis in &plan.roles.redis {
             if plan.represented.contains(&redis.server.id) {
                 let facts = ManifestFacts::new(&index, &plan.roles, redis, &plan.usage);
@@ -83,7 +88,8 @@ impl World {
             Box::pin(values::point_at_values(&mut diagnosis, &addresses, releases, plan)).await;
         }
 
-        // A missing login fails an event, but no step about data or recovery.
+        // A Redis without a login fails the scenario of an event of `verify PATH`. For any other
+        // step about data or recovery, it is at most a warning.
         if self.stage.case.tagged_event().is_none() {
             diagnosis.findings.retain(|finding| {
                 !is_about_login(finding) || finding.severity != Severity::Untested
@@ -105,20 +111,20 @@ pub(in crate::scenario::steps) async fn unhealthy_failure(
     world: &mut World,
     run: &SurvivalRun,
     headline: &str,
-    settling: SettledState,
+    settled_state: SettledState,
 ) -> Failure {
     let problems: Vec<&str> =
-        settling.problems.iter().map(|problem| problem.text.as_str()).collect();
-    let first = problems.first().copied().unwrap_or_default();
+        settled_state.problems.iter().map(|problem| problem.text.as_str()).collect();
+    let first_problem = problems.first().copied().unwrap_or_default();
 
-    // The last of these that is a valid title wins.
+    // `titled` ignores a text that is not valid as a title, so the last valid one is used.
     let failure = Failure::violated(format!("{headline}: {}", problems.join("; ")))
         .titled("Redis does not become healthy")
         .titled(headline)
-        .titled(first)
-        .titled(&format!("{headline}: {first}"));
+        .titled(first_problem)
+        .titled(&format!("{headline}: {first_problem}"));
 
-    let symptoms = run.record_problems(settling);
+    let symptoms = run.record_problems(settled_state);
     world.with_findings(run, failure, symptoms).await
 }
 
@@ -130,6 +136,8 @@ pub(in crate::scenario::steps) async fn lost_writes_failure(
 ) -> Failure {
     let mut symptoms = check(&run.observation.borrow()).symptoms;
     symptoms.retain(|symptom| symptom.kind.is_loss());
+    // A single Redis that lost writes from before the fault has lost stored data, and not only
+    // writes that were in flight between two masters.
     for symptom in &mut symptoms {
         if let SymptomKind::LostInFlight { shard, two_masters: true } = symptom.kind
             && lost_earlier_writes(&run.observation.borrow(), shard)
@@ -139,8 +147,8 @@ pub(in crate::scenario::steps) async fn lost_writes_failure(
     }
 
     let failure = world.with_findings(run, Failure::violated(message).with_loss(), symptoms).await;
-    let procedure = blame::last_procedure(world).map(|procedure| procedure.place.clone());
-    failure.pointing_to(procedure.or_else(|| world.stage.place_of_data()))
+    let procedure_place = blame::last_procedure(world).map(|procedure| procedure.place.clone());
+    failure.pointing_to(procedure_place.or_else(|| world.stage.place_of_data()))
 }
 
 /// Returns the findings that explain why Redis lost keys that an application wrote. Empty unless
@@ -160,7 +168,8 @@ pub(in crate::scenario::steps) async fn causes_of_lost_keys(
     };
     run.collect_evidence().await?;
 
-    // The rules get an edited copy, because the run's own writes were not read back.
+    // The rules get an edited copy of the observation, because the engine's own writes were not
+    // read back. There is only one shard.
     let mut observation = run.observation.borrow().clone();
     let symptom = Symptom {
         kind: SymptomKind::Lost { shard: 0 },
@@ -270,7 +279,7 @@ pub(in crate::scenario::steps) async fn miscounted(
 }
 
 /// Returns the failure with the errors that the rules find. Fails if the evidence shows that the
-/// run or a stand-in is at fault, and not the manifests.
+/// manifests are not at fault, but the run or a program that it used in place of an image.
 async fn try_findings(
     world: &mut World,
     run: &SurvivalRun,
@@ -296,7 +305,7 @@ async fn try_findings(
         _ => failure,
     };
 
-    // Every symptom is an error here: the guarantee forbids what the manifests may allow.
+    // Every symptom is an error here. The guarantee forbids it, even if the manifests allow it.
     for symptom in &mut symptoms {
         symptom.severity = Severity::Error;
     }

@@ -1,4 +1,8 @@
 //! Derives the variants that restrict access to Redis: a password, a network policy, TLS.
+//!
+//! A *variant* is the manifests with one change, which a scenario asks for by name. If the user has
+//! no overlay of that name, it is *derived* by editing a copy of the manifests. A *built-in system*
+//! comes with the program, and has a document that describes its deployment.
 
 use super::edit::{Program, add_options, field, set_variable, upsert_by_name};
 use crate::{
@@ -18,15 +22,15 @@ use std::collections::BTreeMap;
 
 /// The password of the derived variant. It has the special characters of `openssl rand -base64`.
 const PASSWORD: &str = "password/of+the/derived+variant=";
-/// The Secret that the document names for certificates.
+/// The name that the built-in system's document gives the Secret with the certificates.
 pub(in crate::scenario::steps) const TLS_SECRET: &str = "redis-tls";
 /// The name of the NetworkPolicy that the variant `restricted` adds.
 pub(in crate::scenario::steps) const DERIVED_POLICY: &str = "redis-conformance-restricted";
 const TLS_VOLUME: &str = "redis-conformance-tls";
 const TLS_FOLDER: &str = "/redis-conformance-tls";
 
-/// Returns the containers that are configured for Redis, and the document's servers, which find
-/// Redis by default.
+/// Returns the containers that are configured for Redis, and the application servers of built-in
+/// systems, which find Redis without being configured for it.
 fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     let roles = Roles::of(set);
     let configured = roles.clients.into_iter().map(|client| client.id);
@@ -34,7 +38,7 @@ fn clients(set: &ManifestSet, built_ins: BuiltIns) -> Vec<ContainerId> {
     configured.chain(known_servers).collect()
 }
 
-/// Whether the container's Service has the port of a server that a built-in document describes.
+/// Whether the container's Service has the port of an application server of a built-in system.
 fn is_known_server(set: &ManifestSet, id: &ContainerId, built_ins: BuiltIns) -> bool {
     let Some((_, port)) = first_service_port(set, &id.workload) else { return false };
     built_ins.systems().any(|system| system.client_ports.contains(&port))
@@ -52,6 +56,7 @@ pub(in crate::scenario::steps) fn client_workloads<'set>(
 
     let workloads: Vec<_> = set
         .workloads()
+        // Jobs and CronJobs do not last.
         .filter(Workload::lasts)
         .filter(|workload| clients.iter().any(|id| id.workload == workload.object.key()))
         .collect();
@@ -81,8 +86,8 @@ pub(super) fn require_password(set: &mut ManifestSet, built_ins: BuiltIns) -> St
     add_options(set, &redis.server.id, Program::Redis, &options)
 }
 
-/// Adds a NetworkPolicy that admits only the clients of Redis. Policies add up, so a tree that
-/// already limits the ingress of Redis is tested with its own policy.
+/// Adds a NetworkPolicy that admits only the clients of Redis. Policies add up, so manifests
+/// that already limit the ingress of Redis are tested with their own policy alone.
 pub(super) fn restrict_network(set: &mut ManifestSet, built_ins: BuiltIns) -> StepResult {
     let redis = RedisUnderTest::in_set(set, None)?;
     let limits_ingress = |policy: &Object| Direction::Ingress.is_limited_by(&policy.json);
@@ -213,8 +218,9 @@ fn add_tls_to_redis_cli(value: &mut Value) {
             words.iter_mut().for_each(add_tls_to_redis_cli);
             let is_cli =
                 |word: &Value| word.as_str().is_some_and(|word| word.ends_with("redis-cli"));
-            if let Some(at) = words.iter().position(is_cli) {
-                words.splice(at + 1..at + 1, flags.split(' ').map(Value::from));
+            if let Some(cli_index) = words.iter().position(is_cli) {
+                let after_cli = cli_index + 1;
+                words.splice(after_cli..after_cli, flags.split(' ').map(Value::from));
             }
         }
         Value::Object(fields) => fields.values_mut().for_each(add_tls_to_redis_cli),

@@ -1,5 +1,8 @@
-//! Confirms that a derived variant took effect. Until then a failure may be the fault of our
-//! change, and is no violation.
+//! Confirms that a derived variant took effect.
+//!
+//! A *derived variant* is a copy of the manifests with one change that this program has made, such
+//! as a password. Until the change is confirmed, a failure may be its fault and does not count as a
+//! violation. The scenario keeps that doubt as an [`Assumption`], and withdraws it on confirmation.
 
 use super::{APPENDFSYNC_ALWAYS, NEED_CONFIRMATION, NO_PERSISTENCE, NO_REPLICAS_REQUIRED};
 use crate::{
@@ -20,6 +23,8 @@ impl ScenarioStage {
             "the variant {name} that was derived from the manifests may not work (add your own as \
              overlays/{name})"
         );
+        // This replaces the doubt about an earlier variant. With `Hinders`, a failure does not
+        // count.
         self.assumed.withdraw(AssumptionKind::UnconfirmedVariant);
         self.assumed.add(Assumption::new(
             AssumptionKind::UnconfirmedVariant,
@@ -34,15 +39,16 @@ impl World {
     /// Checks that a derived variant took effect, once Redis is ready. If it did, later failures
     /// count as violations.
     pub(in crate::scenario::steps) async fn confirm_variant(&mut self) -> StepResult {
-        let record = self.stage.assumed.last(AssumptionKind::UnconfirmedVariant);
-        let variant = record.map(|record| record.subject.clone());
+        let doubt = self.stage.assumed.last(AssumptionKind::UnconfirmedVariant);
+        let variant = doubt.map(|doubt| doubt.subject.clone());
+        let database = 0;
         match variant.as_deref() {
             Some("password") => self.password_is_required().await?,
             Some("single") => self.confirm_settings(NO_REPLICAS_REQUIRED).await?,
             Some("appendfsync-always") => self.confirm_settings(APPENDFSYNC_ALWAYS).await?,
             // The remaining steps test the change itself, so the doubt stays.
             Some("no-persistence") => return self.confirm_settings(NO_PERSISTENCE).await,
-            Some("tls") if self.endpoint(0).await?.tls.is_none() => {
+            Some("tls") if self.endpoint(database).await?.tls.is_none() => {
                 return Err(Failure::violated("Redis still serves clients without TLS"));
             }
             _ => return Ok(()),

@@ -1,4 +1,9 @@
-//! Edits the containers of a set: their environment, and the command that starts Redis or Sentinel.
+//! Edits the containers of a set of manifests: their environment, and the command that starts Redis
+//! or Sentinel.
+//!
+//! The sibling modules use these edits to derive variants, such as the manifests with a password.
+//! If an edit does not find its container or field, it returns [`Failure::broken`], which makes the
+//! step inconclusive.
 
 pub(in crate::scenario::steps) use crate::manifest::roles::StartedProgram as Program;
 pub(crate) use crate::plan::mutants::change::upsert_by_name;
@@ -19,6 +24,7 @@ pub(super) fn field<'set>(
         .ok_or_else(|| Failure::broken(format!("{} has no {pointer}", id.workload)))
 }
 
+/// Sets an environment variable of the container.
 pub(super) fn set_variable(
     set: &mut ManifestSet,
     id: &ContainerId,
@@ -28,6 +34,7 @@ pub(super) fn set_variable(
     require_container(change::set_variable(set, id, name, value), id)
 }
 
+/// Adds command-line options to the call of `program` in the container.
 pub(in crate::scenario::steps) fn add_options(
     set: &mut ManifestSet,
     id: &ContainerId,

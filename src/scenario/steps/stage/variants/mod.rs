@@ -1,7 +1,10 @@
 //! Derives a variant that a document names, if the user's tree has no overlay for it.
 //!
-//! A variant is the manifests with one change, such as a password or TLS. Each variant that can be
-//! derived has a function here that makes this change to a copy of the set.
+//! The *document* describes the system that the scenarios test, and the *tree* is the folder with
+//! the user's manifests.
+//!
+//! A *variant* is the manifests with one change, such as a password or TLS. Each variant that can
+//! be derived has a function here that makes this change to a copy of the set.
 
 pub(in crate::scenario::steps) mod access;
 pub(in crate::scenario::steps) mod confirm;
@@ -26,7 +29,7 @@ use std::sync::Arc;
 /// A function that turns a set into one of its variants.
 type VariantEdit = fn(&mut ManifestSet, BuiltIns) -> StepResult;
 
-/// The derivable variants that need no confirmation, by name.
+/// The derivable variants whose effect need not be confirmed in the running Redis, by name.
 const DERIVED: &[(&str, VariantEdit)] = &[
     ("emptydir", |set, _| data_on_an_empty_dir(set)),
     ("fast-ssd", |set, _| set_storage_class(set, "fast-ssd")),
@@ -45,6 +48,7 @@ struct VariantToConfirm {
     edit: VariantEdit,
 }
 
+/// The derivable variants whose effect must be confirmed in the running Redis.
 const NEED_CONFIRMATION: &[VariantToConfirm] = &[
     VariantToConfirm {
         name: "password",
@@ -142,7 +146,8 @@ fn pod_spec<'set>(
 /// data volume, mounts an emptyDir.
 fn data_on_an_empty_dir(set: &mut ManifestSet) -> StepResult {
     let redis = RedisUnderTest::in_set(set, None)?;
-    if change::data_on_empty_dir(set, &redis.role) {
+    let has_replaced_volume = change::data_on_empty_dir(set, &redis.role);
+    if has_replaced_volume {
         Ok(())
     } else {
         mount(set, &redis, json!({ "name": "redis-data", "emptyDir": {} }))
@@ -182,9 +187,10 @@ fn persist(set: &mut ManifestSet) -> StepResult {
     Ok(())
 }
 
-/// Changes nothing, and fails unless the set has a long-running client. A tree without an overlay
-/// for clients may have its own.
+/// Changes nothing, and fails unless the set has a long-running client. Manifests without an
+/// overlay that adds clients may include clients already.
 fn require_clients(set: &mut ManifestSet) -> StepResult {
+    // A client that `ends` runs to completion, as a Job does.
     if Roles::of(set).clients.iter().any(|client| !client.ends) {
         return Ok(());
     }
